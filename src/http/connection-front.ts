@@ -55,6 +55,7 @@ export class ConnectionFront {
   /** Serves a new connection, plain or TLS; `handOver` passes it to Node's HTTP server. */
   accept(socket: Socket, handOver: () => void): void {
     const end = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(this.#idleMs / 1_000)}${HEAD_END}`
+    const peer = socket.remoteAddress
     const onData = (bytes: Buffer): void => {
       const text = bytes.toString('latin1')
       const known = this.#known.get(text)
@@ -70,17 +71,21 @@ export class ConnectionFront {
         socket.resume()
         return
       }
+      idle.refresh()
       const id = nextRequestId()
       socket.write(`${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`, 'latin1')
-      form.tally(id, this.#proxies().clientOf(socket.remoteAddress, known.headers))
+      form.tally(id, this.#proxies().clientOf(peer, known.headers))
     }
     const onEnd = (): void => void socket.end()
     const onTrouble = (): void => void socket.destroy()
+    // The socket's own timeout would be refreshed three times for each request.
+    const idle = setTimeout(onTrouble, this.#idleMs + GRACE_MS).unref()
+    const onClose = (): void => clearTimeout(idle)
     const leave = (): void => {
-      socket.off('data', onData).off('end', onEnd).off('error', onTrouble).off('timeout', onTrouble).setTimeout(0)
+      socket.off('data', onData).off('end', onEnd).off('error', onTrouble).off('close', onClose)
+      clearTimeout(idle)
     }
-    socket.on('data', onData).on('end', onEnd).on('error', onTrouble).on('timeout', onTrouble)
-    socket.setTimeout(this.#idleMs + GRACE_MS)
+    socket.on('data', onData).on('end', onEnd).on('error', onTrouble).on('close', onClose)
   }
 
   /** Remembers the bytes of a request that Node has parsed, if it is a plain GET without credentials. */

@@ -1,22 +1,20 @@
-import { randomBytes, randomUUID } from 'node:crypto'
+import { randomUUID } from 'node:crypto'
 
 /** A new prefix is made before the counter repeats. */
-const IDS_PER_PREFIX = 0x1_0000_0000
+const IDS_PER_PREFIX = 0x100
+const ENDINGS = Array.from({ length: IDS_PER_PREFIX }, (_, count) => count.toString(16).padStart(2, '0'))
 
 let prefix = ''
-let start = 0
 let count = IDS_PER_PREFIX
 
 /**
- * A unique id in the form of a UUID: the first three quarters are random, the last quarter is a counter. It is no secret.
+ * A unique id in the form of a UUID: the last two digits are a counter, the others are random. It is no secret.
  * New random bytes for each request would take longer than the rest of a short answer.
  */
 export function nextRequestId(): string {
   if (count === IDS_PER_PREFIX) {
-    prefix = randomUUID().slice(0, -8)
-    start = randomBytes(4).readUInt32BE()
+    prefix = randomUUID().slice(0, -2)
     count = 0
   }
-  const number = (start + count++) % IDS_PER_PREFIX
-  return prefix + (number + IDS_PER_PREFIX).toString(16).slice(1)
+  return prefix + ENDINGS[count++]
 }

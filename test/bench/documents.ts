@@ -1,9 +1,11 @@
 import { createHash, randomBytes } from 'node:crypto'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import type { BenchMirror } from './bench-mirror.ts'
-import { loadDocument } from './load.ts'
+import { download, loadDocument } from './load.ts'
 import { Rounds } from './rounds.ts'
 import { atLeast, atMost, quantity, type Row, type Section, times, told } from './row.ts'
-import { SERVER_CPU, type Service } from './service.ts'
+import { SERVER_CPU, Service } from './service.ts'
 import type { Peer, Stage } from './stage.ts'
 
 const SECONDS = 2
@@ -12,12 +14,14 @@ const PLATFORMS = [
   ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
 ]
 const OLD_VERSIONS = Array.from({ length: 399 }, (_, each) => `0.${Math.floor(each / 20)}.${each % 20}`)
+const BARE_SERVER = fileURLToPath(new URL('./bare-server.ts', import.meta.url))
 const VERSION = 'bench/documents/1.0.0.json'
 const INDEX = 'bench/documents/index.json'
 
 const METHOD = `\`wrk -t1 -c64\` has one core and the server the other one, for ${SECONDS} s each. The provider has ${PLATFORMS.length} platforms and 400
 versions. nginx serves the bytes that the mirror answers, from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
-"Logged": both write a line for each request to a file.`
+"Logged": both write a line for each request to a file. The bare server of Node.js (\`bare-server.ts\`) answers everything with the same
+bytes, without HTTP: it shows what Node.js itself needs.`
 
 const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other documents. Requests with credentials always pass Node's HTTP server. Those
 without a token carry a cookie, so that they take the same way.`
@@ -90,12 +94,21 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
 async function measureTls(stage: Stage, peer: Peer): Promise<Row[]> {
   await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
   const url = mirror.at(VERSION)
+  const { bytes } = await download(url, stage)
+  await using bare = new Service({
+    command: [process.execPath, BARE_SERVER, stage.certificate.certFile, stage.certificate.keyFile, String(bytes)],
+    cpu: SERVER_CPU,
+    logFile: join(stage.folder, 'bare-server.log'),
+  })
+  const [, port] = await bare.line(/^port (\d+)$/m)
   const { rate, cpu } = await race(stage.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
+    bare: { url: `https://localhost:${port}/`, service: bare },
   })
   return [
     atLeast('`VERSION.json` over TLS, compared with nginx static', 0.9, rate.ratio('mirror', 'static')),
+    told('a bare TLS server of Node.js, compared with nginx static', times(rate.ratio('bare', 'static'))),
     told('`VERSION.json` over TLS, processor time compared with nginx static', times(cpu.ratio('mirror', 'static'))),
   ]
 }
