@@ -5,10 +5,12 @@ import { expect, test } from 'vitest'
 import { spreadOf } from '../../bench/rounds.ts'
 import { spawnMirror } from '../../e2e/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../origin/origin.ts'
-import type { Question } from '../http.ts'
+import { outcomeOf, type Question } from '../http.ts'
 import { create, expectStatus, GATEWAY_API, object, patch } from './api.ts'
-import type { Daemon } from './daemon.ts'
+import { authority } from './control-plane.ts'
+import { Daemon } from './daemon.ts'
 import {
+  DISCOVERY,
   endpointSlice,
   expectEverywhere,
   installCrds,
@@ -21,6 +23,8 @@ import { replicas } from './kubelet.ts'
 
 /* `npm run bench:gateway`: prints the figures of docs/gateway.md with their targets. It needs curl and a quiet machine. */
 
+const TRAEFIK_PORT = 9443
+
 test('setup', async () => {
   await installGateway()
   await installCrds()
@@ -32,8 +36,9 @@ test('processor time for 1 GB', async () => {
   const installed = await installMirror(origin)
   await using mirror = installed.mirror
   await using _ = await installPlainMirror(origin, installed.front)
-  writeFileSync('/run/trusted.pem', `${mirror.caPem}\n${installed.front.ca}`)
-  const curl = `-sSf --cacert /run/trusted.pem --resolve terramirror:8443:${MIRROR_ADDRESS} -o /dev/null --noproxy *`
+  await using traefik = await startTraefik(mirror.caPem)
+  writeFileSync('/run/trusted.pem', [mirror.caPem, installed.front.ca, authority.caPem].join('\n'))
+  const curl = `-sSf --http1.1 --cacert /run/trusted.pem --resolve terramirror:8443:${MIRROR_ADDRESS} -o /dev/null --noproxy *`
   const measure = async (host: string, processes: ChildProcess[], ...options: string[]) => {
     const before = processorMs(processes)
     const url = `https://${host}${mirror.archivePath('acme/large', '1.0.0', 'linux_amd64')}`
@@ -46,8 +51,9 @@ test('processor time for 1 GB', async () => {
     const alone = await measure('terramirror:8443', [mirror.child])
     const tls = await measure(MIRROR_HOST, gateways)
     const plain = await measure(MIRROR_HOST, gateways, '-H', 'backend: plain')
+    const peer = await measure(`localhost:${TRAEFIK_PORT}`, [traefik.child])
     // The first round fills the cache and warms up the compiler.
-    if (round > 0) rounds.push({ alone, tls: tls / alone, plain: plain / alone })
+    if (round > 0) rounds.push({ alone, tls: tls / alone, plain: plain / alone, peer: peer / alone })
   }
   report(
     'mirror alone, ms',
@@ -60,6 +66,10 @@ test('processor time for 1 GB', async () => {
   report(
     'ratio without it (target: at most 1.3)',
     rounds.map(({ plain }) => plain),
+  )
+  report(
+    'ratio of Traefik, with TLS on both sides',
+    rounds.map(({ peer }) => peer),
   )
 })
 
@@ -106,6 +116,23 @@ async function installPlainMirror(origin: TestOrigin, front: Question): Promise<
   await create(service, endpointSlice('plain', { port }), object(GATEWAY_API, 'HTTPRoute', 'ci/plain', { spec }))
   await expectEverywhere({ ...front, path: '/healthz' }, 200)
   return mirror
+}
+
+/** The peer: it also decrypts and encrypts what the mirror sends. */
+async function startTraefik(mirrorCa: string | undefined): Promise<Daemon> {
+  const { cert, key } = await authority.issue(['localhost'])
+  const loadBalancer = { servers: [{ url: `https://${MIRROR_ADDRESS}:8443` }], serversTransport: 'mirror' }
+  const http = {
+    routers: { mirror: { rule: 'PathPrefix(`/`)', service: 'mirror', tls: {} } },
+    services: { mirror: { loadBalancer } },
+    serversTransports: { mirror: { serverName: 'terramirror', rootCAs: [mirrorCa] } },
+  }
+  writeFileSync('/run/peer.yaml', JSON.stringify({ http, tls: { certificates: [{ certFile: cert, keyFile: key }] } }))
+  const flags = ['--providers.file.filename=/run/peer.yaml', `--entrypoints.https.address=127.0.0.1:${TRAEFIK_PORT}`]
+  const traefik = new Daemon(['traefik', ...flags, '--global.checknewversion=false'])
+  const question = { address: '127.0.0.1', port: TRAEFIK_PORT, host: 'localhost', ca: authority.caPem, path: DISCOVERY }
+  await expect.poll(() => outcomeOf(question).catch(() => traefik.output)).toBe(200)
+  return traefik
 }
 
 /** User and system time of all threads. */
