@@ -10,8 +10,8 @@ import { TempFile } from './temp-file.ts'
  * has to provide it first, and writing takes ten times as long.
  */
 const BLOCK_BYTES = 128 * 1024
-/** Limits the memory of one download to 2 MB. */
-const MAX_BLOCKS = 16
+/** Limits the memory of one download to 512 KB. More measured no faster. */
+const MAX_BLOCKS = 4
 /** The file is synced each time it has grown by this much, so that the final sync, for which clients wait, is short. */
 const SYNC_BYTES = 16 * 1024 * 1024
 /** Only one early sync at a time in the whole process, because each blocks a thread that could read archives for clients. */
