@@ -11,6 +11,11 @@ export class BufferPool {
     this.#bufferBytes = bufferBytes
   }
 
+  /** How many buffers can be had at once. Negative while callers wait. */
+  get available(): number {
+    return this.#idle.length + this.#unallocated - this.#waiting.length
+  }
+
   /** A buffer with arbitrary content. The caller must `release` it exactly once. */
   async acquire(): Promise<Buffer> {
     const idle = this.#idle.pop()

@@ -26,6 +26,8 @@ export interface BlobReader extends AsyncDisposable {
 export interface OpenBlob extends BlobReader {
   readonly digest: string
   readonly size: number
+  /** Equal for all who have opened the same copy in the same state. A damaged copy and its replacement differ in it. */
+  readonly fileId: string
 }
 
 /**

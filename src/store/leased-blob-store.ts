@@ -89,6 +89,10 @@ class LeasedOpenBlob implements OpenBlob {
     return this.#inner.size
   }
 
+  get fileId(): string {
+    return this.#inner.fileId
+  }
+
   read(buffer: Uint8Array, position: number, length: number): Promise<number> {
     return this.#inner.read(buffer, position, length)
   }

@@ -19,7 +19,7 @@ const ROUNDS_OF_32 = 3
 
 const METHOD = `A cached archive of ${ARCHIVE_BYTES / 1e6} MB over TLS 1.3. \`curl\` has one core (\`-Z\` for several clients) and the server the other one. nginx
 serves the same bytes with the same certificate and \`sendfile\`. The client decrypts as much as the server encrypts, so processor time
-says more than the rate.`
+says more than the rate. The clients start together, so the mirror reads most chunks once for all of them.`
 
 /** How fast stored archives leave over TLS, compared with nginx. */
 export async function measureArchives(stage: Stage): Promise<Section> {

@@ -9,8 +9,10 @@ const ROUNDS = 3
 const ARCHIVE_BYTES = 10_000_000
 const ARCHIVE = 'bench/crowd/1.0.0/linux_amd64/archive.zip'
 
+const PLATFORMS = Array.from({ length: 40 }, (_, index) => `linux_arch${index}`)
+
 const METHOD = `The most resident memory while TLS clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB at once. Right after a fetch, the process also
-has the code for origins and signatures, and the thread for \`h1:\`. Otherwise it is a new one.`
+has the code for origins and signatures. Otherwise it is a new one. Clients of one archive share its buffers; those of different ones cannot.`
 
 /** How much memory many clients take. */
 export async function measureClients(stage: Stage): Promise<Section> {
@@ -20,21 +22,40 @@ export async function measureClients(stage: Stage): Promise<Section> {
     platforms: ['linux_amd64'],
     archiveBytes: ARCHIVE_BYTES,
   })
-  const memory = new Rounds<'afterFetch' | 'all' | 'each'>()
+  await stage.publishOnce({
+    provider: 'bench/many',
+    version: '1.0.0',
+    platforms: PLATFORMS,
+    archiveBytes: ARCHIVE_BYTES,
+  })
+  const memory = new Rounds<'different' | 'afterFetch' | 'all' | 'each'>()
   for (let round = 0; round < Math.min(stage.rounds, ROUNDS); round++) {
     const { dataDir, peakMB } = await serve(stage, CLIENTS)
     const half = await serve(stage, CLIENTS / 2, dataDir)
     const all = await serve(stage, CLIENTS, dataDir)
     memory.add('afterFetch', peakMB)
+    memory.add('different', await serveDifferent(stage))
     memory.add('all', all.peakMB)
     memory.add('each', (all.peakMB - half.peakMB) / (CLIENTS / 2))
   }
   const rows = [
     below(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
     below(`${CLIENTS} clients, right after a fetch`, 180, 'MB', memory.spread('afterFetch')),
+    told(
+      `${CLIENTS} clients of ${PLATFORMS.length} archives, right after their fetches`,
+      quantity(memory.spread('different'), 'MB'),
+    ),
     told(`each client from ${CLIENTS / 2} to ${CLIENTS}`, quantity(memory.spread('each'), 'MB')),
   ]
   return { title: 'Memory with many clients', method: METHOD, rows }
+}
+
+async function serveDifferent(stage: Stage): Promise<number> {
+  await using mirror = await stage.startMirror({ tls: true })
+  const urls = PLATFORMS.map((platform) => mirror.at(`bench/many/1.0.0/${platform}/archive.zip`))
+  for (const url of urls) await download(url, stage)
+  await Promise.all(urls.map((url) => download(url, { ...stage, clients: CLIENTS / urls.length })))
+  return mirror.service.peakMB()
 }
 
 /** Without `dataDir`, the mirror fetches the archive first. */

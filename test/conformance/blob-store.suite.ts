@@ -232,6 +232,20 @@ export function blobStoreSuite(name: string, create: () => Promise<BlobStoreUnde
       await expect(blob?.read(Buffer.alloc(1), 0, 1)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
     })
 
+    test('readers of one copy have the same file id, and those of its replacement have another', async () => {
+      await using under = await create()
+      const { store } = under
+      const bytes = randomBytes(10)
+      const { digest } = await store.put(bytes)
+      await using first = await store.open(digest)
+      await using second = await store.open(digest)
+      await store.setAside(digest)
+      await store.put(bytes)
+      await using replacement = await store.open(digest)
+      expect(second?.fileId).toBe(first?.fileId)
+      expect(replacement?.fileId).not.toBe(first?.fileId)
+    })
+
     test('an open blob stays readable when it is deleted', async () => {
       await using under = await create()
       const { digest } = await under.store.put(Buffer.from('going'))

@@ -1,4 +1,4 @@
-import { createHash, randomBytes } from 'node:crypto'
+import { createHash, randomBytes, randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { Agent, createServer, get, type IncomingMessage, type RequestListener, type ServerResponse } from 'node:http'
 import { createServer as createHttpsServer, get as getSecure } from 'node:https'
@@ -19,6 +19,7 @@ function sha256(bytes: Uint8Array): string {
 function blobOf(bytes: Buffer, { size = bytes.length, failAt = Number.POSITIVE_INFINITY } = {}): OpenBlob {
   return {
     digest: sha256(bytes),
+    fileId: randomUUID(),
     size,
     async read(buffer, position, length) {
       await new Promise((resolve) => setImmediate(resolve))
@@ -45,7 +46,7 @@ interface BlobServer extends AsyncDisposable {
 
 /** Serves `blobs` by the number in the path. */
 async function serve(
-  blobs: readonly OpenBlob[],
+  blobs: readonly (BodySource & { size: number; onRequest?(): void })[],
   tls?: { cert: string; key: string },
   part?: { start: number; end: number },
 ): Promise<BlobServer> {
@@ -53,6 +54,7 @@ async function serve(
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
     const blob = blobs[Number(request.url?.slice(1))]
     if (blob === undefined) throw new Error('no such blob')
+    blob.onRequest?.()
     const { start, end } = part ?? { start: 0, end: blob.size }
     response.writeHead(200, { 'Content-Length': end - start })
     let sent = 0
@@ -187,6 +189,55 @@ describe('a blob as the body of an answer', () => {
   )
 })
 
+describe('downloads of the same file', () => {
+  const CLIENTS = 12
+
+  /** Counts the bytes that are read, and starts to read when all clients have asked. */
+  function together(bytes: Buffer, maxRead = Number.POSITIVE_INFINITY) {
+    const stored = blobOf(bytes)
+    const allAsked = Promise.withResolvers<void>()
+    let requests = 0
+    const blob = {
+      ...stored,
+      readBytes: 0,
+      onRequest: () => ++requests === CLIENTS && allAsked.resolve(),
+      async read(buffer: Uint8Array, position: number, length: number) {
+        await allAsked.promise
+        const count = await stored.read(buffer, position, Math.min(length, maxRead))
+        blob.readBytes += count
+        return count
+      },
+    }
+    return blob
+  }
+
+  const downloadAll = (port: number, ca?: string) =>
+    Promise.all(Array.from({ length: CLIENTS }, () => download(port, '/0', ca).then(sha256)))
+
+  it.each(['http', 'https'])('share what they read, over %s', async (scheme) => {
+    const authority = scheme === 'https' ? await createTestAuthority() : undefined
+    const blob = together(randomBytes(3 * MIB + 5))
+    await using server = await serve([blob], await authority?.issue(['localhost']))
+    expect(await downloadAll(server.port, authority?.caPem)).toEqual(Array(CLIENTS).fill(blob.digest))
+    expect(blob.readBytes).toBeLessThan(3 * blob.size)
+  })
+
+  it.each([MIB, 10_000])('get exactly their range, if a read returns up to %i bytes', async (maxRead) => {
+    const bytes = randomBytes(MIB)
+    await using server = await serve([together(bytes, maxRead)], undefined, { start: 300_001, end: 900_003 })
+    expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(sha256(bytes.subarray(300_001, 900_003))))
+  })
+
+  it('get nothing that was read before all earlier downloads had ended', async () => {
+    for (let round = 0; round < 2; round++) {
+      const blob = { ...together(randomBytes(MIB)), fileId: 'same' }
+      await using server = await serve([blob])
+      expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(blob.digest))
+      await expect.poll(() => server.written.length).toBe(CLIENTS)
+    }
+  })
+})
+
 describe('with more downloads than buffers', () => {
   const MANY = 60
 
@@ -226,8 +277,9 @@ describe('with more downloads than buffers', () => {
       waiting++
       return origin.promise
     }
-    const arriving: OpenBlob & BodySource = {
-      ...blob,
+    const { fileId: _, ...unfinished } = blob
+    const arriving: BodySource & { size: number } = {
+      ...unfinished,
       whenReadable,
       read: (...call) => whenReadable().then(() => blob.read(...call)),
     }

@@ -70,7 +70,7 @@ class CountingStore extends DiskBlobStore {
       await blob[Symbol.asyncDispose]()
     }
     const read: OpenBlob['read'] = (buffer, position, length) => blob.read(buffer, position, length)
-    return { digest, size: blob.size, read, [Symbol.asyncDispose]: close }
+    return { digest, size: blob.size, fileId: blob.fileId, read, [Symbol.asyncDispose]: close }
   }
 }
 

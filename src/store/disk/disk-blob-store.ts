@@ -65,8 +65,8 @@ export class DiskBlobStore implements BlobStore {
       const handle = await unlessMissing(open(path, 'r'), undefined)
       if (handle === undefined) return undefined
       try {
-        const facts = await handle.stat()
-        if (facts.isFile()) return new DiskOpenBlob(digest, facts.size, { path, handle })
+        const facts = await handle.stat({ bigint: true })
+        if (facts.isFile()) return new DiskOpenBlob(blobStat(digest, facts), { path, handle })
       } catch (error) {
         await handle.close()
         throw error
@@ -166,12 +166,14 @@ function blobStat(digest: string, facts: BigIntStats): BlobStat {
 class DiskOpenBlob implements OpenBlob {
   readonly digest: string
   readonly size: number
+  readonly fileId: string
   readonly #path: string
   #handle: FileHandle | undefined
 
-  constructor(digest: string, size: number, file: { path: string; handle: FileHandle }) {
+  constructor({ digest, size, fingerprint }: BlobStat, file: { path: string; handle: FileHandle }) {
     this.digest = digest
     this.size = size
+    this.fileId = `${digest} ${fingerprint}`
     this.#path = file.path
     this.#handle = file.handle
   }

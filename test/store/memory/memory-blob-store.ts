@@ -42,7 +42,7 @@ export class MemoryBlobStore implements BlobStore {
 
   async open(digest: string): Promise<OpenBlob | undefined> {
     const held = this.#blobs.get(digest)
-    return held && new MemoryOpenBlob(digest, held.bytes)
+    return held && new MemoryOpenBlob(statOf(digest, held), held.bytes)
   }
 
   async read(digest: string): Promise<Buffer | undefined> {
@@ -87,9 +87,11 @@ function statOf(digest: string, { bytes, storedAt, fingerprint }: Held): BlobSta
 class MemoryOpenBlob implements OpenBlob {
   readonly digest: string
   readonly size: number
+  readonly fileId: string
   #bytes: Buffer | undefined
 
-  constructor(digest: string, bytes: Buffer) {
+  constructor({ digest, fingerprint }: BlobStat, bytes: Buffer) {
+    this.fileId = `${digest} ${fingerprint}`
     this.digest = digest
     this.size = bytes.length
     this.#bytes = bytes
