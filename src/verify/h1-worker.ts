@@ -5,7 +5,7 @@ import type { PackageHashes } from './package-h1.ts'
 export interface PackageHasherOptions {
   /** A job that takes longer loses its worker and has no hashes. Default 5 minutes. */
   readonly jobTimeoutMs?: number
-  /** How long a worker without a job stays. Default 100 ms: it takes 10 MB, and nobody waits for its start. */
+  /** How long a worker without a job stays. Default 30 seconds. */
   readonly idleMs?: number
   /** The thread to start; answers each path with its `PackageHashes`. Default `package-h1-worker`. */
   readonly worker?: URL
@@ -31,7 +31,7 @@ export class PackageHasher implements AsyncDisposable {
 
   constructor(options: PackageHasherOptions = {}) {
     this.#jobTimeoutMs = options.jobTimeoutMs ?? 300_000
-    this.#idleMs = options.idleMs ?? 100
+    this.#idleMs = options.idleMs ?? 30_000
     this.#entry = options.worker ?? workerEntry()
   }
 
