@@ -5,9 +5,9 @@ const SERVER_V8_FLAGS = [
   // Optimizing the HTTP parser of undici, which is WebAssembly, takes 12 MB for good and makes no download faster.
   '--no-wasm-dynamic-tiering',
   '--no-wasm-tier-up',
-  '--no-concurrent-array-buffer-sweeping',
   // The young generation is small. On a busy machine, waiting for other threads takes longer than collecting it.
   '--no-parallel-scavenge',
+  '--no-concurrent-array-buffer-sweeping',
 ]
 
 /** Sets these options. Call it after the start: V8 then rejects the precompiled code of Node.js modules that are not loaded yet. */

@@ -12,7 +12,8 @@ const ARCHIVE = 'bench/crowd/1.0.0/linux_amd64/archive.zip'
 const PLATFORMS = Array.from({ length: 40 }, (_, index) => `linux_arch${index}`)
 
 const METHOD = `The most resident memory while TLS clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB at once. Right after a fetch, the process also
-has the code for origins and signatures. Otherwise it is a new one. Clients of one archive share its buffers; those of different ones cannot.`
+has the code for origins and signatures, and the thread for \`h1:\`. Otherwise it is a new one.
+Clients of one archive share its buffers; those of different ones cannot.`
 
 /** How much memory many clients take. */
 export async function measureClients(stage: Stage): Promise<Section> {
