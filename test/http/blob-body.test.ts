@@ -226,6 +226,8 @@ describe('downloads of the same file', () => {
     const bytes = randomBytes(MIB)
     await using server = await serve([together(bytes, maxRead)], undefined, { start: 300_001, end: 900_003 })
     expect(await downloadAll(server.port)).toEqual(Array(CLIENTS).fill(sha256(bytes.subarray(300_001, 900_003))))
+    // A client ignores what follows the announced length.
+    await expect.poll(() => server.written.map(({ sent }) => sent)).toEqual(Array(CLIENTS).fill(600_002))
   })
 
   it('get nothing that was read before all earlier downloads had ended', async () => {

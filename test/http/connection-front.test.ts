@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ConnectionFront } from '../../src/http/connection-front.ts'
 import { sendDocument } from '../../src/http/document-response.ts'
 import { exchangeOf, type HttpEnv } from '../../src/http/exchange.ts'
@@ -120,6 +120,18 @@ async function teach(): Promise<string> {
 }
 
 describe('a request whose bytes are known', () => {
+  it('starts the idle time of its connection again', async () => {
+    await teach()
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] })
+    onTestFinished(() => void vi.useRealTimers())
+    const client = new Client()
+    for (let total = 1; total <= 5; total++) {
+      await client.ask(REQUEST, total)
+      vi.advanceTimersByTime(25_000)
+    }
+    expect(parsed).toBe(0)
+  })
+
   it('is answered without being parsed, with the same bytes as by the app, many times on one connection', async () => {
     const long = await teach()
     expect(long).toContain('HTTP/1.1 200 OK\r\n')
