@@ -121,16 +121,28 @@ test('an incomplete lock file is free after a moment', async () => {
   await using _lock = await acquire()
 })
 
-test.each([2, 8])('of %i starters that find a free lock at the same time, one gets it', async (starters) => {
+test.each([2, 8, 40])('of %i starters that find a free lock at the same time, one gets it', async (starters) => {
   for (let round = 0; round < 5; round += 1) {
     await writeLock({ pid: await pidThatIsGone() })
-    const results = await Promise.allSettled(Array.from({ length: starters }, () => acquire()))
+    // Starters that are a few steps apart are the dangerous ones: one acts on a lock that another has replaced.
+    const start = async (_: unknown, index: number): Promise<FolderLock> => {
+      for (let step = 0; step < index * round; step += 4) await stat(temp.path)
+      return await acquire()
+    }
+    const results = await Promise.allSettled(Array.from({ length: starters }, start))
     const owners = results.filter((result) => result.status === 'fulfilled')
     expect(owners).toHaveLength(1)
     for (const result of results) if (result.status === 'rejected') expect(result.reason).toEqual(refusal)
     await owners[0]?.value[Symbol.asyncDispose]()
     expect(await readdir(temp.path)).toEqual([])
   }
+})
+
+test('a starter that was killed during a takeover does not block the folder', async () => {
+  await writeLock({ pid: await pidThatIsGone() })
+  await writeFile(`${file}.takeover`, '')
+  await using _lock = await acquire()
+  expect(await readdir(temp.path)).toEqual(['lock'])
 })
 
 test('of three processes that find a free lock at the same time, one gets it', async () => {

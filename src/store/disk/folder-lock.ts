@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { open, readFile, rename, rm, stat, utimes } from 'node:fs/promises'
+import { open, readFile, rm, stat, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { MirrorError } from '../../errors.ts'
@@ -19,8 +19,10 @@ const HEARTBEAT_MS = 10_000
 export const SILENT_MS = 45_000
 /** An incomplete lock file is still being written, or its writer was killed. */
 const TORN_MS = 2000
+/** A takeover needs milliseconds. After this time, its process was killed. */
+const TAKEOVER_MS = 5000
 const STEP_MS = 50
-const MAX_ATTEMPTS = 100
+const MAX_ATTEMPTS = 300
 const KINDS = { dataDir: 'data folder', stateDir: 'state folder' } as const
 
 /** Options of `FolderLock`. */
@@ -70,15 +72,12 @@ export class FolderLock implements AsyncDisposable {
     const file = join(options.folder, 'lock')
     const us = await describeThisProcess(randomUUID(), options.folder)
     const text = `${JSON.stringify(us, null, 2)}\n`
-    let contended = false
     for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt += 1) {
-      // Another process that checked the old lock at the same time may have moved ours by mistake, and will put it back.
-      if ((await createLock(file, text)) && contended) await delay(STEP_MS)
+      await createLock(file, text)
       const seen = await readLock(file)
       if (seen?.text === text) return new FolderLock(file, text, options)
-      contended = true
       if (seen === undefined) continue
-      if (await isStale(seen, us, options)) await takeAway(seen, file, options)
+      if (await isStale(seen, us, options)) await deleteIfStale(file, us, options)
       else await delay(STEP_MS)
     }
     const message = `Cannot lock ${KINDS[options.key]} ${options.folder}: other processes are trying at the same time.`
@@ -111,18 +110,12 @@ export class FolderLock implements AsyncDisposable {
   }
 
   async #heartbeat(): Promise<void> {
-    // Checks three times, because a starting process that moved our lock by mistake puts it back.
-    for (let look = 0; look < 3; look += 1) {
-      if (await this.#renew()) return
-      await delay(STEP_MS * 2)
-    }
-    if (this.#ended) return
+    if ((await this.#renew()) || this.#ended) return
     // The file was only deleted, not taken over.
     if (await createLock(this.#file, this.#text)) {
       this.#options.log.warn({ lock: this.#file }, `the lock of the ${this.#kind} was missing; wrote it again`)
       return
     }
-    if (await this.#renew()) return
     this.#end()
     const holder = (await readLock(this.#file))?.text
     this.#options.log.fatal({ lock: this.#file, holder }, `another process has taken the ${this.#kind}`)
@@ -184,21 +177,28 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
   throw new MirrorError('CONFIGURATION', message, { key })
 }
 
-/** Deletes exactly the lock that was read before. If the rename hits a newer lock, that one is put back. */
-async function takeAway(seen: SeenLock, file: string, options: FolderLockOptions): Promise<void> {
-  const aside = `${file}.${randomUUID()}`
-  const moved = await unlessMissing(
-    rename(file, aside).then(() => true),
-    false,
-  )
-  if (!moved) return
-  if ((await readFile(aside, 'utf8')) === seen.text) {
-    await rm(aside, { force: true })
+/**
+ * Deletes the lock if it is still stale. Starters do this one at a time, under a second lock file: otherwise a slow one could
+ * delete the lock that a fast one has just written.
+ */
+async function deleteIfStale(file: string, us: LockHolder, options: FolderLockOptions): Promise<void> {
+  const takeover = `${file}.takeover`
+  // It is empty, so that it also fits on a full disk.
+  if (!(await createLock(takeover, ''))) {
+    const other = await readLock(takeover)
+    if (other !== undefined && Math.abs(other.ageMs) > TAKEOVER_MS) await rm(takeover, { force: true })
+    await delay(STEP_MS)
+    return
+  }
+  try {
+    const seen = await readLock(file)
+    if (seen === undefined || !(await isStale(seen, us, options))) return
+    await rm(file, { force: true })
     options.log.warn(
       { lock: file, holder: seen.text },
       `took over the ${KINDS[options.key]} of a process that no longer runs`,
     )
-  } else {
-    await rename(aside, file)
+  } finally {
+    await rm(takeover, { force: true })
   }
 }
