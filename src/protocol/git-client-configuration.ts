@@ -23,7 +23,10 @@ type GitSettings = Omit<GitClientOptions, 'target'>
 /** How the value of a variable refers to the secret with the token. */
 const SECRET_REFERENCES = { github: GITHUB_SECRET, gitlab: `$${TOKEN_VARIABLE}`, pod: `$(${TOKEN_VARIABLE})` }
 
-/** The lines that make git ask the mirror instead of its hosts: a part of a `.gitconfig`, or environment variables for CI. */
+/**
+ * The lines that make git fetch from the mirror instead of its hosts: a part of a `.gitconfig`, or environment variables for CI.
+ * `insteadOf` would redirect pushes too, so a `pushInsteadOf` maps each prefix to itself.
+ */
 export function formatGitClientConfiguration({ target, ...options }: GitClientOptions): string {
   if (target === 'gitconfig') return formatFile(options)
   const token = options.token && SECRET_REFERENCES[target]
@@ -45,8 +48,9 @@ function formatFile(options: GitSettings): string {
     const lines = replacedPrefixes(host).map((prefix) => `\tinsteadOf = ${prefix}\n`)
     return `[url "${repositoryBase(baseUrl, host)}"]\n${lines.join('')}`
   })
+  const pushes = hosts.flatMap(replacedPrefixes).map((prefix) => `[url "${prefix}"]\n\tpushInsteadOf = ${prefix}\n`)
   const http = listHttpSettings(options).map(([key, value]) => `\t${key} = ${value}\n`)
-  return [...sections, ...(http.length === 0 ? [] : [`[http "${baseUrl}"]\n`, ...http])].join('')
+  return [...sections, ...pushes, ...(http.length === 0 ? [] : [`[http "${baseUrl}"]\n`, ...http])].join('')
 }
 
 /** The configuration as names and values of environment variables. */
@@ -58,6 +62,7 @@ export function listGitVariables(options: GitSettings): [string, string][] {
       prefix,
     ]),
   )
+  for (const prefix of hosts.flatMap(replacedPrefixes)) settings.push([`url.${prefix}.pushInsteadOf`, prefix])
   for (const [key, value] of listHttpSettings(options)) settings.push([`http.${baseUrl}.${key}`, value])
   const pairs = settings.flatMap(([key, value], index): [string, string][] => [
     [`GIT_CONFIG_KEY_${index}`, key],

@@ -17,7 +17,7 @@ const URLS = {
 }
 
 test.each(GIT_TARGETS)(
-  '%s: git asks the mirror for the repositories of its hosts, however they are named',
+  '%s: git asks the mirror for the repositories of its hosts, however they are named, and still pushes to the hosts',
   async (target) => {
     await using folder = await makeTempFolder()
     const file = join(folder.path, 'gitconfig')
@@ -39,6 +39,11 @@ test.each(GIT_TARGETS)(
         },
       }).trim()
     for (const [url, asked] of Object.entries(URLS)) expect(git('ls-remote', '--get-url', url)).toBe(asked)
+    git('init', '--quiet')
+    for (const url of Object.keys(URLS)) {
+      git('config', 'remote.origin.url', url)
+      expect(git('remote', 'get-url', '--push', 'origin')).toBe(url)
+    }
     const trusted = git('config', '--get-urlmatch', 'http.sslCAInfo', 'https://mirror.example/x/git/github.com/a/b')
     expect(trusted).toBe('/path/to/ca-bundle.pem')
   },
