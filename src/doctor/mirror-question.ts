@@ -2,6 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { request as httpRequest, type IncomingHttpHeaders } from 'node:http'
 import { request as httpsRequest } from 'node:https'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
+import { PROBE_HEADER } from '../protocol/probe.ts'
 
 const MAX_BYTES = 8_000_000
 /** A client waits ten seconds for a document. */
@@ -41,7 +42,7 @@ export function askMirror(url: URL, question: Question, signal: AbortSignal): Pr
     method,
     agent: false,
     signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]),
-    headers: { 'user-agent': 'Terraform/1.11.4', 'accept-encoding': 'gzip', ...headers },
+    headers: { 'user-agent': 'Terraform/1.11.4', 'accept-encoding': 'gzip', [PROBE_HEADER]: '1', ...headers },
   }
   const trust = login
     ? {

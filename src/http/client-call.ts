@@ -4,6 +4,7 @@ import { MirrorError } from '../errors.ts'
 import type { Call } from '../mirror/call.ts'
 import { createDeadline } from '../mirror/deadline.ts'
 import { HOPS_HEADER, parseHops } from '../protocol/hops.ts'
+import { PROBE_HEADER } from '../protocol/probe.ts'
 import type { HttpEnv } from './exchange.ts'
 
 /** Clients give up on a document after 10 s; the rest is for the way there and back. */
@@ -14,7 +15,8 @@ const ARCHIVE_WITHIN_MS = 15 * 60_000
 /** The terms of a client's request. @throws MirrorError `MIRROR_LOOP` if the request has passed this mirror before */
 export function callOf(context: Context<HttpEnv>, instanceId: string): Call {
   const hops = parseHops(context.req.header(HOPS_HEADER))
-  if (!hops.includes(instanceId)) return { deadline: createDeadline(ANSWER_WITHIN_MS), hops }
+  const isProbe = context.req.header(PROBE_HEADER) !== undefined
+  if (!hops.includes(instanceId)) return { deadline: createDeadline(ANSWER_WITHIN_MS), hops, isProbe }
   throw new MirrorError(
     'MIRROR_LOOP',
     `mirrors ask each other in a circle: ${[...hops, instanceId].join(' -> ')}; correct the origins of one of them`,

@@ -9,6 +9,8 @@ export interface Call {
   readonly hops: readonly string[]
   /** Fires when the caller loses interest, for example because a job is cancelled. Work that nobody else wants stops then. */
   readonly leaving?: AbortSignal
+  /** The caller only checks the mirror, and installs nothing. */
+  readonly isProbe?: boolean
 }
 
 /**

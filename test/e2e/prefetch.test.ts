@@ -1,5 +1,6 @@
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
+import { askMirror } from '../../src/doctor/mirror-question.ts'
 import { DEFAULT_HOSTS, startOrigin } from '../origin/origin.ts'
 import { createOriginKey } from '../origin/origin-key.ts'
 import type { Publication } from '../origin/release.ts'
@@ -46,6 +47,16 @@ test('a new version is cached for the used platform before anybody asks, and its
   for (let i = 0; i < 2; i++) expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
   expect(await stage.figures()).toEqual({ fetched: 1, used: 1, unusedBytes: 0 })
   expect(await stage.mirror.metrics()).toContain('\nterramirror_prefetch_used_total 1\n')
+})
+
+test('a download by doctor does not count as a use', async ({ signal }) => {
+  await using stage = await openStage()
+  await stage.publish('1.1.0')
+  await stage.cachedAfterCheck()
+  const url = new URL(stage.mirror.archivePath(PROVIDER, '1.1.0', LINUX), stage.mirror.url)
+  expect((await askMirror(url, {}, signal)).status).toBe(200)
+  expect((await askMirror(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
+  expect(await stage.figures()).toMatchObject({ fetched: 1, used: 0 })
 })
 
 test('after an outage, the newest release of the used major version and the newest of all are fetched', async () => {

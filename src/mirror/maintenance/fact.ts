@@ -51,6 +51,7 @@ function verdictOf(error: MirrorError): Fact['verdict'] {
 /** For people: `3 minutes ago`. A time in the future counts as now. */
 export function ago(at: number, now: number): string {
   const seconds = Math.max(0, Math.round((now - at) / 1_000))
+  if (seconds === 1) return '1 second ago'
   if (seconds < 120) return `${seconds} seconds ago`
   if (seconds < 7_200) return `${Math.round(seconds / 60)} minutes ago`
   if (seconds < 172_800) return `${Math.round(seconds / 3_600)} hours ago`

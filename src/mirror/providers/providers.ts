@@ -135,7 +135,7 @@ export class Providers {
   /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */
   async openArchive(view: View, id: PackageId, call: Call): Promise<Answer<OpenBlob>> {
     const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, call))
-    this.#parts.usage.touch(formatPackageName(id))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return answer
   }
 
@@ -147,7 +147,7 @@ export class Providers {
     options: { sized: boolean },
   ): Promise<Answer<OpenBlob | ArrivingArchive>> {
     const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.follow(id, call, options))
-    this.#parts.usage.touch(formatPackageName(id))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return answer
   }
 

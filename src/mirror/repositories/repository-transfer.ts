@@ -43,7 +43,7 @@ export async function importRepository(
   const more = others.length === 0 ? '' : ` (and ${others.length} more)`
   const message =
     `the release tag ${tag} was first seen at ${cached}, but this export has it at ${offered}${more}. ` +
-    'Everything else was imported. To accept the change, purge the repository with --forget and import it again'
+    'Its branches and other tags were imported. To accept the change, purge the repository with --forget and import it again'
   const fields = { address: formatRepositoryAddress(address), version: tag, filename: tag, held: cached, offered }
   throw new MirrorError('RELEASE_CHANGED', message, fields)
 }

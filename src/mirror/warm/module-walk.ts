@@ -109,7 +109,8 @@ export class ModuleWalk {
   async #visitRepository(tree: WalkingTree, call: GitCall): Promise<Step[]> {
     const { repositories } = this.#parts
     if (!repositories?.isAllowed(call.address)) {
-      this.#work.refuse(call.source, notMirrored('a git repository, which clients fetch themselves'))
+      const why = repositories ? 'which no `include` of the section `git` names' : 'which clients fetch themselves'
+      this.#work.refuse(call.source, notMirrored(`a git repository, ${why}`))
       return []
     }
     const place = nameOf(call)
