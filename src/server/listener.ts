@@ -3,6 +3,7 @@ import { createServer as createHttpsServer, type Server as HttpsServer } from 'n
 import type { ListenOptions, Socket } from 'node:net'
 import { MirrorError } from '../errors.ts'
 import type { TlsIdentity } from '../tls/tls-identity.ts'
+import { oneAtATime } from './pipelining.ts'
 import { claimSocket } from './unix-socket.ts'
 
 /** A connection without any traffic is closed after this time. */
@@ -46,7 +47,8 @@ export interface Listener {
  * @throws MirrorError `CONFIGURATION`
  */
 export async function openListener(options: ListenerOptions): Promise<Listener> {
-  const { address, key, identity, handle, accept, takesUploads = false, onHandshakeFailure } = options
+  const { address, key, identity, accept, takesUploads = false, onHandshakeFailure } = options
+  const handle = oneAtATime(options.handle)
   const http = {
     keepAliveTimeout: KEEP_ALIVE_MS,
     optimizeEmptyRequests: true,

@@ -1,5 +1,7 @@
 import { once } from 'node:events'
+import type { RequestListener } from 'node:http'
 import { connect, type Socket } from 'node:net'
+import { text } from 'node:stream/consumers'
 import { expect, test } from 'vitest'
 import { openListener } from '../../src/server/listener.ts'
 
@@ -39,3 +41,32 @@ test.skipIf(process.platform !== 'linux')(
     }
   },
 )
+
+/** A client that has sent `count` requests at once. */
+async function pipeline(count: number, handle: RequestListener) {
+  const listener = await openListener({
+    address: { host: '127.0.0.1', port: 0 },
+    key: 'listen',
+    identity: undefined,
+    handle,
+    onHandshakeFailure: () => undefined,
+  })
+  const socket = connect(listener.port, '127.0.0.1').on('error', () => undefined)
+  const head = 'GET / HTTP/1.1\r\nHost: mirror\r\n'
+  socket.write(`${`${head}\r\n`.repeat(count - 1)}${head}Connection: close\r\n\r\n`)
+  return { socket, [Symbol.asyncDispose]: () => listener.close(0) }
+}
+
+test('pipelined requests are all answered, one at a time', async () => {
+  let running = 0
+  await using client = await pipeline(500, (_, outgoing) => {
+    running++
+    setImmediate(() => outgoing.end(`<${running--}>`))
+  })
+  expect((await text(client.socket)).match(/<\d+>/g)).toEqual(Array(500).fill('<1>'))
+})
+
+test('a connection with too many waiting requests is closed', async () => {
+  await using client = await pipeline(2_000, () => undefined)
+  await expect.poll(() => client.socket.resume().destroyed).toBe(true)
+})
