@@ -3,7 +3,7 @@ import { formatReleaseName } from '../mirror/item-name.ts'
 import { ArrivingArchive } from '../mirror/providers/archive-progress.ts'
 import { headArchive, sendArchive, sendArrivingArchive, wantsWhole } from './archive-response.ts'
 import { viewOf } from './caller.ts'
-import { callOf } from './client-call.ts'
+import { callOf, waitInSilence } from './client-call.ts'
 import { isOpenTofu } from './client-program.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
 import { type ProviderRouteParts, packageIdOf } from './provider-request.ts'
@@ -13,16 +13,18 @@ export async function answerPackageArchive(
   context: Context<HttpEnv>,
   { providers, instanceId, delivery }: ProviderRouteParts,
 ): Promise<Response> {
-  exchangeOf(context.env.incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
+  const { incoming } = context.env
+  exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
   const id = packageIdOf(context)
   const view = viewOf(context, formatReleaseName(id))
   const call = callOf(context, instanceId)
   const rules = { trustsBareRanges: delivery === 'verified' }
   if (context.req.method === 'HEAD') return headArchive(context, await providers.describeArchive(view, id, call), rules)
-  if (!wantsWhole(context)) return sendArchive(context, await providers.openArchive(view, id, call), rules)
+  if (!wantsWhole(context))
+    return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), rules)
   // To a client of HTTP/1.0 an answer without a length ends where the connection does, well or badly.
-  const sized = context.env.incoming.httpVersion === '1.0'
-  const { value, ...answer } = await providers.followArchive(view, id, call, { sized })
+  const sized = incoming.httpVersion === '1.0'
+  const { value, ...answer } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
   if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...answer, value })
   return sendArchive(context, { ...answer, value }, rules)
 }
