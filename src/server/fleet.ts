@@ -71,6 +71,8 @@ export function createFleet(
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemId) =>
       id.kind === 'package' ? archives.publish(id) : store.waits.patiently(() => moduleSync.exchange(id)),
+    isPurged: async (id: ItemId) =>
+      id.kind === 'package' ? await releaseSync.isPurged(id) : (await moduleSync.read(id))?.purged === true,
     signAgain: (signal: AbortSignal) => signAgain(store, signal),
     /** Copies a line of the audit log to the bucket, in the background. */
     audit: (line: object) => addAuditLine(store, { ...line, replica }),

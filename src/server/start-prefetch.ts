@@ -2,6 +2,7 @@ import type { Config } from '../config/schema.ts'
 import type { PrefetchFigures } from '../mirror/inventory/statistics.ts'
 import { AllowedSource } from '../mirror/prefetch/allowed-source.ts'
 import { Prefetch } from '../mirror/prefetch/prefetch.ts'
+import { PrefetchShare } from '../mirror/prefetch/prefetch-share.ts'
 import { PrefetchedItems } from '../mirror/prefetch/prefetched-items.ts'
 import type { Access } from './access.ts'
 import type { UseCaseParts } from './shared-parts.ts'
@@ -20,19 +21,15 @@ export async function startPrefetch(
   parts: Omit<UseCaseParts, 'upstreams'> & { readonly useCases: UseCases; readonly access: Access },
 ): Promise<RunningPrefetch> {
   const { config, useCases, access, state, pins, metrics, shutdown, now, log } = parts
-  const prefetched = await PrefetchedItems.load({ ...useCases, records: state.records })
+  const prefetched = await PrefetchedItems.load({ ...useCases, records: state.records, now })
   const views = () => [...policiesInUse(config)].flatMap((name) => access.views.get(name) ?? [])
+  const maxBytes = ((config.archives.maxSize ?? Number.POSITIVE_INFINITY) * maxPercent) / 100
+  const common = { ...useCases, usedWithinMs: usedWithin, prefetched, shutdown, now, log }
   const prefetch = new Prefetch({
-    ...useCases,
-    usedWithinMs: usedWithin,
+    ...common,
     everyMs: every,
-    maxBytes: ((config.archives.maxSize ?? Number.POSITIVE_INFINITY) * maxPercent) / 100,
-    source: new AllowedSource({ ...useCases, views, shutdown }),
-    prefetched,
-    pins,
-    shutdown,
-    now,
-    log,
+    share: new PrefetchShare({ ...common, maxBytes, pins }),
+    source: new AllowedSource({ ...common, views }),
   })
   metrics.onRead(() => metrics.prefetch.show(prefetched.figures()))
   return { figures: () => prefetched.figures(), stopped: prefetch.run() }

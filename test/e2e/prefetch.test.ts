@@ -1,6 +1,8 @@
+import { mkdir, writeFile } from 'node:fs/promises'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
 import { askMirror } from '../../src/doctor/mirror-question.ts'
+import { operate } from '../fleet/fleet-client.ts'
 import { DEFAULT_HOSTS, startOrigin } from '../origin/origin.ts'
 import { createOriginKey } from '../origin/origin-key.ts'
 import type { Publication } from '../origin/release.ts'
@@ -12,6 +14,7 @@ import { TestClock } from './test-clock.ts'
 
 const PROVIDER = 'acme/widget'
 const LINUX = 'linux_amd64'
+const PURGE = `DELETE /packages/${DEFAULT_HOSTS[0]}/${PROVIDER}`
 const DAY = 86_400_000
 
 /** A mirror that checks all the time, and from which a client has installed version 1.0.0, of 400 kB. */
@@ -66,6 +69,34 @@ test('after an outage, the newest release of the used major version and the newe
   expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
   outage.clear()
   expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.10.0', '3.0.0'])
+})
+
+test('the newest release that has the used platform is fetched', async () => {
+  await using stage = await openStage()
+  await stage.publish('1.2.0', { platforms: ['darwin_arm64'] })
+  await stage.publish('1.1.0')
+  expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+})
+
+test('an origin whose list takes 9 seconds is prefetched from', async () => {
+  await using stage = await openStage(() => ({ prefetch: { every: '2s' } }))
+  stage.origin.fault({ kind: 'versions' }, { delayMs: 9000 })
+  await stage.publish('1.1.0')
+  await expect.poll(stage.figures, { timeout: 40_000 }).toMatchObject({ fetched: 1 })
+})
+
+test('a prefetch that was cached just before a crash is counted once', async () => {
+  await using stage = await openStage(() => ({ prefetch: { every: '1h' } }))
+  await stage.publish('1.1.0')
+  await stage.install('1.1.0')
+  const running = `${DEFAULT_HOSTS[0]}/${PROVIDER} 1.1.0 ${LINUX}`
+  const state = JSON.stringify({ format: 1, fetched: 0, used: 0, unused: [], running })
+  await mkdir(`${stage.mirror.dataDir}/state/records`, { recursive: true })
+  await writeFile(`${stage.mirror.dataDir}/state/records/prefetch.json`, state)
+  await stage.mirror.reload({ prefetch: { every: '100ms' } })
+  await stage.mirror.restart()
+  await stage.cachedAfterCheck()
+  expect(await stage.figures()).toMatchObject({ fetched: 1 })
 })
 
 test('a falsified archive is not cached, and does not stop the others', async () => {
@@ -140,6 +171,106 @@ describe('the share of archives.maxSize', () => {
     await stage.cachedAfterCheck()
     expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
     expect(stage.origin.count('archive')).toBe(2)
+  })
+
+  test('a release with a bad signature does not cost the good prefetched one', async () => {
+    await using stage = await openStage(roomForOne)
+    await stage.publish('1.1.0')
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+    stage.origin.fault({ kind: 'signature', version: '1.2.0' }, { wrongBytes: true })
+    await stage.publish('1.2.0')
+    await stage.cachedAfterCheck()
+    stage.origin.withdraw(PROVIDER, '1.2.0')
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  })
+
+  test('a hidden release does not replace the one that clients may install', async () => {
+    await using stage = await openStage(() => ({ ...roomForOne(), policy: { minimumAge: '3d' } }))
+    await stage.publish('1.1.0')
+    await stage.cachedAfterCheck()
+    stage.clock.advance(4 * DAY)
+    await stage.publish('1.2.0')
+    await stage.cachedAfterCheck()
+    expect((await stage.install('1.2.0')).status).toBe(404)
+    expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+  })
+
+  test('a prefetch that is too large for the share evicts nothing that clients use', async () => {
+    await using stage = await openStage(() => ({ archives: { maxSize: '20MB' } }))
+    for (const version of ['0.1.0', '0.2.0', '0.3.0', '0.4.0']) {
+      await stage.publish(version, { archiveBytes: 3e6, provider: 'acme/other' })
+      stage.clock.advance(600_000)
+      expect((await stage.mirror.archive('acme/other', version, LINUX)).status).toBe(200)
+    }
+    await stage.install('1.0.0')
+    stage.clock.advance(DAY)
+    const before = await stage.cachedAfterCheck()
+    await stage.publish('1.1.0', { archiveBytes: 15e6 })
+    expect(await stage.cachedAfterCheck()).toEqual(before)
+  })
+
+  test('a smaller share holds after a restart', async () => {
+    await using stage = await openStage()
+    for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
+    await stage.cachedAfterCheck()
+    await stage.mirror.reload(roomForOne())
+    await stage.mirror.restart()
+    await stage.cachedAfterCheck()
+    expect((await stage.figures()).unusedBytes).toBeLessThan(630_000)
+  })
+
+  test('an evicted version comes back if its successor is withdrawn', async () => {
+    await using stage = await openStage(roomForOne)
+    await stage.publish('1.1.0')
+    await stage.cachedAfterCheck()
+    stage.origin.fault({ kind: 'archive', version: '1.2.0' }, { wrongBytes: true })
+    await stage.publish('1.2.0')
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
+    stage.origin.withdraw(PROVIDER, '1.2.0')
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  })
+
+  test('does not limit a client that joins the download', async () => {
+    await using stage = await openStage(roomForOne)
+    const slow = stage.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 1_000 })
+    const { size } = (await stage.publish('1.1.0', { archiveBytes: 900_000 })).package(LINUX).body
+    await expect.poll(() => slow.struck).toBe(1)
+    expect((await stage.install('1.1.0')).body).toHaveLength(size)
+  })
+})
+
+describe('purges', () => {
+  test('a purged version that a client had used stays away, also after a restart, until usedWithin has passed', async () => {
+    await using stage = await openStage()
+    await stage.publish('1.1.0')
+    await stage.install('1.1.0')
+    await stage.cachedAfterCheck()
+    await operate(stage.mirror, `${PURGE}/1.1.0?forget=true`)
+    await stage.mirror.restart()
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0'])
+    stage.clock.advance(31 * DAY)
+    await stage.install('1.0.0')
+    expect(await stage.cachedAfterCheck()).toEqual(['1.0.0', '1.1.0'])
+  })
+
+  test('no download starts for a provider that was purged during a check', async () => {
+    await using stage = await openStage()
+    const outage = stage.origin.fault({ kind: 'versions' }, { status: 503 })
+    const slow = stage.origin.fault({ kind: 'archive', version: '1.1.0' }, { delayMs: 3_000 })
+    for (const version of ['1.1.0', '2.0.0']) await stage.publish(version)
+    outage.clear()
+    await expect.poll(() => slow.struck).toBe(1)
+    await operate(stage.mirror, `${PURGE}?forget=true`)
+    expect(await stage.cachedAfterCheck()).not.toContain('2.0.0')
+  })
+
+  test('a use counts even if the item is removed before the next check', async () => {
+    await using stage = await openStage(() => ({ prefetch: { every: '2s' } }))
+    await stage.publish('1.1.0')
+    await stage.cachedAfterCheck()
+    expect((await stage.install('1.1.0')).headers['terramirror-cache']).toBe('hit')
+    await operate(stage.mirror, `${PURGE}/1.1.0`)
+    expect(await stage.figures()).toMatchObject({ used: 1 })
   })
 })
 

@@ -58,6 +58,12 @@ export class ReleaseSync implements ChangeFollower {
     return this.#stored.get(formatReleaseName(id)) ?? []
   }
 
+  /** True if an operator has purged a package, and no replica has fetched it since. */
+  async isPurged(id: PackageId): Promise<boolean> {
+    const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedRelease)
+    return shared?.release === null || shared?.archives[formatPlatform(id.platform)]?.state === 'purged'
+  }
+
   /** Takes what the bucket has. True if it has a release. */
   async pull(id: ReleaseId): Promise<boolean> {
     const shared = await this.#update(id, async () => undefined)

@@ -45,6 +45,8 @@ const NEVER: Use = { lastUsedAt: undefined, hits: 0 }
  * failed write is logged once and tried again.
  */
 export class Usage implements UseObserver {
+  /** Called with each item that is not cached any more, before its use is forgotten. */
+  readonly forgetListeners = new Set<(name: string) => void>()
   readonly #parts: UsageParts
   readonly #entries = new Map<string, Entry>()
   readonly #changed = new Set<string>()
@@ -110,6 +112,7 @@ export class Usage implements UseObserver {
 
   /** Deletes the entry of an item that is not cached any more. */
   forget(name: string): void {
+    for (const listener of this.forgetListeners) listener(name)
     if (!this.#entries.delete(name) && this.#loaded) return
     this.#changed.delete(name)
     this.#forgotten.add(name)

@@ -1,7 +1,7 @@
 import type { Objection } from '../../policy/policy.ts'
 import type { ItemAddress } from '../../protocol/item-address.ts'
 import type { Version } from '../../protocol/version.ts'
-import type { ItemId } from '../item-name.ts'
+import type { ItemId, PackageId } from '../item-name.ts'
 import type { ModuleArchives } from '../modules/module-archives.ts'
 import type { ModuleLists } from '../modules/module-lists.ts'
 import type { Archives } from '../providers/archives.ts'
@@ -9,9 +9,11 @@ import type { ProviderLists } from '../providers/provider-lists.ts'
 import type { View } from '../view.ts'
 import type { PolicyFilter } from '../visibility/policy-filter.ts'
 import { originCall } from '../warm/origin-call.ts'
-import type { PrefetchSource } from './prefetch.ts'
-import { addressOf } from './watch-list.ts'
+import type { Fetched, PrefetchSource } from './prefetch.ts'
+import { addressOf, type ListedVersion } from './watch-list.ts'
 
+/** No client waits, so a slow origin gets more time than clients give it. */
+const DOCUMENT_MS = 120_000
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 
@@ -25,6 +27,8 @@ export interface AllowedSourceParts {
   readonly archives: Archives
   readonly moduleLists: ModuleLists
   readonly moduleArchives: ModuleArchives
+  /** Undefined without other replicas. */
+  readonly fleet: { isPurged(id: ItemId): Promise<boolean> } | undefined
   readonly shutdown: AbortSignal
 }
 
@@ -36,31 +40,59 @@ export class AllowedSource implements PrefetchSource {
     this.#parts = parts
   }
 
-  async versions(item: ItemAddress): Promise<readonly Version[]> {
+  async versions(item: ItemAddress): Promise<readonly ListedVersion[]> {
     const { providerLists, moduleLists, shutdown } = this.#parts
     if (this.#viewsOf(item).length === 0) return []
-    const call = originCall(shutdown)
-    const list = await (item.kind === 'provider'
+    const call = originCall(shutdown, DOCUMENT_MS)
+    const { versions } = await (item.kind === 'provider'
       ? providerLists.fetch(item.address, call)
       : moduleLists.fetch(item.address, call))
-    const listed = list.versions.map(({ version }) => version)
-    return await this.#allowed(item, listed)
+    return await this.#allowed(item, versions)
   }
 
-  async fetch(id: ItemId): Promise<boolean> {
-    const { archives, moduleArchives, shutdown } = this.#parts
+  async approve(id: ItemId): Promise<boolean> {
+    const { archives, fleet, shutdown } = this.#parts
+    if (await fleet?.isPurged(id)) return false
     // This records the release, without which policies cannot judge its signer.
-    if (id.kind === 'package') await archives.getDigest(id, originCall(shutdown))
-    if ((await this.#allowed(addressOf(id), [id.version])).length === 0) return false
-    const { outcome } = await (id.kind === 'package'
-      ? archives.get(id, { call: originCall(shutdown) })
-      : moduleArchives.get(id, originCall(shutdown, MODULE_MS)))
-    return outcome === 'miss'
+    if (id.kind === 'package') await archives.getDigest(id, originCall(shutdown, DOCUMENT_MS))
+    return (await this.#allowed(addressOf(id), [id])).length > 0
   }
 
-  async #allowed(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
+  async fetch(id: ItemId, maxBytes: number): Promise<Fetched> {
+    const { moduleArchives, shutdown } = this.#parts
+    if (id.kind === 'package') return await this.#fetchPackage(id, maxBytes)
+    return await moduleArchives.get(id, originCall(shutdown, MODULE_MS))
+  }
+
+  /** Leaving ends the download only if no client has joined it. */
+  async #fetchPackage(id: PackageId, maxBytes: number): Promise<Fetched> {
+    const { archives, shutdown } = this.#parts
+    const tooLarge = new AbortController()
+    const call = originCall(AbortSignal.any([shutdown, tooLarge.signal]))
+    let bytes = 0
+    const onSize = (size: number): void => {
+      bytes = size
+      if (size > maxBytes) tooLarge.abort()
+    }
+    try {
+      return await archives.get(id, { call, onSize })
+    } catch (error) {
+      if (!tooLarge.signal.aborted) throw error
+      return { outcome: 'too large', bytes }
+    }
+  }
+
+  async #allowed(
+    item: ItemAddress,
+    listed: readonly { version: Version; platforms?: ListedVersion['platforms'] }[],
+  ): Promise<ListedVersion[]> {
+    const versions = listed.map(({ version }) => version)
     const verdicts = await Promise.all(this.#viewsOf(item).map(({ filter }) => filter?.judgeVersions(item, versions)))
-    return versions.filter((version) => verdicts.some((objections) => !objections?.get(version)?.some(forbids)))
+    return listed.flatMap(({ version, platforms = [] }) => {
+      const allObject = (counts: (objection: Objection) => boolean): boolean =>
+        verdicts.every((objections) => objections?.get(version)?.some(counts))
+      return allObject(forbids) ? [] : { version, platforms, isWaiting: allObject(({ enforced }) => enforced) }
+    })
   }
 
   #viewsOf(item: ItemAddress): JudgingView[] {

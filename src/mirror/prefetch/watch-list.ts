@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { formatItemAddress, type ItemAddress } from '../../protocol/item-address.ts'
-import { formatPlatform } from '../../protocol/platform.ts'
+import { formatPlatform, type Platform } from '../../protocol/platform.ts'
 import { compareVersions, isPrerelease, sortVersions, type Version } from '../../protocol/version.ts'
 import type { CachedItem } from '../inventory/cached-item.ts'
 import { type ItemId, parseItemName } from '../item-name.ts'
@@ -22,6 +22,15 @@ export interface Watched {
   readonly used: readonly UsedItem[]
 }
 
+/** A version that an origin lists and a policy allows. */
+export interface ListedVersion {
+  readonly version: Version
+  /** Empty for modules, and if the origin does not say. */
+  readonly platforms: readonly Platform[]
+  /** Nobody may install it yet, because of its minimum age. */
+  readonly isWaiting: boolean
+}
+
 /** Groups used items by their provider or module, and keeps their order. */
 export async function watchList(items: readonly CachedItem[]): Promise<Watched[]> {
   const watched = new Map<string, { item: ItemAddress; newest: Map<string, UsedItem> }>()
@@ -38,11 +47,28 @@ export async function watchList(items: readonly CachedItem[]): Promise<Watched[]
   return Array.from(watched.values(), ({ item, newest }) => ({ item, used: [...newest.values()] }))
 }
 
-/** What users of a version upgrade to: the newest release of its major version, and the newest of all. No pre-releases. */
-export function likelyUpgrades(used: Version, versions: readonly Version[]): Version[] {
-  const newer = sortVersions(versions.filter((each) => !isPrerelease(each) && compareVersions(each, used) > 0))
-  const upgrades = new Set([newer.findLast((each) => majorOf(each) === majorOf(used)), newer.at(-1)])
-  return [...upgrades].filter((each) => each !== undefined)
+/**
+ * What users of an item upgrade to: the newest release of its major version, and the newest of all. First come those that they
+ * can install today, then those that still wait. No pre-releases.
+ */
+export function likelyUpgrades(used: ItemId, listed: readonly ListedVersion[]): ItemId[] {
+  const newer = listed.filter(
+    (each) =>
+      !isPrerelease(each.version) && compareVersions(each.version, used.version) > 0 && hasPlatformOf(used, each),
+  )
+  const upgrades = [newer.filter(({ isWaiting }) => !isWaiting), newer].flatMap((choices) => {
+    const sorted = sortVersions(choices.map(({ version }) => version))
+    return [sorted.findLast((each) => majorOf(each) === majorOf(used.version)), sorted.at(-1)]
+  })
+  return [...new Set(upgrades)].flatMap((version) => (version === undefined ? [] : { ...used, version }))
+}
+
+function hasPlatformOf(id: ItemId, { platforms }: ListedVersion): boolean {
+  return (
+    id.kind === 'module' ||
+    platforms.length === 0 ||
+    platforms.map(formatPlatform).includes(formatPlatform(id.platform))
+  )
 }
 
 /** True if `id` is a newer version of the same series. */

@@ -21,6 +21,8 @@ export interface ArchiveDownload {
   readonly open: () => Promise<ArchiveStream>
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
   readonly progress: ArchiveProgress
+  /** Ends the download with its reason. */
+  readonly signal?: AbortSignal
   /** Called once before the first byte is written, with the size if it is known. */
   readonly onOpen?: (incoming: IncomingBlob, size: number | undefined) => void
 }
@@ -67,6 +69,8 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
     begin()
     let expected: number | undefined
     for await (const piece of archive) {
+      for (const listener of progress.sizeListeners) listener(archive.size ?? incoming.size)
+      wanted.signal?.throwIfAborted()
       // Inside the loop, so that a refusal closes the answer of the origin.
       if (archive.size !== undefined && archive.size !== expected) await incoming.expect(archive.size)
       expected = archive.size

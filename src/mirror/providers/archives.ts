@@ -35,6 +35,8 @@ export interface ArchiveRequest {
   readonly call: Call
   /** Called several times a second while it is downloaded. */
   readonly onProgress?: (arrived: Arrived) => void
+  /** Called with the least size that it will have, early enough to leave before anything is evicted for it. */
+  readonly onSize?: (bytes: number) => void
   /** In a fleet, also waits until the bucket has it. */
   readonly publish?: boolean
 }
@@ -100,11 +102,15 @@ export class Archives {
    * Makes sure that an archive is cached, without opening it; returns its record. Ends when `call.leaving` fires.
    * @throws MirrorError as `open`; the reason of `call.leaving`
    */
-  async get(id: PackageId, { call, onProgress, publish = false }: ArchiveRequest): Promise<Answer<ArchiveRecord>> {
+  async get(
+    id: PackageId,
+    { call, onProgress, onSize, publish = false }: ArchiveRequest,
+  ): Promise<Answer<ArchiveRecord>> {
     const finish = (answer: Answer<ArchiveRecord>) => (publish ? this.#shared(id, answer, call) : answer)
     const cached = await this.find(id)
     if (cached !== undefined) return await finish({ value: cached, outcome: 'hit' })
     const flight = this.#fetch(id, call)
+    if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
     try {
       const value = await untilAborted(flight.done, call.leaving)
