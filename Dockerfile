@@ -34,7 +34,8 @@ LABEL org.opencontainers.image.title="Terramirror" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}"
-ENV NODE_ENV=production
+# Without the limit, each new thread leaves memory behind in another arena of glibc.
+ENV NODE_ENV=production MALLOC_ARENA_MAX=2
 # Any other user works too, if its group is 0: the data folder is open to that group.
 USER 65532:0
 WORKDIR /etc/terramirror

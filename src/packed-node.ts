@@ -4,6 +4,7 @@ import { createRequire } from 'node:module'
 const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP']
 /** As `npm start` has it: less memory, as fast. */
 const FLAGS = ['--max-semi-space-size=2']
+const VARIABLES = { MALLOC_ARENA_MAX: '2' }
 
 /**
  * Runs this program again with the Node.js that npm installs with it, for machines whose own is too old. The other
@@ -14,7 +15,8 @@ export function restartWithPackedNode(): boolean {
   const node = findPackedNode()
   if (node === undefined) return false
   const [, file = '', ...args] = process.argv
-  const child = spawn(node, [...FLAGS, file, ...args], { stdio: ['inherit', 'inherit', 'inherit', 'ipc'] })
+  const env = { ...VARIABLES, ...process.env }
+  const child = spawn(node, [...FLAGS, file, ...args], { env, stdio: ['inherit', 'inherit', 'inherit', 'ipc'] })
   for (const signal of FORWARDED) process.on(signal, () => child.kill(signal))
   child.on('error', (error) => {
     process.stderr.write(`terramirror: cannot start ${node}: ${error.message}\n`)

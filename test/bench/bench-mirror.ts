@@ -54,9 +54,10 @@ export interface BenchMirror extends AsyncDisposable {
 /** The command of `npm start`, or the same with another program. */
 function startCommand(main?: string): [string, ...string[]] {
   const { scripts } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { scripts: { start: string } }
-  const [node, ...args] = scripts.start.replace(/^exec /, '').split(' ')
+  const [variables = '', command = ''] = scripts.start.split(' exec ')
+  const [node, ...args] = command.split(' ')
   if (node !== 'node') throw new Error(`npm start does not start node: ${scripts.start}`)
-  return [process.execPath, ...args.map((arg) => (main !== undefined && arg.endsWith('.js') ? main : arg))]
+  return ['env', ...variables.split(' '), process.execPath, ...args.map((arg) => (main !== undefined && arg.endsWith('.js') ? main : arg))]
 }
 
 function originSettings(origin: OriginPorts, { slow, plainOrigin }: MirrorSettings, caFile: string): object {
@@ -88,10 +89,9 @@ export async function startBenchMirror(parts: {
   }
   await writeFile(configFile, stringify(config))
   const logFile = join(folder, 'log')
-  const [node, ...args] = startCommand(settings.main)
   const startedAt = performance.now()
   const service = new Service({
-    command: [node, ...args, '--config', configFile],
+    command: [...startCommand(settings.main), '--config', configFile],
     logFile,
     cwd: ROOT,
     env: { PATH: process.env.PATH, ...settings.env },

@@ -51,9 +51,10 @@ describe('the Dockerfile', () => {
     expect(only('HEALTHCHECK')).toMatch(/^CMD \["node", "\/app\/dist\/terramirror\.js", "healthcheck"\]$/)
   })
 
-  test('has the memory flag of npm start', () => {
+  test('has the memory settings of npm start', () => {
     const { scripts } = JSON.parse(readFileSync(join(PROJECT, 'package.json'), 'utf8'))
     expect(scripts.start).toContain(JSON.parse(only('ENTRYPOINT')).slice(3, 5).join(' '))
+    expect(only('ENV').split(' ')).toContain(scripts.start.split(' ')[0])
   })
 
   test('says what it is in OCI labels, with the version and revision that it was built from', () => {
