@@ -9,6 +9,7 @@ import { type HotDocuments, keyOf } from './hot-documents.ts'
 import { type Accepted, acceptedBy } from './rendered-document.ts'
 import { nextRequestId } from './request-id.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
+import { WriteBatch } from './write-batch.ts'
 
 /** A request whose exact bytes were seen before. */
 interface Known extends Accepted {
@@ -40,6 +41,7 @@ export class ConnectionFront {
   readonly #gate: () => Gate
   readonly #proxies: () => TrustedProxies
   readonly #idleMs: number
+  readonly #writes = new WriteBatch()
   readonly #known = new LRUCache<string, Known>({ maxSize: MAX_BYTES })
   /** The bytes with which each connection was handed over, until Node has parsed them. */
   readonly #handedOver = new WeakMap<Socket, string>()
@@ -56,12 +58,15 @@ export class ConnectionFront {
   accept(socket: Socket, handOver: () => void): void {
     const end = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(this.#idleMs / 1_000)}${HEAD_END}`
     const peer = socket.remoteAddress
+    let lastAnswerBytes = 0
     const onData = (bytes: Buffer): void => {
       const text = bytes.toString('latin1')
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
       const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
-      const form = isAllowed && socket.writableLength === 0 ? this.#documents.find(known.key, known) : undefined
+      // TLS reports the end of a write only in the next turn, so the last answer may still count as unsent.
+      const isReading = socket.writableLength <= lastAnswerBytes && !this.#writes.has(socket)
+      const form = isAllowed && isReading ? this.#documents.find(known.key, known) : undefined
       if (known === undefined || form === undefined) {
         leave()
         if (isWholeRequest(text)) this.#handedOver.set(socket, text)
@@ -73,15 +78,21 @@ export class ConnectionFront {
       }
       idle.refresh()
       const id = nextRequestId()
-      socket.write(`${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`, 'latin1')
+      const answer = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
+      lastAnswerBytes = answer.length
+      this.#writes.add(socket, answer)
       form.tally(id, this.#proxies().clientOf(peer, known.headers))
     }
-    const onEnd = (): void => void socket.end()
+    const onEnd = (): void => {
+      this.#writes.flush()
+      socket.end()
+    }
     const onTrouble = (): void => void socket.destroy()
     // The socket's own timeout would be refreshed three times for each request.
     const idle = setTimeout(onTrouble, this.#idleMs + GRACE_MS).unref()
     const onClose = (): void => clearTimeout(idle)
     const leave = (): void => {
+      this.#writes.flush()
       socket.off('data', onData).off('end', onEnd).off('error', onTrouble).off('close', onClose)
       clearTimeout(idle)
     }

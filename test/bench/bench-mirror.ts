@@ -57,7 +57,12 @@ function startCommand(main?: string): [string, ...string[]] {
   const [variables = '', command = ''] = scripts.start.split(' exec ')
   const [node, ...args] = command.split(' ')
   if (node !== 'node') throw new Error(`npm start does not start node: ${scripts.start}`)
-  return ['env', ...variables.split(' '), process.execPath, ...args.map((arg) => (main !== undefined && arg.endsWith('.js') ? main : arg))]
+  return [
+    'env',
+    ...variables.split(' '),
+    process.execPath,
+    ...args.map((arg) => (main !== undefined && arg.endsWith('.js') ? main : arg)),
+  ]
 }
 
 function originSettings(origin: OriginPorts, { slow, plainOrigin }: MirrorSettings, caFile: string): object {

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
-import { setTimeout as sleep } from 'node:timers/promises'
+import { Duplex } from 'node:stream'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import { ConnectionFront } from '../../src/http/connection-front.ts'
@@ -19,6 +20,7 @@ const REQUEST = `GET /documents/some.json HTTP/1.1\r\n${HEADERS}\r\n`
 const TEXT = JSON.stringify({ text: 'ä€😀'.repeat(100) })
 
 let listener: Listener
+let front: ConnectionFront
 let lines: Record<string, unknown>[]
 let metrics: Metrics
 let current: boolean
@@ -38,7 +40,7 @@ async function start(idleMs: number): Promise<void> {
   sockets = []
   const account = new RequestAccount({ log: recording.log, metrics })
   const documents = new HotDocuments(account)
-  const front = new ConnectionFront({ ...openToAll, documents, idleMs })
+  front = new ConnectionFront({ ...openToAll, documents, idleMs })
   const handle = createPublicListener(createApp(documents), { ...openToAll, account, front })
   listener = await openListener({
     address: { host: '127.0.0.1', port: 0 },
@@ -263,6 +265,49 @@ describe('everything that is not known to the last byte is left to Node, and ans
     client.socket.write(request, 'latin1')
     await expect.poll(() => client.text).toMatch(answer)
   }
+})
+
+describe('several events in one turn, as TLS delivers them', () => {
+  /** `isStuck`: no write ever ends. */
+  async function accept({ isStuck = false } = {}): Promise<{ socket: Duplex; events: string[] }> {
+    await teach()
+    const events: string[] = []
+    const socket = new Duplex({
+      read: () => undefined,
+      write(_bytes, _encoding, done) {
+        events.push('answer')
+        if (!isStuck) done()
+      },
+    })
+    sockets.push(socket as Socket)
+    front.accept(socket as Socket, () => events.push('handed over'))
+    await nextTurn()
+    return { socket, events }
+  }
+
+  it('a second request is handed over, after the first answer', async () => {
+    const { socket, events } = await accept()
+    socket.push(REQUEST)
+    socket.push(REQUEST)
+    await expect.poll(() => events).toEqual(['answer', 'handed over'])
+  })
+
+  it('the end of a connection does not overtake its answer', async () => {
+    const { socket, events } = await accept()
+    socket.push(REQUEST)
+    socket.push(null)
+    await once(socket, 'close')
+    expect(events).toEqual(['answer'])
+  })
+
+  it('one unsent answer is tolerated, but not two', async () => {
+    const { socket, events } = await accept({ isStuck: true })
+    for (const isHandedOver of [false, false, true]) {
+      socket.push(REQUEST)
+      await nextTurn()
+      expect(events.includes('handed over')).toBe(isHandedOver)
+    }
+  })
 })
 
 describe('a connection that sends no further request', () => {
