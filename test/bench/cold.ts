@@ -2,10 +2,11 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { ARCHIVE, ARCHIVE_BYTES, publishArchive } from './archives.ts'
 import { type BenchMirror, waitForH1 } from './bench-mirror.ts'
+import { latencyDuring, PACE } from './document-latency.ts'
 import { download } from './load.ts'
 import { HOST } from './origin-files.ts'
 import { Rounds, spreadOf } from './rounds.ts'
-import { atMost, quantity, type Row, type Section, times, told } from './row.ts'
+import { atMost, below, quantity, type Row, type Section, times, told } from './row.ts'
 import { Service } from './service.ts'
 import { type Peer, SLOW_RATE, type Stage } from './stage.ts'
 
@@ -24,6 +25,7 @@ const METHOD = `Time until the client has the last byte of an uncached archive o
 - "Verified" is the default: clients get the first byte when the last one is verified. "Progressive" is \`archives.delivery: progressive\`.
 - The peer is nginx with \`proxy_cache\` and its lock. It stores the archive without hashing and syncing it.
 - The bare proxy of Node.js (\`bare-proxy.ts\`) only passes bytes on: it shows what Node.js itself needs.
+- Documents are asked for ${PACE} times a second, during a progressive download.
 - The crowd is ${CROWD} clients at once, who must cause one request to the origin.`
 
 /** How long a client waits for an uncached archive. */
@@ -35,6 +37,7 @@ export async function measureCold(stage: Stage): Promise<Section> {
   const rows = [
     ...(await measureFast(stage, peer)),
     ...(await measureSlow(stage)),
+    ...(await measureDocumentsMeanwhile(stage)),
     ...(await measureCrowd(stage, peer)),
   ]
   return { title: 'Uncached archives', method: METHOD, rows }
@@ -74,6 +77,25 @@ async function measureSlow(stage: Stage): Promise<Row[]> {
   return [
     atMost('origin of 50 MB/s, progressive, compared with the origin itself', 1.05, seconds.ratio('mirror', 'direct')),
     told('origin of 50 MB/s, verified, compared with the origin itself', times(seconds.ratio('verified', 'direct'))),
+  ]
+}
+
+async function measureDocumentsMeanwhile(stage: Stage): Promise<Row[]> {
+  const latency = async (slow: boolean): Promise<number> => {
+    await using mirror = await stage.startMirror({ tls: true, delivery: 'progressive', slow })
+    await warmUp(stage, mirror)
+    await download(mirror.at('bench/archive/1.0.0.json'), stage)
+    const document = mirror.at(`${WARM_UP.provider}/${WARM_UP.version}.json`)
+    return await latencyDuring(stage, document, () => download(mirror.at(ARCHIVE), stage))
+  }
+  const ms = await Rounds.run(Math.min(stage.rounds, SLOW_ROUNDS), {
+    fast: () => latency(false),
+    slow: () => latency(true),
+  })
+  await stage.archiveFetches()
+  return [
+    below('documents meanwhile, 99 of 100, fast origin', 10, 'ms', ms.spread('fast')),
+    below('the same, origin of 50 MB/s', 10, 'ms', ms.spread('slow')),
   ]
 }
 

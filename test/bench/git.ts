@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { startOrigin } from '../origin/origin.ts'
 import { GitRepository } from '../upstream/module-source/git-source-fixture.ts'
+import { latencyDuring, PACE } from './document-latency.ts'
 import { download, loadDocument } from './load.ts'
 import { spreadOf } from './rounds.ts'
 import { below, quantity, type Section, told } from './row.ts'
@@ -16,10 +17,10 @@ const IDLE = ['chrt', '--idle', '0']
 const NICE = ['nice', '-n', '19']
 const LOAD = { seconds: 3, connections: 8 }
 
-const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, while \`wrk -t1 -c8\` asks for \`VERSION.json\`, all
-over TLS. The worst three seconds until the last clone has ended count. The git clients run only on idle cores (\`chrt --idle\`), so
-that the wait for the server is measured. With \`nice\` they still take the cores from the mirror and from \`wrk\`, even if they clone
-from the origin instead.`
+const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, all over TLS. Until the last clone has ended, a probe asks
+for \`VERSION.json\` ${PACE} times a second, without waiting for answers. The git clients run only on idle cores (\`chrt --idle\`), so that the
+wait for the server is measured. With \`nice\` they still take the cores from the mirror and the probe, even if they clone from the origin
+instead. "Saturated": \`wrk -t1 -c8\` asks as fast as it can, which keeps both cores busy by itself; the worst three seconds count.`
 
 /** How long documents wait while a git repository is fetched and cloned. */
 export async function measureGit(stage: Stage): Promise<Section> {
@@ -37,38 +38,23 @@ export async function measureGit(stage: Stage): Promise<Section> {
   const document = mirror.at('bench/git/1.0.0.json')
   await download(document, stage)
   let count = 0
-  const besideClones = async (base: string, priority: readonly string[]): Promise<number> => {
+  const clone = (base: string, priority: readonly string[]) => (): Promise<void> => {
     const name = `bench/${count++}`
     origin.serveGit(name, { path: repository.path })
-    let isCloning = true
-    let worstMs = 0
-    const measure = async (): Promise<void> => {
-      while (isCloning) worstMs = Math.max(worstMs, (await loadDocument(document, LOAD)).p99Ms)
-    }
     const trusted = base === origin.url() ? caFile : stage.caFile
-    const cloning = cloneAtOnce(`${base}git/${name}.git`, {
-      cwd: stage.folder,
-      into: `clones-${count}`,
-      trusted,
-      priority,
-    })
-    await Promise.all([
-      measure(),
-      cloning.finally(() => {
-        isCloning = false
-      }),
-    ])
-    return worstMs
+    return cloneAtOnce(`${base}git/${name}.git`, { cwd: stage.folder, into: `clones-${count}`, trusted, priority })
   }
-  const rounds: Record<'alone' | 'idle' | 'fetches' | 'nice' | 'elsewhere', number>[] = []
+  const mirrored = `${mirror.url}git/${GIT_HOST}/`
+  const rounds: Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'saturated' | 'alone', number>[] = []
   for (let round = 0; round < stage.rounds; round++) {
     origin.reset()
     rounds.push({
-      alone: (await loadDocument(document, LOAD)).p99Ms,
-      idle: await besideClones(`${mirror.url}git/${GIT_HOST}/`, IDLE),
+      idle: await latencyDuring(stage, document, clone(mirrored, IDLE)),
       fetches: origin.gitFetches,
-      nice: await besideClones(`${mirror.url}git/${GIT_HOST}/`, NICE),
-      elsewhere: await besideClones(origin.url(), NICE),
+      nice: await latencyDuring(stage, document, clone(mirrored, NICE)),
+      elsewhere: await latencyDuring(stage, document, clone(origin.url(), NICE)),
+      saturated: await saturatedLatency(document, clone(mirrored, IDLE)),
+      alone: (await loadDocument(document, LOAD)).p99Ms,
     })
   }
   const spread = (key: keyof (typeof rounds)[number]) => spreadOf(rounds.map((round) => round[key]))
@@ -79,10 +65,24 @@ export async function measureGit(stage: Stage): Promise<Section> {
       below(`\`VERSION.json\`, 99 of 100, beside ${CLIENTS} clones`, 10, 'ms', spread('idle')),
       told('the same, clients with `nice`', quantity(spread('nice'), 'ms')),
       told('the same, if they clone from the origin instead', quantity(spread('elsewhere'), 'ms')),
-      told('`VERSION.json`, 99 of 100, alone', quantity(spread('alone'), 'ms')),
+      told(`saturated, beside ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),
+      told('saturated, alone', quantity(spread('alone'), 'ms')),
       told('fetches at the origin for each repository', String(spread('fetches').max)),
     ],
   }
+}
+
+async function saturatedLatency(document: string, work: () => Promise<void>): Promise<number> {
+  let isWorking = true
+  let worstMs = 0
+  const measure = async (): Promise<void> => {
+    while (isWorking) worstMs = Math.max(worstMs, (await loadDocument(document, LOAD)).p99Ms)
+  }
+  const working = work().finally(() => {
+    isWorking = false
+  })
+  await Promise.all([measure(), working])
+  return worstMs
 }
 
 async function cloneAtOnce(
