@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { Agent, get } from 'node:https'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { connect, type TLSSocket } from 'node:tls'
 
 /*
  * `paced-probe.ts URL CA_FILE PER_SECOND`: asks for a document at a fixed rate, whether earlier answers have come or not, so a stall
@@ -10,14 +10,27 @@ import { setTimeout as sleep } from 'node:timers/promises'
 
 const CONNECTIONS = 8
 const [url = '', caFile = '', perSecond] = process.argv.slice(2)
-const agent = new Agent({ ca: readFileSync(caFile), keepAlive: true, maxSockets: CONNECTIONS, scheduling: 'fifo' })
+const { host, hostname, port, pathname } = new URL(url)
+const request = `GET ${pathname} HTTP/1.1\r\nHost: ${host}\r\n\r\n`
+const connections = Array.from({ length: CONNECTIONS }, () => ({
+  socket: connect({ host: hostname, port: Number(port), ca: readFileSync(caFile) }).setEncoding('latin1'),
+  free: Promise.resolve(),
+}))
+let asked = 0
+
+/** On a bare socket, because an HTTP client would take much of a core. The answer must fit into one TLS record. */
+async function exchange(socket: TLSSocket): Promise<void> {
+  socket.write(request)
+  const [answer] = await once(socket, 'data')
+  if (!/^HTTP\/1\.1 200 .*\}\s*$/s.test(answer)) throw new Error(`${url}: ${answer}`)
+}
 
 /** Milliseconds until the last byte, including the wait for a connection. */
 async function ask(): Promise<number> {
   const startedAt = performance.now()
-  const [answer] = await once(get(url, { agent }), 'response')
-  if (answer.statusCode !== 200) throw new Error(`${url}: ${answer.statusCode}`)
-  await once(answer.resume(), 'end')
+  const connection = connections[asked++ % CONNECTIONS] as (typeof connections)[number]
+  connection.free = connection.free.then(() => exchange(connection.socket))
+  await connection.free
   return performance.now() - startedAt
 }
 
