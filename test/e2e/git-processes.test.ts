@@ -1,5 +1,6 @@
 import type { ChildProcess } from 'node:child_process'
 import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import { readFile } from 'node:fs/promises'
 import { describe, expect, onTestFinished, test } from 'vitest'
 import { gitHttpBackend } from '../origin/git-host.ts'
 import { GitStage, itemOf, operate } from './git-stage.ts'
@@ -31,6 +32,18 @@ describe.runIf(gitHttpBackend())('a mirror starts git', () => {
     }
     expect((await commandsWith({}))()).toContain('upload-pack')
     expect((await commandsWith({ git: undefined }))()).toEqual([])
+  })
+
+  test('four times for a first copy, which has no remote', async () => {
+    await using stage = await GitStage.open()
+    await stage.publish('net')
+    await using mirror = await stage.start()
+    const commands = watchGit()
+    await mirror.ask(REFS)
+    expect(commands().filter((name) => name !== 'upload-pack' && name !== 'http-backend')).toHaveLength(4)
+    const config = await readFile(`${mirror.dataDir}/git/${HOST}/git/acme/net.git/config`, 'utf8')
+    expect(config).toContain('bare = true')
+    expect(config).not.toMatch(/remote|url/)
   })
 
   test('once for equal requests, and again after an update', async () => {

@@ -1,4 +1,4 @@
-import { mkdir, rename, rm } from 'node:fs/promises'
+import { mkdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { GitFailed } from '../module-source/git/git-command.ts'
 import type { ConnectedGit } from '../module-source/git/git-session.ts'
@@ -26,8 +26,9 @@ export async function cloneCopy(remote: Remote, copy: string, options: UpdateOpt
   const cwd = join(git.folder, 'copy')
   // `clone` writes all refs into one file. `fetch` would write a file for each.
   await git.run([...STAY, 'clone', '--quiet', '--bare', '--template=', '--', url.href, cwd])
-  await git.run(['config', '--remove-section', 'remote.origin'], { cwd })
-  const updated = await updateCopy({ ...remote, refs: await readRefs(git, cwd) }, cwd, options)
+  await forgetOrigin(cwd)
+  const refs = await readRefs(git, cwd)
+  const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
   await succeeds(git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }))
   await mkdir(dirname(copy), { recursive: true })
   // What is there is not a complete copy.
@@ -38,8 +39,17 @@ export async function cloneCopy(remote: Remote, copy: string, options: UpdateOpt
 
 /** Fetches new objects, freezes new release tags, and only then changes the refs that clients see. @throws GitFailed */
 export async function updateCopy(remote: Remote, cwd: string, options: UpdateOptions): Promise<UpdatedCopy> {
+  return await updateFrom(await readRefs(remote.git, cwd), remote, cwd, options)
+}
+
+/** Not by `git config`, because each start of git blocks the event loop for milliseconds. */
+async function forgetOrigin(clone: string): Promise<void> {
+  const file = join(clone, 'config')
+  await writeFile(file, (await readFile(file, 'utf8')).replace(/^\[remote "origin"\]\n(?:\t.*\n)*/m, ''))
+}
+
+async function updateFrom(before: Refs, remote: Remote, cwd: string, options: UpdateOptions): Promise<UpdatedCopy> {
   const { git, refs: offered } = remote
-  const before = await readRefs(git, cwd)
   const proposed = proposeReleases(before, offered, options)
   const fetched = objectsToFetch(offered, compareRefs(before, offered, proposed).updated)
   await fetchObjects(remote, cwd, fetched)
