@@ -57,7 +57,8 @@ export async function measureArchives(stage: Stage): Promise<Section> {
       told(`${who}, processor time for a GB`, quantity(cpu.spread('mirror'), 's')),
       atMost(`${who}, processor time for a GB compared with nginx`, 0.8, cpu.ratio('mirror', 'nginx')),
     )
-    if (clients === 32) rows.push(told(`${who}, most memory`, quantity(spreadOf(peaks), 'MB')))
+    if (clients === 32)
+      rows.push(told(`${who}, most memory of the process that also fetched it`, quantity(spreadOf(peaks), 'MB')))
   }
   return { title: 'Archives', method: METHOD, rows }
 }

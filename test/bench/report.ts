@@ -33,10 +33,11 @@ const EXPECTED: readonly (readonly [what: string, section: string, row: string])
   ['memory while 200 clients download', 'Memory with many clients', '200 clients'],
   ['the same, right after a fetch', 'Memory with many clients', '200 clients, right after'],
   ['`init`s of five cached providers, 200 at once', 'A morning of CI', 'cached, `init`s'],
+  ['memory for those, if nothing is cached', 'A morning of CI', 'cold, most memory'],
 ]
 
 const AFTER_SUMMARY = `Memory does not grow with the size of archives. Downloads [share their buffers](adr/0020-memory-of-downloads.md), but each connection needs
-some of its own. \`npm start\`, the image and the offline package pass \`--max-semi-space-size=2\` to Node.js; without it, a busy process keeps more garbage.
+some of its own. The figures are with [two settings](operations.md#as-a-service) that \`npm start\`, the image and the offline package make.
 
 [All figures](performance-figures.md), with targets, methods and the machine. \`npm run bench\` measures on yours. With [prefetching](prefetch.md), clients
 seldom wait for a first download.

@@ -30,5 +30,8 @@ ${rows.join('\n')}
 
 One process encrypts on one core, so each further core means another [replica](fleet.md), or a front proxy that ends TLS. The memory is for 200
 \`init\`s at once in each process. Add room for the kernel's socket buffers, and for the most used archives in the page cache.
+
+**A sidecar** for one runner needs about ${Math.round(figure('cached, processor time'))} ms of a core for each cached \`init\`, so a request of 100m and 256 MiB is enough. The manifests
+set the limit at 1 GiB, because git and the unpacking of modules come on top, and grow with the repository. See also [disk](operations.md#disk).
 `
 }
