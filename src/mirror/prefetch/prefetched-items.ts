@@ -31,7 +31,7 @@ export class PrefetchedItems {
   readonly #parts: PrefetchedItemsParts
   /** The `cachedAt` of each, the oldest first. It tells a prefetched copy from one that a client fetched after an eviction. */
   readonly #unused: Map<string, number>
-  /** When items were purged or evicted, whoever had fetched them, the oldest first. */
+  /** When items were purged or evicted, prefetched or not, the oldest first. */
   readonly #removed: Map<string, number>
   readonly #loadedAt: number
   /** The item that is being fetched. After a crash, it may be cached but not counted. */
