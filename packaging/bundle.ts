@@ -25,7 +25,10 @@ const ASSETS: Readonly<Record<string, string>> = {
 const COMMIT_FILE = 'commit.txt'
 
 /** Started by other programs, so no import leads to them. */
-const PROGRAMS = ['src/upstream/module-source/git/ssh-connect.ts']
+const PROGRAMS = [
+  'src/upstream/module-source/git/ssh-connect.ts',
+  'src/upstream/module-source/git/launcher/git-launcher.ts',
+]
 
 /** What a bundle was made from. */
 export interface Bundle {

@@ -72,6 +72,8 @@ export interface ErrorFields {
   MODULE_SOURCE_REFUSED: { scheme: string; reason: string }
   /** The files of a module cannot be served: unsafe paths or links, a broken archive, too many or too large. */
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
+  /** This machine could not start git, or killed it. */
+  GIT_UNAVAILABLE: { reason: string }
   /** Mirrors that ask each other in a circle. */
   MIRROR_LOOP: { hops: readonly string[] }
 

@@ -12,6 +12,7 @@ import { cacheControl, viewOf } from './caller.ts'
 import { waitInSilence } from './client-call.ts'
 import { errorAnswer } from './error-response.ts'
 import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
+import { nextTurn } from './next-turn.ts'
 
 /** Path of the repositories. */
 export const GIT_BASE = '/git/'
@@ -96,6 +97,8 @@ async function answer(
       })
       if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
       for await (const piece of pieces) {
+        // Encrypting a piece for each of many clients in one turn would delay documents.
+        await nextTurn()
         exchange.sentBytes += piece.length
         if (!outgoing.write(piece)) await once(outgoing, 'drain', { signal })
       }

@@ -1,46 +1,57 @@
-import type { ChildProcess } from 'node:child_process'
-import { subscribe, unsubscribe } from 'node:diagnostics_channel'
-import { readFile } from 'node:fs/promises'
-import { describe, expect, onTestFinished, test } from 'vitest'
+import { execFileSync } from 'node:child_process'
+import { readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
 import { gitHttpBackend } from '../origin/git-host.ts'
+import { childrenOf, isRunning } from '../processes.ts'
+import { PROGRAM } from '../programs.ts'
 import { GitStage, itemOf, operate } from './git-stage.ts'
-import { startMirror } from './mirror-fixture.ts'
+import { type SpawnedMirror, spawnMirror } from './mirror-fixture.ts'
 import { HOST } from './mirror-workspace.ts'
 
 const REFS = `/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`
 
-/** Returns a function that lists the git commands that this process has started since. */
-function watchGit(): () => (string | undefined)[] {
-  const children: ChildProcess[] = []
-  const note = (message: unknown): void => void children.push((message as { process: ChildProcess }).process)
-  subscribe('child_process', note)
-  onTestFinished(() => void unsubscribe('child_process', note))
-  return () => children.filter(({ spawnfile }) => spawnfile === 'git').map(({ spawnargs }) => spawnargs[1])
+/** Starts a mirror whose `git` runs a line of shell first. `$NOTES` is a file for `readNotes`. */
+async function spawnWith(stage: GitStage, line: string, options = stage.options()): Promise<SpawnedMirror> {
+  const git = execFileSync('sh', ['-c', 'command -v git'], { encoding: 'utf8' }).trim()
+  await stage.folder.write({
+    'bin/git': { run: `#!/bin/sh\nNOTES='${stage.folder.path}/notes'\n${line}\nexec '${git}' "$@"\n` },
+  })
+  const path = `PATH=${join(stage.folder.path, 'bin')}:${process.env.PATH}`
+  return await spawnMirror({ ...options, program: ['env', path, ...PROGRAM] })
 }
+
+/** The lines that were noted since the last call. */
+async function readNotes({ folder }: GitStage): Promise<string[]> {
+  const file = join(folder.path, 'notes')
+  const text = await readFile(file, 'utf8').catch(() => '')
+  if (text !== '') await rm(file)
+  return text.split('\n').filter(Boolean)
+}
+
+const NOTE_COMMAND = 'echo "$1" >> "$NOTES"'
 
 describe.runIf(gitHttpBackend())('a mirror starts git', () => {
   test('never without the section `git`, even if it has cached a repository before', async () => {
     await using stage = await GitStage.open()
     await stage.publish('net')
     const folder = stage.newPath()
-    const commandsWith = async (config: Record<string, unknown>) => {
-      const commands = watchGit()
-      await using mirror = await startMirror({ ...stage.options(config), folder })
+    const startedWith = async (config: Record<string, unknown>) => {
+      await using mirror = await spawnWith(stage, NOTE_COMMAND, { ...stage.options(config), folder })
       await mirror.ask(REFS)
       for (const command of ['warm', 'verify']) await operate(mirror, command, itemOf('net'))
-      return commands
+      return { commands: await readNotes(stage), launchers: childrenOf(mirror.child.pid).length }
     }
-    expect((await commandsWith({}))()).toContain('upload-pack')
-    expect((await commandsWith({ git: undefined }))()).toEqual([])
+    expect(await startedWith({})).toEqual({ commands: expect.arrayContaining(['upload-pack']), launchers: 1 })
+    expect(await startedWith({ git: undefined })).toEqual({ commands: [], launchers: 0 })
   })
 
   test('four times for a first copy, which has no remote', async () => {
     await using stage = await GitStage.open()
     await stage.publish('net')
-    await using mirror = await stage.start()
-    const commands = watchGit()
+    await using mirror = await spawnWith(stage, NOTE_COMMAND)
     await mirror.ask(REFS)
-    expect(commands().filter((name) => name !== 'upload-pack' && name !== 'http-backend')).toHaveLength(4)
+    expect((await readNotes(stage)).filter((name) => name !== 'upload-pack')).toHaveLength(4)
     const config = await readFile(`${mirror.dataDir}/git/${HOST}/git/acme/net.git/config`, 'utf8')
     expect(config).toContain('bare = true')
     expect(config).not.toMatch(/remote|url/)
@@ -49,12 +60,42 @@ describe.runIf(gitHttpBackend())('a mirror starts git', () => {
   test('once for equal requests, and again after an update', async () => {
     await using stage = await GitStage.open()
     const repository = await stage.publish('net')
-    await using mirror = await stage.start()
+    await using mirror = await spawnWith(stage, NOTE_COMMAND)
     const { body } = await mirror.ask(REFS)
-    const commands = watchGit()
-    expect([(await mirror.ask(REFS)).body, commands()]).toEqual([body, []])
+    await readNotes(stage)
+    expect([(await mirror.ask(REFS)).body, await readNotes(stage)]).toEqual([body, []])
     const commit = await repository.commit({ 'main.tf': '# two' })
-    stage.expire()
+    await operate(mirror, 'refresh', itemOf('net'))
     expect(String((await mirror.ask(REFS)).body)).toContain(commit)
+  })
+
+  test('from the launcher, because a fork would stop the server', async () => {
+    await using stage = await GitStage.open()
+    await stage.publish('net')
+    await using mirror = await spawnWith(stage, 'echo $PPID >> "$NOTES"')
+    await mirror.ask(REFS)
+    expect([...new Set(await readNotes(stage))].map(Number)).toEqual(childrenOf(mirror.child.pid))
+  })
+
+  test.each(['SIGKILL', 'SIGTERM'] as const)('and leaves no process behind after %s', async (signal) => {
+    await using stage = await GitStage.open()
+    await using mirror = await spawnWith(stage, 'sleep 600 & echo $PPID $$ $! > "$NOTES"; wait')
+    const asked = mirror.ask(REFS).catch(() => undefined)
+    const pids: number[] = []
+    const readPids = async () => pids.push(...(await readNotes(stage)).flatMap((line) => line.split(' ').map(Number)))
+    await expect.poll(readPids).toBe(3)
+    mirror.child.kill(signal)
+    await asked
+    await expect.poll(() => [mirror.child.pid ?? 0, ...pids].filter(isRunning)).toEqual([])
+  })
+
+  test('and keeps a repository whose check the system has killed', async () => {
+    await using stage = await GitStage.open()
+    await stage.publish('net')
+    await using mirror = await spawnWith(stage, 'case "$*" in *rev-list*) kill -9 $$ ;; esac')
+    await stage.clone(mirror, 'net')
+    using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+    expect((await operate(mirror, 'verify', itemOf('net'))).stdout).toContain('could not run git')
+    expect(await stage.clone(mirror, 'net')).toBe('# one')
   })
 })

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import { GitFailed } from '../module-source/git/git-command.ts'
 import type { ConnectedGit } from '../module-source/git/git-session.ts'
 import type { ReleaseTags, UpdatedCopy, UpdateOptions } from '../repository-copies.ts'
-import { readRefs, succeeds, writeRefs } from './local-git.ts'
+import { readRefs, writeRefs } from './local-git.ts'
 import { collidesWith, compareRefs, findMovedTags, findOverruled, objectsOf, type Refs, releasesOf } from './refs.ts'
 
 /** What a copy follows: its origin, or an unpacked bundle. */
@@ -29,7 +29,8 @@ export async function cloneCopy(remote: Remote, copy: string, options: UpdateOpt
   await forgetOrigin(cwd)
   const refs = await readRefs(git, cwd)
   const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
-  await succeeds(git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }))
+  // The bitmap only makes answers faster.
+  await git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }).catch(() => options.signal.throwIfAborted())
   await mkdir(dirname(copy), { recursive: true })
   // What is there is not a complete copy.
   await rm(copy, { recursive: true, force: true })
@@ -42,7 +43,7 @@ export async function updateCopy(remote: Remote, cwd: string, options: UpdateOpt
   return await updateFrom(await readRefs(remote.git, cwd), remote, cwd, options)
 }
 
-/** Not by `git config`, because each start of git blocks the event loop for milliseconds. */
+/** Not by `git config`, which would be one more program that the first client waits for. */
 async function forgetOrigin(clone: string): Promise<void> {
   const file = join(clone, 'config')
   await writeFile(file, (await readFile(file, 'utf8')).replace(/^\[remote "origin"\]\n(?:\t.*\n)*/m, ''))

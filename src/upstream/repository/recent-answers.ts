@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import type { UploadPackRequest } from '../repository-copies.ts'
-import { nextTurn } from './next-turn.ts'
 
 const KEEP_MS = 10_000
 /** How long equal requests wait for the first answer, whose client sets the pace. */
@@ -19,8 +18,8 @@ interface Recording {
 }
 
 /**
- * Gives equal requests for a copy the same answer. Each start of git blocks the event loop for milliseconds, a clone needs
- * three, and the jobs of a pipeline send the same three requests.
+ * Gives equal requests for a copy the same answer. A clone needs three runs of git, and the jobs of a pipeline send the
+ * same three requests.
  */
 export class RecentAnswers {
   readonly #waitMs: number
@@ -104,10 +103,6 @@ export class RecentAnswers {
   }
 }
 
-/** Encrypting a pack for many clients at once would block the event loop, too. */
 async function* replay(pieces: readonly Uint8Array[]): Answer {
-  for (const piece of pieces) {
-    await nextTurn()
-    yield piece
-  }
+  yield* pieces
 }

@@ -1,14 +1,6 @@
 import { invalidModule, type SourceEntry } from '../tree-layout.ts'
-import {
-  type Environment,
-  ended,
-  GitFailed,
-  type GitProcess,
-  killGroup,
-  readTail,
-  runGit,
-  startGit,
-} from './git-command.ts'
+import { type Environment, GitFailed, runGit } from './git-command.ts'
+import { type GitProcess, startGit } from './git-process.ts'
 
 /** Where the bytes of a file are: an object in one of the fetched repositories. */
 export interface GitPlace {
@@ -33,7 +25,7 @@ export class GitObjects implements AsyncDisposable {
   readonly #gitDir: string
   readonly #env: Environment
   readonly #signal: AbortSignal
-  #reader: BlobReader | undefined
+  #reader: Promise<BlobReader> | undefined
 
   constructor(parts: { gitDir: string; env: Environment; signal: AbortSignal }) {
     this.#gitDir = parts.gitDir
@@ -77,14 +69,16 @@ export class GitObjects implements AsyncDisposable {
     return new Map([...settings.values()].flatMap(({ path, url }) => (path && url ? [[path, url] as const] : [])))
   }
 
-  /** The bytes of a file. Reads run one after the other. @throws MirrorError `MODULE_INVALID`; the reason of the signal */
+  /** The bytes of a file. Reads run one after the other. @throws MirrorError `MODULE_INVALID`, `GIT_UNAVAILABLE`; the reason of the signal */
   async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
-    this.#reader ??= new BlobReader({ gitDir: this.#gitDir, env: this.#env, signal: this.#signal })
-    yield* this.#reader.read(id, size)
+    const parts = { cwd: this.#gitDir, env: this.#env, signal: this.#signal }
+    this.#reader ??= startGit(['cat-file', '--batch'], parts).then((git) => new BlobReader(git))
+    yield* (await this.#reader).read(id, size)
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#reader?.[Symbol.asyncDispose]()
+    const reader = await this.#reader?.catch(() => undefined)
+    await reader?.[Symbol.asyncDispose]()
   }
 
   async #link(path: string, id: string, size: number): Promise<SourceEntry<GitPlace>> {
@@ -97,20 +91,12 @@ export class GitObjects implements AsyncDisposable {
 
 /** Reads many files, one after the other, from one `git cat-file --batch`. */
 class BlobReader implements AsyncDisposable {
-  readonly #child: GitProcess
-  readonly #pieces: AsyncIterator<Buffer>
-  readonly #end: Promise<unknown>
-  readonly #signal: AbortSignal
-  readonly #onAbort = (): void => killGroup(this.#child)
+  readonly #git: GitProcess
   #rest: Buffer = Buffer.alloc(0)
   #turn: Promise<unknown> = Promise.resolve()
 
-  constructor({ gitDir, env, signal }: { gitDir: string; env: Environment; signal: AbortSignal }) {
-    this.#child = startGit(['cat-file', '--batch'], { cwd: gitDir, env })
-    this.#pieces = (this.#child.stdout as AsyncIterable<Buffer>)[Symbol.asyncIterator]()
-    this.#end = Promise.allSettled([ended(this.#child), readTail(this.#child.stderr)])
-    this.#signal = signal
-    signal.addEventListener('abort', this.#onAbort, { once: true })
+  constructor(git: GitProcess) {
+    this.#git = git
   }
 
   async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
@@ -120,7 +106,7 @@ class BlobReader implements AsyncDisposable {
     await before
     let left = size + 1
     try {
-      this.#child.stdin.write(`${id}\n`)
+      this.#git.write(`${id}\n`)
       await this.#header(id, size)
       while (left > 0) {
         const bytes = await this.#take(left)
@@ -131,15 +117,13 @@ class BlobReader implements AsyncDisposable {
       }
     } finally {
       // The reader stopped in the middle of a file, so the position in the output is lost.
-      if (left > 0) killGroup(this.#child)
+      if (left > 0) await this.#git[Symbol.asyncDispose]()
       resolve()
     }
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    this.#signal.removeEventListener('abort', this.#onAbort)
-    killGroup(this.#child)
-    await this.#end
+    await this.#git[Symbol.asyncDispose]()
   }
 
   async #header(id: string, size: number): Promise<void> {
@@ -157,9 +141,12 @@ class BlobReader implements AsyncDisposable {
 
   async #take(most: number): Promise<Buffer> {
     if (this.#rest.length === 0) {
-      const { value, done } = await this.#pieces.next()
-      this.#signal.throwIfAborted()
-      if (done === true) throw invalidModule('its repository cannot be read completely')
+      const { value, done } = await this.#git.output.next()
+      if (done === true) {
+        // If git could not be run, the module is not to blame.
+        await this.#git.exit
+        throw invalidModule('its repository cannot be read completely')
+      }
       this.#rest = value
     }
     const taken = this.#rest.subarray(0, most)

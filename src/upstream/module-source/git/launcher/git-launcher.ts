@@ -1,0 +1,72 @@
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import type { Socket } from 'node:net'
+import { constants, getPriority, setPriority } from 'node:os'
+import type { Readable } from 'node:stream'
+import { killGroup } from './kill-group.ts'
+import type { GitContext, LauncherReport, LauncherRequest, Numbered } from './messages.ts'
+
+/*
+ * The program that starts git for the server; `launcher.ts` is the other side. Starting a program forks the caller, which
+ * stops a process as large as the server for 5 ms or more. When the server is gone, even by SIGKILL, this program kills every
+ * git and exits.
+ */
+
+const MAX_STDERR = 16_384
+/** Added to the nice value of the server: git gets a tenth of a core that both want. */
+const NICENESS = 10
+/**
+ * Node.js drops what arrives on a socket while it sends that socket to another process. So git begins only after a first
+ * line of input, which the server sends when it has the socket of the output.
+ */
+const GATE = 'read -r _ && exec git "$@"'
+
+const running = new Map<number, ChildProcessWithoutNullStreams>()
+
+function obey(request: Numbered<LauncherRequest>): void {
+  const git = running.get(request.id)
+  if (request.kind === 'start') void launch(request.id, request.args, request)
+  else if (request.kind === 'write') git?.stdin.write(request.bytes)
+  else git?.stdin.end()
+}
+
+async function launch(id: number, args: readonly string[], { cwd, env }: GitContext): Promise<void> {
+  try {
+    // In a process group of its own, so that the programs that it starts can be killed with it.
+    const git = spawn('/bin/sh', ['-c', GATE, 'sh', ...args], { cwd, env, detached: true })
+    if (git.pid === undefined) throw (await once(git, 'error'))[0]
+    running.set(id, git)
+    // Writing to a process that has exited fails; its exit code tells why.
+    git.stdin.on('error', () => undefined)
+    report({ id, kind: 'started', pid: git.pid }, git.stdout as Socket)
+    git.once('exit', () => killGroup(git.pid))
+    const [[code, signal], stderr] = await Promise.all([once(git, 'exit'), readTail(git.stderr)])
+    report({ id, kind: 'exited', code, signal, stderr })
+  } catch (error) {
+    report({ id, kind: 'failed', reason: (error as Error).message })
+  } finally {
+    running.delete(id)
+  }
+}
+
+function report(message: Numbered<LauncherReport>, socket?: Socket): void {
+  // Sending fails only if the server is gone, and `disconnect` follows then.
+  process.send?.(message, socket, {}, () => undefined)
+}
+
+async function readTail(stderr: Readable): Promise<string> {
+  let text = ''
+  for await (const bytes of stderr) text = (text + String(bytes)).slice(-MAX_STDERR)
+  return text
+}
+
+try {
+  setPriority(Math.min(getPriority() + NICENESS, constants.priority.PRIORITY_LOW))
+} catch {
+  // A filter of system calls may forbid it. Git then competes with the server on equal terms.
+}
+process.on('message', obey)
+process.on('disconnect', () => process.exit())
+process.on('exit', () => {
+  for (const git of running.values()) killGroup(git.pid)
+})

@@ -1,0 +1,32 @@
+/** All environment variables of a process. It inherits none of ours. */
+export type Environment = Readonly<Record<string, string>>
+
+/** Where a git runs. */
+export interface GitContext {
+  readonly cwd: string
+  readonly env: Environment
+}
+
+/** How a git ended. */
+export interface GitExit {
+  /** Null if a signal ended it. */
+  readonly code: number | null
+  readonly signal: NodeJS.Signals | null
+  /** The end of what it wrote to standard error. */
+  readonly stderr: string
+}
+
+/** What the server asks of the launcher for one git. `write` and `end` are for its standard input. */
+export type LauncherRequest =
+  | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitContext)
+  | { readonly kind: 'write'; readonly bytes: Uint8Array | string }
+  | { readonly kind: 'end' }
+
+/** What the launcher reports of one git. `started` comes with the socket of its standard output. */
+export type LauncherReport =
+  | { readonly kind: 'started'; readonly pid: number }
+  | ({ readonly kind: 'exited' } & GitExit)
+  | { readonly kind: 'failed'; readonly reason: string }
+
+/** A message with the number of the git that it is about. */
+export type Numbered<Message> = Message & { readonly id: number }
