@@ -1,6 +1,6 @@
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
-import { writeFile } from 'node:fs/promises'
+import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { startOrigin } from '../origin/origin.ts'
@@ -13,6 +13,8 @@ import type { Stage } from './stage.ts'
 
 const GIT_HOST = 'git.example.test'
 const CLIENTS = 50
+/** More than the mirror shares between equal requests, so each client gets a git of its own. */
+const LARGE_MB = 15
 const IDLE = ['chrt', '--idle', '0']
 const NICE = ['nice', '-n', '19']
 const LOAD = { seconds: 3, connections: 8 }
@@ -20,13 +22,27 @@ const LOAD = { seconds: 3, connections: 8 }
 const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, all over TLS. Until the last clone has ended, a probe asks
 for \`VERSION.json\` ${PACE} times a second, without waiting for answers. The git clients run only on idle cores (\`chrt --idle\`), so that the
 wait for the server is measured. With \`nice\` they still take the cores from the mirror and the probe, even if they clone from the origin
-instead. "Saturated": \`wrk -t1 -c8\` asks as fast as it can, which keeps both cores busy by itself; the worst three seconds count.`
+instead. The origin runs on the same cores, at normal priority. "Saturated": \`wrk -t1 -c8\` asks as fast as it can, which keeps both cores busy by itself; the worst three seconds count.`
+
+/** How a round of clones differs from the one that has a target. */
+interface Clones {
+  readonly priority?: readonly string[]
+  readonly of?: GitRepository
+  /** From the origin instead of the mirror. */
+  readonly isDirect?: boolean
+  /** Each client asks for a repository of another name. */
+  readonly isDistinct?: boolean
+}
+
+type Round = Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'large' | 'distinct' | 'saturated' | 'alone', number>
 
 /** How long documents wait while a git repository is fetched and cloned. */
 export async function measureGit(stage: Stage): Promise<Section> {
   await using origin = await startOrigin({ hosts: [GIT_HOST] })
   await using repository = await GitRepository.make()
   await repository.commit({ 'main.tf': randomBytes(1_000_000).toString('base64') }, { tag: 'v1.0.0' })
+  await using large = await GitRepository.make()
+  await large.commit({ 'main.tf': randomBytes(LARGE_MB * 1_000_000).toString('base64') }, { tag: 'v1.0.0' })
   const caFile = join(stage.folder, 'git-ca.pem')
   await writeFile(caFile, origin.caPem)
   await stage.publishOnce({ provider: 'bench/git', version: '1.0.0' })
@@ -37,27 +53,32 @@ export async function measureGit(stage: Stage): Promise<Section> {
   await using mirror = await stage.startMirror({ tls: true, config })
   const document = mirror.at('bench/git/1.0.0.json')
   await download(document, stage)
+  const clones = join(stage.folder, 'clones')
   let count = 0
-  const clone = (base: string, priority: readonly string[]) => (): Promise<void> => {
-    const name = `bench/${count++}`
-    origin.serveGit(name, { path: repository.path })
-    const trusted = base === origin.url() ? caFile : stage.caFile
-    return cloneAtOnce(`${base}git/${name}.git`, { cwd: stage.folder, into: `clones-${count}`, trusted, priority })
+  const clone = ({ priority = IDLE, of = repository, isDirect = false, isDistinct = false }: Clones): Promise<void> => {
+    const name = `bench/${count++}-${isDistinct ? '{}' : 'all'}`
+    for (let client = 1; client <= CLIENTS; client++)
+      origin.serveGit(name.replace('{}', `${client}`), { path: of.path })
+    const [base, trusted] = isDirect ? [origin.url(), caFile] : [`${mirror.url}git/${GIT_HOST}/`, stage.caFile]
+    return cloneAtOnce(`${base}git/${name}.git`, { into: join(clones, `${count}`), trusted, priority })
   }
-  const mirrored = `${mirror.url}git/${GIT_HOST}/`
-  const rounds: Record<'idle' | 'fetches' | 'nice' | 'elsewhere' | 'saturated' | 'alone', number>[] = []
+  const beside = (kind: Clones): Promise<number> => latencyDuring(stage, document, () => clone(kind))
+  const rounds: Round[] = []
   for (let round = 0; round < stage.rounds; round++) {
     origin.reset()
     rounds.push({
-      idle: await latencyDuring(stage, document, clone(mirrored, IDLE)),
+      idle: await beside({}),
       fetches: origin.gitFetches,
-      nice: await latencyDuring(stage, document, clone(mirrored, NICE)),
-      elsewhere: await latencyDuring(stage, document, clone(origin.url(), NICE)),
-      saturated: await saturatedLatency(document, clone(mirrored, IDLE)),
+      nice: await beside({ priority: NICE }),
+      elsewhere: await beside({ priority: NICE, isDirect: true }),
+      large: await beside({ of: large }),
+      distinct: await beside({ isDistinct: true }),
+      saturated: await saturatedLatency(document, () => clone({})),
       alone: (await loadDocument(document, LOAD)).p99Ms,
     })
+    await rm(clones, { recursive: true })
   }
-  const spread = (key: keyof (typeof rounds)[number]) => spreadOf(rounds.map((round) => round[key]))
+  const spread = (key: keyof Round) => spreadOf(rounds.map((round) => round[key]))
   return {
     title: 'Documents beside git clones',
     method: METHOD,
@@ -65,6 +86,8 @@ export async function measureGit(stage: Stage): Promise<Section> {
       below(`\`VERSION.json\`, 99 of 100, beside ${CLIENTS} clones`, 10, 'ms', spread('idle')),
       told('the same, clients with `nice`', quantity(spread('nice'), 'ms')),
       told('the same, if they clone from the origin instead', quantity(spread('elsewhere'), 'ms')),
+      told(`beside ${CLIENTS} clones of ${LARGE_MB} MB`, quantity(spread('large'), 'ms')),
+      told(`beside clones of ${CLIENTS} different repositories`, quantity(spread('distinct'), 'ms')),
       told(`saturated, beside ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),
       told('saturated, alone', quantity(spread('alone'), 'ms')),
       told('fetches at the origin for each repository', String(spread('fetches').max)),
@@ -85,11 +108,12 @@ async function saturatedLatency(document: string, work: () => Promise<void>): Pr
   return worstMs
 }
 
+/** `{}` in the URL stands for the number of a client. */
 async function cloneAtOnce(
   url: string,
-  { cwd, into, trusted, priority }: { cwd: string; into: string; trusted: string; priority: readonly string[] },
+  { into, trusted, priority }: { into: string; trusted: string; priority: readonly string[] },
 ): Promise<void> {
-  const script = `seq ${CLIENTS} | xargs -P ${CLIENTS} -I{} git clone --quiet --bare "$0" ${into}/{}`
+  const script = `seq ${CLIENTS} | xargs -P ${CLIENTS} -I{} git clone --quiet --bare "$0" "$1"/{}`
   const env = { PATH: process.env.PATH, GIT_CONFIG_NOSYSTEM: '1', GIT_SSL_CAINFO: trusted }
-  await promisify(execFile)('env', [...priority, 'sh', '-c', script, url], { cwd, env })
+  await promisify(execFile)('env', [...priority, 'sh', '-c', script, url, into], { env })
 }
