@@ -31,6 +31,9 @@ const MAX_STALL_MS = 60_000
 export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STALL_MS): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
 
+  // The jobs of a pipeline ask at the same moment. Taking all of them in one turn would delay documents.
+  routes.use((_context, next) => nextTurn().then(next))
+
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
     const exchange = accountForRoute(context)
     if (context.req.query('service') !== 'git-upload-pack')
@@ -40,6 +43,8 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
     const address = addressOf(context)
     assertRepositoryVisible(viewOf(context), address)
     exchange.outcome = await waitInSilence(context.env.incoming, () => repositories.refresh(address))
+    // All clients that waited for one fetch continue at the same moment.
+    await nextTurn()
     return await answer(context, repositories, { address, body: undefined, maxStallMs })
   })
 
@@ -82,7 +87,9 @@ async function answer(
   const exchange = exchangeOf(incoming)
   const gone = new AbortController()
   const onClose = (): void => gone.abort(new Error('the client has left'))
-  outgoing.once('close', onClose)
+  // It may have left while it waited for a fetch.
+  if (outgoing.destroyed) onClose()
+  else outgoing.once('close', onClose)
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
   const signal = AbortSignal.any([gone.signal, AbortSignal.timeout(MAX_ANSWER_MS)])
@@ -97,7 +104,6 @@ async function answer(
       })
       if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
       for await (const piece of pieces) {
-        // Encrypting a piece for each of many clients in one turn would delay documents.
         await nextTurn()
         exchange.sentBytes += piece.length
         if (!outgoing.write(piece)) await once(outgoing, 'drain', { signal })

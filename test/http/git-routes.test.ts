@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
-import { type AddressInfo, connect } from 'node:net'
+import { type AddressInfo, connect, type Socket } from 'node:net'
 import { Hono } from 'hono'
 import { expect, it, onTestFinished } from 'vitest'
 import type { HttpEnv } from '../../src/http/exchange.ts'
@@ -9,8 +9,12 @@ import { createPublicListener } from '../../src/http/public-listener.ts'
 import type { Repositories } from '../../src/mirror/repositories/repositories.ts'
 import { openToAll } from './open-gate.ts'
 
-async function serve(answer: Repositories['answer'], maxStallMs?: number): Promise<Server> {
-  const app = new Hono<HttpEnv>().route(GIT_BASE, createGitRoutes({ answer } as Repositories, maxStallMs))
+const REFS = 'GET /git/git.example.test/acme/net.git/info/refs?service=git-upload-pack HTTP/1.1\r\nHost: x\r\n\r\n'
+const PACK = 'POST /git/git.example.test/acme/net.git/git-upload-pack HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n'
+const CLIENTS = 5
+
+async function serve(repositories: Partial<Repositories>, maxStallMs?: number): Promise<Server> {
+  const app = new Hono<HttpEnv>().route(GIT_BASE, createGitRoutes(repositories as Repositories, maxStallMs))
   const listener = createPublicListener(app, {
     ...openToAll,
     account: { end: () => undefined },
@@ -22,43 +26,80 @@ async function serve(answer: Repositories['answer'], maxStallMs?: number): Promi
   return server
 }
 
-/** Nobody reads from the connection. */
-function askForPack(server: Server): void {
+/** A connection that the server has accepted. Nobody reads from it. */
+async function connectTo(server: Server): Promise<{ client: Socket; accepted: Socket }> {
   const client = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined)
   onTestFinished(() => void client.destroy())
-  client.write(
-    'POST /git/git.example.test/acme/net.git/git-upload-pack HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n',
-  )
+  const [[accepted]] = await Promise.all([once(server, 'connection'), once(client, 'connect')])
+  return { client, accepted }
+}
+
+/** Returns a function that tells the number of this turn of the event loop. */
+function countTurns(): () => number {
+  let turn = 0
+  let next = setImmediate(function count() {
+    turn++
+    next = setImmediate(count)
+  })
+  onTestFinished(() => clearImmediate(next))
+  return () => turn
+}
+
+async function* endless(): AsyncGenerator<Buffer> {
+  for (;;) yield Buffer.alloc(65_536)
 }
 
 it('the connection of a client that takes nothing more of its pack is closed', async () => {
   const ended = Promise.withResolvers<string>()
-  const endless = async function* () {
-    for (;;) yield Buffer.alloc(65_536)
-  }
-  askForPack(await serve((_address, _request, send) => send(endless()).catch(() => ended.resolve('ended')), 200))
+  const answer: Repositories['answer'] = (_address, _request, send) =>
+    send(endless()).catch(() => ended.resolve('ended'))
+  const { client } = await connectTo(await serve({ answer }, 200))
+  client.write(PACK)
   expect(await ended.promise).toBe('ended')
 })
 
-it('one piece of all packs is sent in each turn of the event loop, so that documents come in between', async () => {
-  const [clients, pieces] = [5, 10]
-  let turn = 0
-  const count = (): NodeJS.Immediate =>
-    setImmediate(() => {
-      turn++
-      counter = count()
-    })
-  let counter = count()
-  onTestFinished(() => clearImmediate(counter))
+it('a client that leaves during the fetch does not keep its repository in use', async () => {
+  const fetch = Promise.withResolvers<'miss'>()
+  const state = { isFetching: false, hasEnded: false }
+  const server = await serve({
+    refresh: () => {
+      state.isFetching = true
+      return fetch.promise
+    },
+    answer: (_address, _request, send) =>
+      send(endless()).finally(() => {
+        state.hasEnded = true
+      }),
+  })
+  const { client, accepted } = await connectTo(server)
+  client.write(REFS)
+  await expect.poll(() => state.isFetching).toBe(true)
+  client.destroy()
+  await once(accepted, 'close')
+  fetch.resolve('miss')
+  await expect.poll(() => state.hasEnded).toBe(true)
+})
+
+it('clients that clone at once take turns in the event loop at every step, so that documents come in between', async () => {
+  const turn = countTurns()
   const turns: number[] = []
-  const pack = async function* () {
-    for (let piece = 0; piece < pieces; piece++) {
-      yield Buffer.from('x')
-      turns.push(turn)
+  const fetch = Promise.withResolvers<'miss'>()
+  const pieces = async function* () {
+    for (const piece of ['a', 'b', 'c']) {
+      turns.push(turn())
+      yield Buffer.from(piece)
     }
   }
-  const server = await serve((_address, _request, send) => send(pack()))
-  for (let client = 0; client < clients; client++) askForPack(server)
-  await expect.poll(() => turns.length).toBe(clients * pieces)
-  expect(new Set(turns).size).toBe(clients * pieces)
+  const server = await serve({
+    refresh: () => {
+      if (turns.push(turn()) === CLIENTS) fetch.resolve('miss')
+      return fetch.promise
+    },
+    answer: (_address, _request, send) => send(pieces()),
+  })
+  const clients: Socket[] = []
+  while (clients.length < CLIENTS) clients.push((await connectTo(server)).client)
+  for (const client of clients) client.write(REFS)
+  await expect.poll(() => turns.length).toBe(CLIENTS * 4)
+  expect(new Set(turns).size).toBe(CLIENTS * 4)
 })
