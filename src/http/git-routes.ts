@@ -59,6 +59,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
     const exchange = exchangeOf(context.env.incoming)
     exchange.error = askForToken(error, exchange)
     const { status, reasonPhrase, headers, body } = errorAnswer(exchange.error, exchange.id, { printsText: true })
+    if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
     return new Response(body, { status, headers })
   })
@@ -138,6 +139,14 @@ async function readBody({ env: { incoming } }: Context<HttpEnv>): Promise<Buffer
     const fault = error instanceof RangeError ? 'too large' : 'incomplete or damaged'
     throw new MirrorError('REQUEST_INVALID', `the request of git is ${fault}`, { problems: [] }, error)
   }
+}
+
+/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful answer. */
+function errorPacket(text: string): Response {
+  const packet = `ERR ${text.trimEnd()}`
+  const length = (Buffer.byteLength(packet) + 4).toString(16).padStart(4, '0')
+  const headers = { 'Content-Type': 'application/x-git-upload-pack-result', 'Cache-Control': 'no-store' }
+  return new Response(length + packet, { headers })
 }
 
 /** Git sends its token only after a 401. So anonymous callers get one for all that they cannot have, whether it exists or not. */

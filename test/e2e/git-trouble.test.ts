@@ -1,11 +1,15 @@
+import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { readdir } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
 import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { as, tokenEntry, tokenOf } from '../access/two-teams.ts'
 import { gitHttpBackend } from '../origin/git-host.ts'
+import { GitRepository } from '../upstream/module-source/git-source-fixture.ts'
+import { gitClientEnv } from './git-client.ts'
 import { GitStage, itemOf, moveRelease, operate, packsOf } from './git-stage.ts'
 import { type Ask, prepareFolder, spawnMirror, startMirror, type TestMirror } from './mirror-fixture.ts'
 import { HOST } from './mirror-workspace.ts'
@@ -99,10 +103,32 @@ describe.skipIf(!ready)('git clients', () => {
       return await (await fetch(url, { method: 'POST', body, headers: { 'content-encoding': 'gzip' } })).text()
     }
     expect(await want(await repository.commit({ 'main.tf': '# two' }))).toContain('PACK')
-    expect(await want('1'.repeat(40))).toContain('does not have a commit')
+    expect(await want('1'.repeat(40))).toContain('not our ref')
     stage.origin.reset()
-    expect([await want('2'.repeat(40)), stage.origin.requests]).toEqual([expect.stringContaining('does not have'), []])
+    expect([await want('2'.repeat(40)), stage.origin.requests]).toEqual([expect.stringContaining('not our ref'), []])
   })
+
+  test.each([0, 2])(
+    'are told in protocol %i that a commit does not exist, but not during an outage',
+    async (version) => {
+      const name = `typo${version}`
+      await stage.publish(name)
+      await using client = await GitRepository.make()
+      const env = { PATH: process.env.PATH, ...(await gitClientEnv(mirror, stage.folder.path)) }
+      const args = [
+        '-c',
+        `protocol.version=${version}`,
+        'fetch',
+        `https://${HOST}/git/acme/${name}.git`,
+        '1'.repeat(40),
+      ]
+      const fetchTypo = () => promisify(execFile)('git', args, { env, cwd: client.path })
+      await expect(fetchTypo()).rejects.toThrow(/remote error: terramirror: .* does not have a commit .*not our ref/)
+      stage.expire()
+      using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+      for (const _ of [1, 2]) await expect(fetchTypo()).rejects.toThrow('HTTP 502')
+    },
+  )
 
   test('get 400 for garbage, which cannot make the mirror drop a repository', async () => {
     await using plain = await stage.start({ listen: { port: 0, tls: 'off' } })

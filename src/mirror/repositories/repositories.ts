@@ -50,7 +50,7 @@ export class Repositories {
 
   /**
    * Answers a request of git's protocol with `send`, which reads the answer to its end.
-   * @throws MirrorError as `refresh`; what `send` throws
+   * @throws MirrorError as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; what `send` throws
    */
   async answer(
     address: RepositoryAddress,
@@ -119,7 +119,9 @@ export class Repositories {
     const name = formatRepositoryAddress(address)
     const missedAt = this.#missed.get(name)
     const isResting = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
-    if (!source.isLive || isResting) throw missingObject(address)
+    if (!source.isLive) throw missingObject(address)
+    // After an update that failed, nobody knows whether the commit exists.
+    if (isResting) throw updates.last(address)?.failure ?? missingObject(address)
     for (let tries = 1; ; tries++) {
       const { done, joined } = updates.join(address)
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
@@ -156,8 +158,9 @@ async function* noticePack(answer: AsyncIterable<Uint8Array>, onPack: () => void
   }
 }
 
-function missingObject({ host, path }: RepositoryAddress): MirrorError<'UPSTREAM_INVALID'> {
-  const upstreamUrl = `https://${host}/${path}`
-  const reason = 'it does not have a commit that the client asks for'
-  return new MirrorError('UPSTREAM_INVALID', `${upstreamUrl}: ${reason}`, { host, upstreamUrl, reason })
+/** It has git's own words, by which programs tell a missing commit from an outage. */
+function missingObject(repository: RepositoryAddress): MirrorError<'MODULE_NOT_FOUND'> {
+  const address = formatRepositoryAddress(repository)
+  const message = `${address} does not have a commit that the client asks for (not our ref)`
+  return new MirrorError('MODULE_NOT_FOUND', message, { address })
 }
