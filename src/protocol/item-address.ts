@@ -23,7 +23,8 @@ export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddre
     return { kind: 'module', address: parseModuleAddress({ hostname, namespace, name, targetSystem }) }
   }
   const input = redactInput(text)
-  const reason = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
+  const forms = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
+  const reason = /:\/\/|\.git$/.test(text) ? `${forms}; a git repository is git::https://HOST/PATH` : forms
   throw new MirrorError('INVALID_ADDRESS', `not an address: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 

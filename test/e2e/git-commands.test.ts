@@ -61,6 +61,7 @@ describe.skipIf(!ready)('a git repository', () => {
       stderr: expect.stringContaining(both),
     })
     expect(await run('show', item)).toContain(both)
+    expect((await operate(mirror, 'show', item.replace('git::', ''))).stderr).toContain('a git repository is git::')
     stage.origin.reset()
     expect(await run('explain', `${item}.git?ref=v1.0.0`)).toContain(`to ${second}. Clients still get ${first}`)
     expect(await run('explain', item, 'main')).toContain(`Clients get commit ${second}`)
@@ -154,6 +155,7 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     await moveRelease(repository)
     await run('refresh', itemOf('carried'), 'v1.0.0', '--accept')
     expect(await take(sealed, await exportOf('carried'))).toBe('RELEASE_CHANGED')
+    expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
     expect(await stage.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
     expect(await stage.clone(sealed, 'carried')).toBe('# moved')
   })

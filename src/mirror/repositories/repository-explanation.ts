@@ -48,12 +48,13 @@ async function explainCopy(
 }
 
 function explainOrigin({ updates, isSealed, now }: RepositoryParts, address: RepositoryAddress, ref?: string): Fact[] {
-  if (isSealed) return [{ about: 'origin', verdict: 'ok', text: 'This mirror is sealed: it asks no origin.' }]
   const last = updates.last(address)
+  const moved = last?.moved.filter(({ tag }) => ref === undefined || tag === ref) ?? []
+  const moves = moved.map((move) => explainMove(move, isSealed))
+  if (isSealed) return [{ about: 'origin', verdict: 'ok', text: 'This mirror is sealed: it asks no origin.' }, ...moves]
   if (last === undefined) return []
-  const { at, moved, overruled, failure } = last
+  const { at, overruled, failure } = last
   const checked: Fact = { about: 'origin', verdict: 'ok', text: `Checked for changes ${ago(at, now())}.` }
-  const moves = moved.filter(({ tag }) => ref === undefined || tag === ref).map(explainMove)
   const text = 'It does not follow the origin, because its name conflicts with a release tag.'
   const conflicts = overruled
     .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
@@ -61,10 +62,11 @@ function explainOrigin({ updates, isSealed, now }: RepositoryParts, address: Rep
   return [failure === undefined ? checked : factOf('origin', failure, at), ...moves, ...conflicts]
 }
 
-function explainMove({ tag, cached, offered }: MovedTag): Fact {
+function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fact {
   const there = offered === undefined ? 'The origin deleted this tag.' : `The origin moved this tag to ${offered}.`
   const here = cached === undefined ? 'Its first commit is lost, so it is left out.' : `Clients still get ${cached}.`
-  const advice = offered === undefined ? '' : ' Only a refresh with `accept` follows the move.'
+  const way = isSealed ? 'a purge with `forget` and another import follow' : 'a refresh with `accept` follows'
+  const advice = offered === undefined ? '' : ` Only ${way} the move.`
   return { about: `tag ${tag}`, verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
 }
 
