@@ -86,14 +86,16 @@ async function answer(
 ): Promise<Response> {
   const { incoming, outgoing } = context.env
   const exchange = exchangeOf(incoming)
-  const gone = new AbortController()
-  const onClose = (): void => gone.abort(new Error('the client has left'))
+  const stop = new AbortController()
+  const { signal } = stop
+  // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
+  const limit = setTimeout(() => stop.abort(new Error('the answer takes too long')), MAX_ANSWER_MS).unref()
+  const onClose = (): void => stop.abort(new Error('the client has left'))
   // It may have left while it waited for a fetch.
   if (outgoing.destroyed) onClose()
   else outgoing.once('close', onClose)
   const given = context.req.header('git-protocol')
   const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
-  const signal = AbortSignal.any([gone.signal, AbortSignal.timeout(MAX_ANSWER_MS)])
   try {
     await repositories.answer(address, { body, protocol, signal }, async (pieces) => {
       // Node closes the connection then, and sets the usual limit again for the next request.
@@ -117,6 +119,7 @@ async function answer(
     exchange.error = error instanceof Error ? error : new Error(String(error))
     outgoing.destroy()
   } finally {
+    clearTimeout(limit)
     outgoing.off('close', onClose)
   }
   return RESPONSE_ALREADY_SENT

@@ -1,5 +1,6 @@
 import { execFile } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
 import { chmod, open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
@@ -179,11 +180,13 @@ describe.skipIf(!ready)('git clients', () => {
     expect(await clone('acme/net', { of: killed })).toMatch(/^# /)
     // What a killed git leaves in a copy that is there.
     const copy = join(killed.dataDir, 'git', HOST, 'git/acme/net.git')
-    await writeFile(join(copy, 'packed-refs.lock'), '')
+    const leftovers = ['packed-refs.lock', 'packed-refs.new', `objects/pack/pack-${'1'.repeat(40)}.keep`]
+    for (const file of leftovers) await writeFile(join(copy, file), '')
     await killed.kill()
     await killed.start()
     await net.commit({ 'main.tf': '# after\n' })
     expect(await clone('acme/net', { of: killed })).toBe('# after\n')
+    expect(leftovers.filter((file) => existsSync(join(copy, file)))).toEqual([])
   })
 
   test('leave nothing of failed fetches in a repository that is cached', async () => {

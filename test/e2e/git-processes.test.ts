@@ -89,10 +89,15 @@ describe.runIf(gitHttpBackend())('a mirror starts git', () => {
     await expect.poll(() => [mirror.child.pid ?? 0, ...pids].filter(isRunning)).toEqual([])
   })
 
-  test('and keeps a repository whose check the system has killed', async () => {
+  test.each([
+    ['is killed', 'kill -9 $$'],
+    ['crashes', 'kill -SEGV $$'],
+    ['may not be executed', 'exit 126'],
+    ['runs out of memory', 'echo "fatal: mmap failed: Cannot allocate memory" >&2; exit 128'],
+  ])('and keeps a repository if the git that checks it %s', async (_, fault) => {
     await using stage = await GitStage.open()
     await stage.publish('net')
-    await using mirror = await spawnWith(stage, 'case "$*" in *rev-list*) kill -9 $$ ;; esac')
+    await using mirror = await spawnWith(stage, `case "$*" in *rev-list*) ${fault} ;; esac`)
     await stage.clone(mirror, 'net')
     using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
     expect((await operate(mirror, 'verify', itemOf('net'))).stdout).toContain('could not run git')

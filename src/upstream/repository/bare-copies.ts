@@ -47,8 +47,8 @@ const MANY_PACKS = 20
 const BLOCK_BYTES = 512
 /** How often the packs of a copy in use are checked for damage. */
 const CHECK_MS = 60 * 60_000
-/** The names that git gives to packs and objects until they are complete. */
-const UNFINISHED_OBJECTS = /^objects\/[^/]+\/(?:tmp_|\.tmp-)/
+/** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
+const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
 
 /** Bare repositories below one folder: `github.com/acme/net.git`. */
 export class BareCopies implements RepositoryCopies {
@@ -231,7 +231,7 @@ export class BareCopies implements RepositoryCopies {
   async #removeLeftovers(copy: string): Promise<void> {
     if (this.#tidying.has(copy)) return
     const files = await readdir(copy, { recursive: true })
-    const left = files.filter((file) => file.endsWith('.lock') || UNFINISHED_OBJECTS.test(file))
+    const left = files.filter((file) => TEMPORARY.test(file))
     await Promise.all(left.map((file) => rm(join(copy, file), { force: true })))
   }
 

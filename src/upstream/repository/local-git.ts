@@ -1,7 +1,11 @@
 import { type Environment, GitFailed, runGit } from '../module-source/git/git-command.ts'
 import { OBJECT_SETTINGS } from '../module-source/git/git-environment.ts'
 import type { ConnectedGit } from '../module-source/git/git-session.ts'
+import { gitUnavailable } from '../module-source/git/launcher/launcher.ts'
 import { parseRefs, type Refs } from './refs.ts'
+
+/** What git says if the machine lacks memory, files or processes. */
+const SHORTAGE = /cannot allocate memory|out of memory|too many open files|resource temporarily unavailable/i
 
 const SETTINGS: Readonly<Record<string, string>> = {
   'core.hooksPath': '/dev/null',
@@ -51,14 +55,16 @@ export async function writeRefs(git: ConnectedGit, cwd: string, refs: ReadonlyMa
   if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
 }
 
-/** Whether a run of git succeeds. */
+/** Whether a local run of git succeeds. @throws MirrorError `GIT_UNAVAILABLE` if the machine is to blame */
 export async function succeeds(run: Promise<unknown>): Promise<boolean> {
   try {
     await run
     return true
   } catch (error) {
-    if (error instanceof GitFailed) return false
-    throw error
+    if (!(error instanceof GitFailed)) throw error
+    const [shortage] = SHORTAGE.exec(error.stderr) ?? []
+    if (shortage !== undefined) throw gitUnavailable(shortage.toLowerCase(), error)
+    return false
   }
 }
 

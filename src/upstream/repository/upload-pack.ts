@@ -38,7 +38,7 @@ export async function answerUploadPack(
   if (first.done === true) {
     const { code, stderr } = await git.exit
     if (code !== 0 && DAMAGE.test(stderr) && (await onDamage())) return undefined
-    if (code !== 0 && code !== null && body !== undefined)
+    if (code !== 0 && body !== undefined)
       throw new MirrorError(
         'REQUEST_INVALID',
         'git cannot answer this request',

@@ -1,4 +1,6 @@
+import { spawn } from 'node:child_process'
 import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
 import { afterEach, describe, expect, test, vi } from 'vitest'
 import { Launcher } from '../../../src/upstream/module-source/git/launcher/launcher.ts'
 import { isRunning } from '../../processes.ts'
@@ -29,7 +31,28 @@ async function expectToEnd(pids: Record<string, number>): Promise<void> {
   await expect.poll(() => Object.values(pids).filter(isRunning)).toEqual([])
 }
 
+/** What `launcher-server.ts` prints. */
+async function runServer<Seen>(fault: 'killed' | 'no-files'): Promise<Seen> {
+  const command = [process.execPath, fileURLToPath(new URL('./launcher-server.ts', import.meta.url)), fault]
+  const { stdout } = spawn('sh', ['-c', 'ulimit -n 128 && exec "$@"', 'sh', ...command], {
+    stdio: ['ignore', 'pipe', 'ignore'],
+  })
+  return JSON.parse(await text(stdout))
+}
+
 describe('the launcher', () => {
+  test('ends with all gits if the server is killed while a socket is on its way', async () => {
+    const pids = await runServer<number[]>('killed')
+    await expect.poll(() => pids.filter(isRunning)).toEqual([])
+  })
+
+  test('fails only the git for which the server has no free file descriptor', async () => {
+    expect(await runServer('no-files')).toEqual({
+      refused: expect.stringContaining('too many files are open'),
+      earlier: 'whole',
+    })
+  })
+
   test('stays while a git runs, exits when it is idle, and is started again', async () => {
     const { launcher, git, pids } = await setUp()
     await expectToWork(launcher)

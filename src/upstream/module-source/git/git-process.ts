@@ -2,7 +2,8 @@ import { refusedSource } from '../../../protocol/module-source.ts'
 import { gitUnavailable, Launcher } from './launcher/launcher.ts'
 import type { GitContext, GitExit } from './launcher/messages.ts'
 
-/** What a shell exits with if it finds no such program. */
+/** What a shell exits with if it cannot execute a program, or does not find it. */
+const NOT_EXECUTABLE = 126
 const NOT_FOUND = 127
 
 const launcher = new Launcher({ idleMs: 60_000, replyMs: 30_000 })
@@ -12,7 +13,7 @@ export interface GitProcess extends AsyncDisposable {
   /** Its standard output, which is complete only if `exit` says so. @throws the reason of the signal */
   readonly output: AsyncIterableIterator<Buffer>
   /**
-   * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it was killed from outside; the
+   * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed from outside; the
    * reason of the signal
    */
   readonly exit: Promise<GitExit>
@@ -53,6 +54,7 @@ export async function startGit(
 /** Callers take a git that fails for a sign of a damaged or empty repository. These ends are not. */
 function assertRan(exit: GitExit): GitExit {
   if (exit.code === NOT_FOUND) throw refusedSource('git', '`git` is not installed on the machine of this mirror')
-  if (exit.signal === 'SIGKILL' || exit.signal === 'SIGTERM') throw gitUnavailable(`it was killed (${exit.signal})`)
+  if (exit.code === NOT_EXECUTABLE) throw gitUnavailable('the program cannot be executed')
+  if (exit.signal !== null) throw gitUnavailable(`it was killed (${exit.signal})`)
   return exit
 }

@@ -13,6 +13,8 @@ import type { GitContext, LauncherReport, LauncherRequest, Numbered } from './me
  */
 
 const MAX_STDERR = 16_384
+/** How soon the end of the server is noticed. */
+const WATCH_MS = 100
 /** Added to the nice value of the server: git gets a tenth of a core that both want. */
 const NICENESS = 10
 /**
@@ -38,7 +40,8 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
     running.set(id, git)
     // Writing to a process that has exited fails; its exit code tells why.
     git.stdin.on('error', () => undefined)
-    report({ id, kind: 'started', pid: git.pid }, git.stdout as Socket)
+    report({ id, kind: 'output' }, git.stdout as Socket)
+    report({ id, kind: 'started', pid: git.pid })
     git.once('exit', () => killGroup(git.pid))
     const [[code, signal], stderr] = await Promise.all([once(git, 'exit'), readTail(git.stderr)])
     report({ id, kind: 'exited', code, signal, stderr })
@@ -50,7 +53,7 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
 }
 
 function report(message: Numbered<LauncherReport>, socket?: Socket): void {
-  // Sending fails only if the server is gone, and `disconnect` follows then.
+  // Sending fails only if the server is gone, which ends this program.
   process.send?.(message, socket, {}, () => undefined)
 }
 
@@ -66,7 +69,8 @@ try {
   // A filter of system calls may forbid it. Git then competes with the server on equal terms.
 }
 process.on('message', obey)
-process.on('disconnect', () => process.exit())
+// The event `disconnect` never comes if the server dies while a socket is on its way to it.
+setInterval(() => process.connected || process.exit(), WATCH_MS)
 process.on('exit', () => {
   for (const git of running.values()) killGroup(git.pid)
 })

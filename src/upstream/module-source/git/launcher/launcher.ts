@@ -32,6 +32,7 @@ export interface LaunchedGit {
 interface Run {
   readonly started: PromiseWithResolvers<Socket>
   readonly exited: PromiseWithResolvers<GitExit>
+  output?: Socket | undefined
   pid?: number
   /** Runs while a report is due. */
   timer?: NodeJS.Timeout
@@ -100,40 +101,46 @@ export class Launcher {
   #onReport(report: Numbered<LauncherReport>, socket: Socket | undefined): void {
     const run = this.#runs.get(report.id)
     if (run === undefined) socket?.destroy()
+    else if (report.kind === 'output') run.output = socket
+    else if (report.kind === 'started') this.#onStarted(report.id, run, report.pid)
     else if (report.kind === 'failed') this.#fail(report.id, report.reason)
-    else if (report.kind === 'exited') {
+    else {
       run.exited.resolve(report)
-      // Does nothing more unless somebody killed git while its socket was on the way.
-      this.#fail(report.id, 'it was killed at its start')
-    } else if (socket !== undefined) {
-      clearTimeout(run.timer)
-      run.pid = report.pid
-      run.started.resolve(socket)
+      this.#forget(report.id)
     }
+  }
+
+  #onStarted(id: number, run: Run, pid: number): void {
+    clearTimeout(run.timer)
+    run.pid = pid
+    if (run.output === undefined) this.#fail(id, 'too many files are open')
+    else run.started.resolve(run.output)
   }
 
   /** Kills the launcher and all of its gits. The next git starts another one. */
   #abandon(reason: string): void {
     this.#child?.kill('SIGKILL')
     this.#child = undefined
-    for (const [id, { pid }] of this.#runs) {
-      killGroup(pid)
-      this.#fail(id, `the process that starts it ${reason}`)
-    }
+    for (const id of this.#runs.keys()) this.#fail(id, `the process that starts it ${reason}`)
   }
 
-  /** Ends a run, and fails what is still awaited of it. */
+  /** Kills a git, and fails what is still awaited of it. */
   #fail(id: number, reason: string): void {
     const run = this.#runs.get(id)
+    if (run === undefined) return
     const error = gitUnavailable(reason)
-    run?.started.reject(error)
-    run?.exited.reject(error)
-    clearTimeout(run?.timer)
-    this.#runs.delete(id)
-    if (this.#runs.size === 0) this.#rest()
+    // Nobody has the socket before git has started.
+    if (run.pid === undefined) run.output?.destroy()
+    killGroup(run.pid)
+    run.started.reject(error)
+    run.exited.reject(error)
+    this.#forget(id)
   }
 
-  #rest(): void {
+  #forget(id: number): void {
+    clearTimeout(this.#runs.get(id)?.timer)
+    this.#runs.delete(id)
+    if (this.#runs.size > 0) return
     this.#child?.unref()
     this.#idle = setTimeout(() => {
       if (this.#child?.connected) this.#child.disconnect()
@@ -153,7 +160,7 @@ function forkLauncher(): ChildProcess {
     return fork(fileURLToPath(PROGRAM), {
       // Debuggers and agents are meant for the server.
       env: { ...process.env, NODE_OPTIONS: '' },
-      execArgv: ['--max-semi-space-size=1'],
+      execArgv: ['--max-semi-space-size=1', '--no-warnings'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       serialization: 'advanced',
       // Ctrl-C must not reach it: the server finishes running answers before it stops.

@@ -22,8 +22,12 @@ export type LauncherRequest =
   | { readonly kind: 'write'; readonly bytes: Uint8Array | string }
   | { readonly kind: 'end' }
 
-/** What the launcher reports of one git. `started` comes with the socket of its standard output. */
+/**
+ * What the launcher reports of one git. `output` brings the socket of its standard output. Node.js drops that report
+ * if the server has no free file descriptor, so `started` follows on its own.
+ */
 export type LauncherReport =
+  | { readonly kind: 'output' }
   | { readonly kind: 'started'; readonly pid: number }
   | ({ readonly kind: 'exited' } & GitExit)
   | { readonly kind: 'failed'; readonly reason: string }
