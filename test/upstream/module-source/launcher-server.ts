@@ -24,6 +24,10 @@ async function runOutOfFiles(): Promise<void> {
     for (;;) files.push(openSync('/dev/null', 'r'))
   } catch {
     const refused = await launcher.start(ENDLESS, CONTEXT).catch((error: Error) => error.message)
+    // The last descriptor comes and goes, as in an overloaded server.
+    closeSync(files.pop() ?? -1)
+    const starts = Array.from({ length: 30 }, () => launcher.start(['version'], CONTEXT))
+    await Promise.allSettled(starts.map(async (start) => text((await start).output)))
     for (const file of files) closeSync(file)
     earlier.write('whole')
     earlier.end()

@@ -18,8 +18,8 @@ const WATCH_MS = 100
 /** Added to the nice value of the server: git gets a tenth of a core that both want. */
 const NICENESS = 10
 /**
- * Node.js drops what arrives on a socket while it sends that socket to another process. So git begins only after a first
- * line of input, which the server sends when it has the socket of the output.
+ * Node.js reads the output of a program at once, so the server would miss its beginning. Git therefore starts only after a
+ * first line of input, which the server sends when it has the socket.
  */
 const GATE = 'read -r _ && exec git "$@"'
 
@@ -27,6 +27,8 @@ const running = new Map<number, ChildProcessWithoutNullStreams>()
 
 function obey(request: Numbered<LauncherRequest>): void {
   const git = running.get(request.id)
+  // The server sends input only when it has the socket. From then on, it alone reads git's output.
+  git?.stdout.destroy()
   if (request.kind === 'start') void launch(request.id, request.args, request)
   else if (request.kind === 'write') git?.stdin.write(request.bytes)
   else git?.stdin.end()
@@ -53,8 +55,9 @@ async function launch(id: number, args: readonly string[], { cwd, env }: GitCont
 }
 
 function report(message: Numbered<LauncherReport>, socket?: Socket): void {
-  // Sending fails only if the server is gone, which ends this program.
-  process.send?.(message, socket, {}, () => undefined)
+  // Sending fails only if the server is gone, which ends this program. Without `keepOpen`, Node.js would repeat a socket that
+  // did not arrive, and crash if that succeeds.
+  process.send?.(message, socket, { keepOpen: true }, () => undefined)
 }
 
 async function readTail(stderr: Readable): Promise<string> {
