@@ -21,7 +21,7 @@ export const GIT_BASE = '/git/'
 const MAX_REQUEST_BYTES = 16 * 1024 * 1024
 /** How long one answer may take. */
 const MAX_ANSWER_MS = 60 * 60_000
-/** How long a client may take nothing of an answer. Git itself sends something every few seconds. */
+/** How long a client may take nothing of an answer; Node may wait up to twice as long. Git sends something every few seconds. */
 const MAX_STALL_MS = 60_000
 
 /**

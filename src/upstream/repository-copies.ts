@@ -150,7 +150,7 @@ export interface RepositoryCopies {
   /**
    * Answers a request from the copy. The answer ends with an error if git fails. Undefined if the client wants an object that
    * is not in the copy. A copy that git finds damaged is dropped, so that the next update clones it again.
-   * @throws MirrorError `REQUEST_INVALID`
+   * @throws MirrorError `REQUEST_INVALID`, `GIT_UNAVAILABLE`
    */
   answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined>
 }

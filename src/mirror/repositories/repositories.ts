@@ -161,6 +161,6 @@ async function* noticePack(answer: AsyncIterable<Uint8Array>, onPack: () => void
 /** It has git's own words, by which programs tell a missing commit from an outage. */
 function missingObject(repository: RepositoryAddress): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatRepositoryAddress(repository)
-  const message = `${address} does not have a commit that the client asks for (not our ref)`
+  const message = `${address} does not have a commit that the client asks for (not our ref); check the id, also in submodules`
   return new MirrorError('MODULE_NOT_FOUND', message, { address })
 }

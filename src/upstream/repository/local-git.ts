@@ -4,7 +4,7 @@ import type { ConnectedGit } from '../module-source/git/git-session.ts'
 import { gitUnavailable } from '../module-source/git/launcher/launcher.ts'
 import { parseRefs, type Refs } from './refs.ts'
 
-/** What git says if the machine lacks memory, files or processes. */
+/** What git says if the machine lacks memory, files or processes. Only for local runs: in others, it may quote a host or a client. */
 const SHORTAGE = /cannot allocate memory|out of memory|too many open files|resource temporarily unavailable/i
 
 const SETTINGS: Readonly<Record<string, string>> = {

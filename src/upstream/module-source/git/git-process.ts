@@ -32,8 +32,8 @@ export async function startGit(
   { signal, ...context }: GitContext & { readonly signal: AbortSignal },
 ): Promise<GitProcess> {
   signal.throwIfAborted()
-  const { output, write, end, kill, ...git } = await launcher.start(args, context)
-  const exit = git.exit.finally(() => signal.throwIfAborted()).then(assertRan)
+  const { output, write, end, kill, exit: exited } = await launcher.start(args, context)
+  const exit = exited.finally(() => signal.throwIfAborted()).then(assertRan)
   // The caller learns of both failures when it asks.
   const ended = exit.catch(() => undefined)
   output.on('error', () => undefined)

@@ -151,7 +151,8 @@ export class Launcher {
 
 /** For a fault of this machine, which says nothing about a repository. */
 export function gitUnavailable(reason: string, cause?: unknown): MirrorError<'GIT_UNAVAILABLE'> {
-  const advice = 'Try again; if it lasts, check the limits for memory, processes and open files of the mirror'
+  const advice =
+    'Try again. If it lasts, check that the mirror may execute git and has enough memory, processes and open files, and restart it'
   return new MirrorError('GIT_UNAVAILABLE', `this mirror could not run git: ${reason}. ${advice}`, { reason }, cause)
 }
 
