@@ -1,6 +1,7 @@
 import { z } from 'zod'
+import { listenHost } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
-import { choice, entry, listenHost, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'
+import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'
 
 /** Port of the admin API where none is given. */
 const DEFAULT_PORT = 8444

@@ -1,6 +1,7 @@
 import { z } from 'zod'
+import { hostAndPort } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
-import { entry, filled, flag, hostAndPort, type Path, time } from './value-kinds.ts'
+import { entry, filled, flag, type Path, time } from './value-kinds.ts'
 
 /** Who may ask. */
 export type AuthConfig = z.output<ReturnType<typeof auth>>

@@ -1,6 +1,7 @@
 import { z } from 'zod'
 import { REPOSITORY_PATTERN } from '../protocol/repository-address.ts'
-import { flag, hostAndPort } from './value-kinds.ts'
+import { hostAndPort } from './address-kinds.ts'
+import { flag } from './value-kinds.ts'
 
 /** Which repositories of a git host are served, and how the host is reached. */
 export function gitHost() {

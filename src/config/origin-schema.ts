@@ -1,6 +1,7 @@
 import { z } from 'zod'
+import { baseUrl, host, hostAndPort } from './address-kinds.ts'
 import { readHostPattern } from './host-key.ts'
-import { baseUrl, basic, choice, flag, host, hostAndPort, type Path, section, token } from './value-kinds.ts'
+import { basic, choice, flag, type Path, section, token } from './value-kinds.ts'
 
 /** What one origin is allowed and how it is reached. */
 export function origin(path: Path) {

@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../protocol/hostname.ts'
+import { certificateName, host, hostRecord, listenHost, mirrorUrl, network, proxy } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'
 import { auth } from './auth-schema.ts'
@@ -12,20 +13,13 @@ import { prefetch } from './prefetch-schema.ts'
 import { shared } from './shared-schema.ts'
 import { tokenName } from './token-schema.ts'
 import {
-  certificateName,
   choice,
   entry,
   file,
   filled,
   flag,
-  host,
-  hostRecord,
-  listenHost,
-  mirrorUrl,
-  network,
   orFalse,
   type Path,
-  proxy,
   section,
   size,
   text,

@@ -1,5 +1,6 @@
 import { z } from 'zod'
-import { baseUrl, type Path, time } from './value-kinds.ts'
+import { baseUrl } from './address-kinds.ts'
+import { type Path, time } from './value-kinds.ts'
 
 const HOUR = 3_600_000
 const BUCKET = /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9](?:\/[\w-][\w.-]*)*\/?$/

@@ -1,0 +1,138 @@
+import { isIP } from 'node:net'
+import { z } from 'zod'
+import { isNetworkMirrorUrl } from '../protocol/client-configuration.ts'
+import type { HostKey } from './host-key.ts'
+import { entry, orFalse } from './value-kinds.ts'
+
+/* The hosts, addresses and URLs of the configuration, as zod schemas. */
+
+/** A host in its one spelling. */
+export function host(read: (text: string) => HostKey) {
+  return z
+    .string()
+    .transform((text, context) => {
+      const key = read(text)
+      if ('host' in key) return key.host
+      context.addIssue({ code: 'custom', message: key.problem })
+      return z.NEVER
+    })
+    .meta({ kind: 'host' })
+}
+
+/** A record whose keys are hosts, each in one spelling only. */
+export function hostRecord<Value extends z.ZodType>(read: (text: string) => HostKey, value: Value) {
+  const schema = z.record(host(read), entry(value))
+  return z.preprocess((input, context) => {
+    const seen = new Map<string, string>()
+    for (const key of Object.keys(Object(input ?? {}))) {
+      const known = read(key)
+      if (!('host' in known)) continue
+      const other = seen.get(known.host)
+      const message = `the same host as ${other}; name it once`
+      if (other !== undefined) context.addIssue({ code: 'custom', path: [key], message })
+      seen.set(known.host, key)
+    }
+    return input ?? {}
+  }, schema)
+}
+
+/** A name or address to listen on; an IPv6 address without its brackets. */
+export function listenHost() {
+  const error = 'expected a host name or an IP address, without a port'
+  return z
+    .string({ error })
+    .transform((text) => text.replace(/^\[(.*)\]$/, '$1'))
+    .refine((text) => isIP(text) !== 0 || isLookupName(text), { error })
+    .meta({ kind: 'host or address' })
+}
+
+/** An IP address, or a network such as `10.0.0.0/8`. */
+export function network() {
+  const error = 'expected an IP address, or a network such as 10.0.0.0/8'
+  const isNetwork = (text: string): boolean => {
+    const [, address = '', bits = '0'] = /^([^/%]+)(?:\/(\d{1,3}))?$/.exec(text) ?? []
+    return isIP(address) !== 0 && Number(bits) <= (isIP(address) === 4 ? 32 : 128)
+  }
+  return z.string({ error }).refine(isNetwork, { error }).meta({ kind: 'address or network' })
+}
+
+/** A name or address that a certificate can carry. */
+export function certificateName() {
+  const error = 'expected a host name, *.domain or an IP address'
+  return z
+    .string({ error })
+    .refine((text) => isIP(text) !== 0 || isDnsName(text.replace(/^\*\./, '')), { error })
+    .meta({ kind: 'host or address' })
+}
+
+function isDnsName(text: string): boolean {
+  return text.length <= 253 && text.split('.').every((label) => /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(label))
+}
+
+/** Names of containers have underscores too. */
+function isLookupName(text: string): boolean {
+  return isDnsName(text.replaceAll('_', '-'))
+}
+
+/** Where to connect: a name or address, and a port. */
+export function hostAndPort() {
+  const error = "expected 'host:port'"
+  return z
+    .string({ error })
+    .refine(
+      (text) => {
+        const [, ipv6, name = '', port = ''] = /^(?:\[([^\]]+)\]|([^:]+)):(\d{1,5})$/.exec(text) ?? []
+        if (Number(port) < 1 || Number(port) > 65_535) return false
+        return ipv6 === undefined ? isLookupName(name) : isIP(ipv6) === 6
+      },
+      { error },
+    )
+    .meta({ kind: '`host:port`' })
+}
+
+/** A URL that others are resolved against: it gets the slash at its end that RFC 3986 resolution needs. */
+export function baseUrl(schemes: readonly string[]) {
+  const error = `expected an absolute ${schemes.map((scheme) => scheme.slice(0, -1)).join(' or ')} URL`
+  return z
+    .string({ error })
+    .transform((text, context) => {
+      const url = URL.parse(text)
+      if (url === null || !schemes.includes(url.protocol) || url.username || url.password || url.search || url.hash) {
+        context.addIssue({ code: 'custom', message: `${error} without user, query and fragment` })
+        return z.NEVER
+      }
+      // A URL's host may hold quotes and dollar signs, which the configurations that are printed of it could not.
+      if (!/^[\w.:[\]-]+$/.test(url.host)) {
+        context.addIssue({ code: 'custom', message: `${error} whose host is a name or an address` })
+        return z.NEVER
+      }
+      return url.pathname.endsWith('/') ? url.href : `${url.href}/`
+    })
+    .meta({ kind: 'URL' })
+}
+
+/** The address of the mirror itself, without the `providers/` of its network mirror. */
+export function mirrorUrl() {
+  const error = 'it ends with providers/, which is added to it; give the address of the mirror itself'
+  return baseUrl(['https:']).refine((url) => !isNetworkMirrorUrl(url), { error })
+}
+
+/** `off` beats a proxy that the environment names. */
+export function proxy() {
+  const error = 'expected an http or https URL, with user and password if the proxy asks for them, or off'
+  return orFalse(z.string({ error }).refine((text) => text === 'off' || isProxyUrl(text), { error })).meta({
+    kind: 'URL or `off`',
+  })
+}
+
+/** True for a URL that names an http, https or socks5 proxy: scheme and host, user-info if any, and nothing more. */
+export function isProxyUrl(text: string): boolean {
+  const url = URL.parse(text)
+  return (
+    url !== null &&
+    /^(?:https?|socks5h?):$/.test(url.protocol) &&
+    /^\/?$/.test(url.pathname) &&
+    !url.search &&
+    url.host !== ''
+  )
+}
