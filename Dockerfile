@@ -1,4 +1,4 @@
-# The image: see docs/image.md. A release names the base by its digest:
+# The image: see docs/install.md. A release names the base by its digest:
 #   docker build --build-arg BASE=node:24-trixie-slim@sha256:… --build-arg VERSION=… --build-arg REVISION=… .
 ARG BASE=node:24-trixie-slim
 

@@ -30,7 +30,7 @@ export interface PackageOptions {
 
 /**
  * Writes `terramirror-VERSION-linux-ARCHITECTURE.tar.gz`: Node.js, the program, and what must go with it. Unpacked, it
- * runs on a machine that has neither Node.js nor npm nor a network. See docs/offline-package.md. Resolves to the file.
+ * runs on a machine that has neither Node.js nor npm nor a network. See docs/install.md. Resolves to the file.
  */
 export async function writePackage({ architecture, folder, ...options }: PackageOptions): Promise<string> {
   const parent = await mkdtemp(join(tmpdir(), 'terramirror-package-'))

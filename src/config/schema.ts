@@ -207,7 +207,7 @@ export function createSections(folder: string) {
     prefetch: prefetch()
       .exactOptional()
       .describe(
-        'Fetches new versions of what clients use [before they are requested](prefetch.md). Off without this section.',
+        'Fetches new versions of what clients use [before they are requested](warming.md#prefetching). Off without this section.',
       ),
     verification: section({
       signatures: signatures()
@@ -257,7 +257,7 @@ export function createSections(folder: string) {
         .describe(
           'What is listed without `auth`. `public`: only items from registry.terraform.io and registry.opentofu.org. `all`: other origins and git repositories too.',
         ),
-    }).describe('The [pages for browsers](browsing.md).'),
+    }).describe('The [pages for browsers](console.md#catalog-and-manual).'),
     metrics: section({
       perProvider: flag()
         .prefault(false)

@@ -26,10 +26,19 @@ export const OTHER_FILES = [
   'deploy/config.schema.json',
 ]
 
-/** Pages that have another name now; links to the old one keep working. */
+/** Where the content of each former page is now. Links to the former page keep working. */
 const RENAMED: Readonly<Record<string, string>> = {
   'docs/README.md': 'README.md',
+  'docs/browsing.md': 'docs/console.md#catalog-and-manual',
+  'docs/git-hosts.md': 'docs/git.md#git-hosts',
+  'docs/git-sandbox.md': 'docs/security.md#git-sandbox',
+  'docs/image.md': 'docs/install.md#container-image',
+  'docs/offline-package.md': 'docs/install.md#offline-package',
+  'docs/prefetch.md': 'docs/warming.md#prefetching',
   'docs/provider-registry-door.md': 'docs/protocols.md',
+  'docs/releasing.md': 'CONTRIBUTING.md#releasing',
+  'docs/adr/0003-own-version-order.md': 'docs/adr/0003-versions-by-semver.md',
+  'docs/adr/0010-hcl-by-tree-sitter.md': 'docs/adr/0010-own-hcl-reader.md',
 }
 
 /** One page of the documentation. */
@@ -62,13 +71,13 @@ export class Manual {
 
   /** Reads a file by its path below the root, such as `docs/limits.md`. Undefined unless it belongs to the documentation. */
   async read(path: string): Promise<Buffer<ArrayBuffer> | undefined> {
-    const current = currentPath(path)
+    const [current = ''] = currentPath(path).split('#')
     if (!this.paths.includes(current)) return undefined
     return readFile(new URL(current, this.#root)).catch(() => undefined)
   }
 }
 
-/** The path that a page has today. */
+/** The path that a page has today. For a page that became a section of another, it ends with `#` and that section. */
 export function currentPath(path: string): string {
   return RENAMED[path] ?? path
 }

@@ -39,7 +39,7 @@ const EXPECTED: readonly (readonly [what: string, section: string, row: string])
 const AFTER_SUMMARY = `Memory does not grow with the size of archives. Downloads [share their buffers](adr/0020-memory-of-downloads.md), but each connection needs
 some of its own. The figures are with [two settings](operations.md#as-a-service) that \`npm start\`, the image and the offline package make.
 
-[All figures](performance-figures.md), with targets, methods and the machine. \`npm run bench\` measures on yours. With [prefetching](prefetch.md), clients
+[All figures](performance-figures.md), with targets, methods and the machine. \`npm run bench\` measures on yours. With [prefetching](warming.md#prefetching), clients
 seldom wait for a first download.
 `
 

@@ -113,6 +113,8 @@ describe('the manual', () => {
 
   test('leads a browser from a former page to the current one', async () => {
     expect((await visit(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
+    const { location } = (await visit(mirror, '/docs/git-sandbox.md')).headers
+    expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
   })
 })
 
