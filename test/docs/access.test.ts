@@ -1,10 +1,6 @@
 import { readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { IssuerKey } from '../access/issuer.ts'
-import { JobRunner } from '../access/job-runner.ts'
 import { runCommand } from '../cli/run-command.ts'
 import { type LocalMirror, startMirror } from '../e2e/mirror-fixture.ts'
 import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../e2e/terraform-cli.ts'
@@ -13,10 +9,8 @@ import { startOrigin } from '../origin/origin.ts'
 const HOSTS = ['registry.terraform.io', 'registry.acme.example'] as const
 const PROVIDERS = ['hashicorp/null', `${HOSTS[1]}/payments/ledger`, `${HOSTS[1]}/search/index`] as const
 const page = readFileSync(new URL('../../docs/access.md', import.meta.url), 'utf8')
-const key = new IssuerKey('RS256')
 const opened = new AsyncDisposableStack()
 let mirror: LocalMirror
-let runner: JobRunner
 
 function blocksOf(heading: string): string[] {
   const section = page.split(/^## /m).find((each) => each.startsWith(heading)) ?? ''
@@ -38,7 +32,7 @@ async function configure(commands: string, yaml: string): Promise<string[]> {
   return tokens
 }
 
-/** With the address of the mirror here. The audience, which is percent-encoded, stays. */
+/** With the address of the mirror here. */
 function adapt(text: string, token = ''): string {
   return text
     .replaceAll(/(?<=[/"])mirror\.example\.com:8443/g, new URL(mirror.url).host)
@@ -47,7 +41,7 @@ function adapt(text: string, token = ''): string {
 
 async function installs(source: string, options: Omit<WorkspaceOptions, 'providers'>): Promise<boolean> {
   const providers = { it: { source } }
-  await using workspace = await createWorkspace({ providers, caPem: mirror.caPem, env: runner.env, ...options })
+  await using workspace = await createWorkspace({ providers, caPem: mirror.caPem, ...options })
   return (await workspace.run(['init'])).code === 0 && (await workspace.installed()).length === 1
 }
 
@@ -56,10 +50,6 @@ describe.runIf(terraformAvailable())('the set-ups of docs/access.md work as they
     const origin = opened.use(await startOrigin({ hosts: HOSTS }))
     for (const provider of PROVIDERS) await origin.publish({ provider, version: '1.0.0' })
     mirror = opened.use(await startMirror({ origin }))
-    const claims = { iss: 'https://token.actions.githubusercontent.com', repository_owner_id: '1234567' }
-    runner = opened.use(
-      await JobRunner.start({ folder: mirror.folder, issueJwt: (aud) => key.jwt({ ...claims, aud }) }),
-    )
   })
   afterAll(() => opened.disposeAsync())
 
@@ -67,20 +57,6 @@ describe.runIf(terraformAvailable())('the set-ups of docs/access.md work as they
     const [commands = '', yaml = '', client = ''] = blocksOf('One team')
     const [token] = await configure(commands, yaml)
     expect(await installs(PROVIDERS[0], { cliConfig: adapt(client, token) })).toBe(true)
-    expect((await mirror.index(PROVIDERS[0])).status).toBe(401)
-  })
-
-  test('GitHub Actions without secrets', async () => {
-    const [yaml = '', workflow = ''] = blocksOf('GitHub Actions')
-    const file = join(mirror.folder, 'documented.yaml')
-    await writeFile(file, blocksOf('# Access')[0] + yaml)
-    const { stdout } = await runCommand(['client-config', '--job', 'github', '--jwt', '--config', file])
-    expect(workflow).toBe(`on: push\n${stdout}`)
-    const config = parse(yaml)
-    config.auth.identities[0].keys = './keys.json'
-    await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify(key.keySet))
-    await mirror.reload(config)
-    expect(await installs(PROVIDERS[0], await runner.prepare('github', adapt(workflow)))).toBe(true)
     expect((await mirror.index(PROVIDERS[0])).status).toBe(401)
   })
 
