@@ -1,5 +1,5 @@
 # yaml-language-server: $schema=deploy/config.schema.json
-# Configuration of Terramirror. The file is optional. As it is, this example sets the defaults.
+# Configuration of Terramirror. The file is optional. Unchanged, this example sets the defaults.
 #
 #   terramirror serve --config FILE      without it, ./config.yaml is read if it exists
 #   terramirror serve --set listen.port=9443 --set upstream.retries=5
@@ -33,7 +33,7 @@ listen:
 
 dataDir: ./data # archives, checksums, signatures and records; safe to copy
 #stateDir: ./data/state # TLS keys and other private state; never share it between instances; default: state in dataDir
-mode: online # online, or sealed for air-gapped networks: fetches nothing and serves only cached items
+mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
 # The origin for names without a host in commands, and for source addresses that begin with this
 # mirror's own host: rarely needed, see docs/protocols.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.
@@ -88,7 +88,7 @@ git:
     #url: ssh://git@git.acme.example:2222/srv/git/ # where the mirror fetches them; default https://HOST/
     #aliases: [{ prefix: "ssh://git@git.acme.example:7999/", path: scm/ }] # other URLs of this host in module sources
     #caseSensitive: true # acme/Net and acme/net are different repositories; default false
-    #commitsById: pullRequests # which commits on no branch are fetched: any, pullRequests
+    #commitsById: pullRequests # which commits outside branches and tags clients can fetch: any or pullRequests
     #address: 10.1.2.3:8443 # connect here instead of resolving the name; TLS still checks the name
     #allowPrivateAddresses: true # this host may have a private address; default false
 
@@ -100,7 +100,7 @@ upstream:
   retries: 3 # how many times a failed request is retried
   concurrency: 32 # concurrent requests per origin
   #proxy: http://user:password@proxy.example:3128 # or off; default: the variables HTTPS_PROXY, HTTP_PROXY and NO_PROXY
-  #noProxy: localhost,.acme.example,10.0.0.0/8 # hosts, domains and networks that are reached without the proxy
+  #noProxy: localhost,.acme.example,10.0.0.0/8 # hosts, domains and networks that bypass the proxy
   #caFile: ./corporate-ca.pem # trusted in addition to the public roots, for all origins (TLS-inspecting proxies)
   allowLegacyTls: false # true: also connect through firewalls that lack secure renegotiation (RFC 5746)
   #userAgent: Terramirror (platform-team@acme.example) # the User-Agent header sent to origins
@@ -109,7 +109,7 @@ upstream:
 freshness:
   versions: 5m # version lists
   discovery: 1h # service discovery documents
-  notFound: 30s # an origin's "not found"; at most 60s
+  notFound: 30s # "not found" responses; at most 60s
 
 # How archives are stored and served.
 archives:
@@ -128,18 +128,18 @@ verification:
 #shared:
   #bucket: terramirror/prod # BUCKET or BUCKET/PREFIX
   #key: ${file:./shared-key} # the same on all replicas; `terramirror token --key` prints one
-  #endpoint: https://s3.acme.example # not for AWS
-  #addressingStyle: virtual # default: path with an endpoint, else virtual
+  #endpoint: https://s3.acme.example # omit for AWS
+  #addressingStyle: virtual # default: path with an endpoint, otherwise virtual
   #region: eu-central-1 # default: AWS_REGION, AWS_DEFAULT_REGION, the profile, or us-east-1
   #caFile: ./corporate-ca.pem # trusted for the S3 server
   #useProxy: auto # or always, never; auto uses upstream.proxy if a direct connection fails
   #encryption: aws:kms # or AES256, aws:kms:dsse; if the bucket policy requires the header
   #kmsKeyId: alias/terramirror # the KMS key, instead of the default one
-  #maxSize: 500GB # of all archives in the bucket; default: no limit
+  #maxSize: 500GB # the total size of the archives in the bucket; default: no limit
   #maxAge: 180d # evict what no replica has served for this long; default: never
   #syncEvery: 5s # how often a replica checks for changes that operators made on other replicas
   #takeoverAfter: 10s # if a replica is silent for this long, another one takes over its downloads
-  #outageTimeout: 60s # how long an uncached archive waits for a bucket that is down
+  #outageTimeout: 60s # how long a request for an uncached archive waits while the bucket is down
 
 # Client authentication: see docs/access.md. Without this section, anyone can use the mirror.
 #auth:
@@ -147,7 +147,7 @@ verification:
   #tokens: # "terramirror token NAME" creates one
     #payments: # the token's name in the log
       #sha256: 9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c # the token's hash; the token itself is not stored
-      #policy: payments # one of policies; default: only the common policy applies
+      #policy: payments # one of policies; default: only the global policy applies
       #expires: 2027-06-30 # its last day, in UTC
       #revoked: false # true: reject the token, and tell the client that it was revoked
       #inPath: false # true: also accept the token in the URL, as /t/TOKEN/
@@ -169,7 +169,7 @@ verification:
   #linksValidFor: 1h # how long the signed links in metadata responses are valid
   #linkKey: ${env:LINK_KEY} # signs links; default: a key created in stateDir/link-key
 
-# The common policy, which applies to all clients: see docs/policies.md.
+# The global policy, which applies to all clients: see docs/policies.md.
 #policy:
   #providers: { include: ["*/*/*"], exclude: ["*/*/abandoned"] } # without a host: registry.terraform.io
   #modules: { include: ["terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
@@ -196,7 +196,7 @@ admin:
   #token: ${file:./admin-token}
   # Named operators with the role metrics, read, write or publish. Default: none.
   #tokens:
-    # `terramirror token alice --role write --expires 2027-06-30` prints a token and such a line.
+    # `terramirror token alice --role write --expires 2027-06-30` prints a token and a line like this one.
     #alice: { sha256: 9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c9f2c, role: write, expires: 2027-06-30 }
     # The role publish can only publish, and only these providers and modules.
     #release-job: { sha256: 7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e7b1e, role: publish, addresses: [tf.acme.example/team/*] }

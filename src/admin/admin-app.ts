@@ -60,7 +60,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
   app.route(ADMIN_BASE, createDocumentRoutes(app, parts.version))
   refuseOtherMethods(app)
   app.notFound(() => {
-    const message = `nothing is at this path; ${ADMIN_BASE}/openapi.json lists the routes of the admin API`
+    const message = `there is no route at this path; ${ADMIN_BASE}/openapi.json lists the routes of the admin API`
     throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: `${ADMIN_BASE}/` })
   })
   app.onError((error, context) => {

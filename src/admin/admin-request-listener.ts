@@ -59,7 +59,8 @@ function unauthorized(url: string, caller: TokenRefusal): MirrorError {
     const message = `the token of ${caller.name} expired at ${new Date(caller.expires).toISOString()}; ask for a new one`
     return new MirrorError('UNAUTHORIZED', message, {})
   }
-  const where = 'one of admin.tokens, admin.token, TERRAMIRROR_ADMIN_TOKEN, or the content of admin-token in stateDir'
+  const where =
+    'use a token from admin.tokens, admin.token, TERRAMIRROR_ADMIN_TOKEN, or the file admin-token in stateDir'
   const fault =
     caller.refusal === 'missing'
       ? `the admin API needs its bearer token (Authorization: Bearer …): ${where}`

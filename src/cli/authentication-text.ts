@@ -5,10 +5,10 @@ import type { Authentication } from '../admin/schema/common.ts'
 export function formatAuthentication(authentication: z.infer<typeof Authentication>): string {
   if (authentication.rule === 'unsigned-checksums') return 'by unsigned checksums'
   if (authentication.rule === 'stated-checksum') {
-    return authentication.lockFile ? 'by a lock file' : 'by the checksum that the registry states'
+    return authentication.lockFile ? 'by a lock file' : 'by the checksum from the registry'
   }
   const { keyId, userId, signedAt, keyExpired, weak } = authentication.signer
-  const doubts = [...(keyExpired ? ['the key has expired since'] : []), ...(weak ? ['with SHA-1'] : [])]
+  const doubts = [...(keyExpired ? ['the key has since expired'] : []), ...(weak ? ['with SHA-1'] : [])]
   const doubt = doubts.length === 0 ? '' : ` (${doubts.join(', ')})`
   return `by checksums signed with key ${keyId}, ${userId}, at ${signedAt}${doubt}`
 }

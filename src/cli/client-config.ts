@@ -165,7 +165,7 @@ function checkCombination({ protocol, direct, git, job, token, jwt }: Options): 
   const isForJob = job !== undefined || (git !== undefined && git !== 'gitconfig')
   if (jwt !== undefined && !isForJob) throw wrongUse('only jobs have a JWT; add --job github, gitlab or pod')
   if (typeof token === 'string' && isForJob) {
-    throw wrongUse('a job reads the token from its secrets, so that nobody commits it; use --token without a value')
+    throw wrongUse('a job reads the token from its secrets, so that it is never committed; use --token without a value')
   }
 }
 

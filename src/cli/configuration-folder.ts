@@ -107,7 +107,9 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
     }
     if (recorded.texts.size > MAX_FILES || recorded.bytes > MAX_BYTES) {
       if (read.length === 0)
-        throw wrongUse(`${posix.join(local.top, path)} leads to more than ${MAX_FILES} configuration files or 30 MB`)
+        throw wrongUse(
+          `${posix.join(local.top, path)} has or references more than ${MAX_FILES} configuration files or 30 MB`,
+        )
       for (const late of [...recorded.texts.keys()].slice(before)) recorded.texts.delete(late)
       break
     }

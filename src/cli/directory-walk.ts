@@ -40,7 +40,7 @@ export function* walkDirectories(
       const file = posix.join(path, name)
       if (!isDirectory || TOOL_DIRECTORIES.test(name) || exclude.some((glob) => matches(file, glob))) continue
       if (kind === 'outside') {
-        const reason = 'the symbolic link leads out of the directory and its git work tree, so it is not followed'
+        const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
         onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
       } else if (paths.size >= MAX_DIRECTORIES) {
         onSkipped({ file, reason: `there are more than ${MAX_DIRECTORIES} directories`, remedy: 'Warm it separately.' })

@@ -23,7 +23,7 @@ const EXAMPLES = [
 export function defineExplain(command: Command): void {
   command.option(
     '--policy <name>',
-    'explain for clients with this named policy; default: only the common policy applies',
+    'explain for clients with this named policy; default: only the global policy applies',
   )
   addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES).action(
     (words: string[], options: Options) => explain(command, words, options),

@@ -51,7 +51,7 @@ export function defineExport(command: Command): void {
           .default('export'),
       )
       .option('--replica', 'in a fleet: only what this replica has, not the whole bucket', false)
-      .option('-q, --quiet', 'no progress', false),
+      .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
   ).action((file: string, words: string[], options: Options) => exportTo(command, file, { ...options, words }))
 }

@@ -37,7 +37,11 @@ export function addGateway(program: Command): void {
     )
     .option('--watch-namespace <name>', 'serve only this namespace; may be repeated; default: all', repeated(name))
     .option('--namespace <name>', "the namespace of the gateway's pods; default: the current one", name)
-    .option('--pod-label <key=value>', `selects these pods; may be repeated; default: ${POD_LABEL}`, repeated(label))
+    .option(
+      '--pod-label <key=value>',
+      `a label that selects the gateway's pods; may be repeated; default: ${POD_LABEL}`,
+      repeated(label),
+    )
     .addOption(new Option('--kubeconfig <file>', "use this instead of the pod's service account").env('KUBECONFIG'))
     .option('--listen-address <ip>', 'the address to listen on; default: all')
     .option('--health-port <port>', 'the port for /healthz and /readyz', parsePort, 8081)

@@ -36,7 +36,7 @@ export function defineImport(command: Command): void {
     command
       .argument('<file...>', 'a file from "terramirror export", - for standard input, or a directory')
       .option('--lock-file <file>', 'a lock file to verify the archives of a directory; may be repeated', collect, [])
-      .option('-q, --quiet', 'no progress', false)
+      .option('-q, --quiet', 'do not show progress', false)
       .addHelpText('after', NOTES),
     EXAMPLES,
   ).action((files: string[], options: Options) => importAll(command, files, options))

@@ -116,7 +116,7 @@ function defineWatch(command: Command): void {
     command
       .description('show the progress of a job until it ends')
       .argument('<id>', 'the job ID')
-      .option('-q, --quiet', 'no progress', false),
+      .option('-q, --quiet', 'do not show progress', false),
     [
       'terramirror jobs watch JOB              Ctrl-C stops watching; the job continues',
       'terramirror jobs watch JOB --json       its events, one JSON object per line',

@@ -27,7 +27,7 @@ const EXAMPLES = [
   'terramirror list --origin registry.acme.example',
   'terramirror list --modules --namespace terraform-aws-modules',
   'terramirror list --repositories --origin github.com',
-  "terramirror list --all --json | jq -r '.items[].item'    names alone",
+  "terramirror list --all --json | jq -r '.items[].item'    names only",
 ]
 
 interface Options extends AdminOptions, FleetOption {

@@ -10,7 +10,7 @@ const EXAMPLES = ['terramirror origins', 'terramirror origins --json']
 const columns: readonly Column<OriginState>[] = [
   { title: 'ORIGIN', cell: ({ host }) => host },
   { title: 'HEALTH', cell: formatHealth },
-  { title: 'LAST ANSWER', cell: ({ lastAnswerAt }) => formatAge(lastAnswerAt) },
+  { title: 'LAST RESPONSE', cell: ({ lastAnswerAt }) => formatAge(lastAnswerAt) },
   { title: 'SIGNATURES', cell: ({ signatures }) => signatures },
   { title: 'PACKAGES', align: 'right', cell: ({ packages }) => String(packages) },
   { title: 'MODULES', align: 'right', cell: ({ modules }) => String(modules) },

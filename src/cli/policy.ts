@@ -6,20 +6,22 @@ import { printPages } from './terminal/pages.ts'
 import { type Column, Table } from './terminal/table.ts'
 
 const EXAMPLES = [
-  'terramirror policy                       the common policy',
-  'terramirror policy payments --days 30    a named policy, together with the common policy',
+  'terramirror policy                       the global policy',
+  'terramirror policy payments --days 30    a named policy, together with the global policy',
 ]
 
 const columns: readonly Column<HiddenItem>[] = [
   { title: 'ITEM', cell: ({ item }) => item },
-  { title: 'LAST ASKED', cell: ({ lastRequestedAt }) => formatAge(lastRequestedAt) },
+  { title: 'LAST REQUESTED', cell: ({ lastRequestedAt }) => formatAge(lastRequestedAt) },
   { title: 'STATE', cell: ({ enforced }) => (enforced ? 'hidden' : 'would be hidden') },
   { title: 'REASON', cell: ({ reasons }) => reasons.join('; ') },
 ]
 
 /** `terramirror policy`: what a policy hides, or would hide, of all that clients asked for lately. */
 export function definePolicy(command: Command): void {
-  command.argument('[name]', 'one of "policies"').option('--days <number>', 'how far to look back', '7')
+  command
+    .argument('[name]', 'the name of a policy under "policies"')
+    .option('--days <number>', 'how far to look back', '7')
   addAdminOptions(command, EXAMPLES).action(
     async (policy: string | undefined, options: AdminOptions & { days: string }) => {
       const { json, days } = options

@@ -29,7 +29,7 @@ export function definePublish(command: Command): void {
     command
       .usage('[options] <file...> <address> [version]')
       .argument('<argument...>', 'the files, then the address with its host, then the version of a module')
-      .option('-q, --quiet', 'no progress', false)
+      .option('-q, --quiet', 'do not show progress', false)
       .addHelpText('after', NOTES),
     EXAMPLES,
   ).action((words: string[], options: Options) => publish(command, words, options))

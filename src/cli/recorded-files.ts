@@ -80,7 +80,7 @@ export class RecordedFiles {
     if (entry.kind === 'broken') return this.#skip(path, 'the symbolic link is broken', 'Correct or remove the link.')
     // Configuration may call modules anywhere, but must not make this command send arbitrary files.
     if (entry.kind === 'outside' || (kind === undefined && !this.#local.contains(path) && !this.#isSharedHcl(path))) {
-      const reason = `${entry.isLink ? 'the symbolic link leads' : 'the file is'} outside the directory and its git work tree`
+      const reason = `${entry.isLink ? 'the symbolic link points' : 'the file is'} outside the directory and its git work tree`
       return this.#skip(path, reason, `Warm a directory that contains it, ${PULL_THROUGH}`)
     }
     if (entry.kind !== 'file' || !isSendable(path))

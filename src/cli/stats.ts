@@ -39,7 +39,7 @@ function formatStatistics(statistics: Statistics): string {
     ['modules', cached(modules)],
     ['repositories', statistics.repositories && cached(statistics.repositories)],
     ['disk', formatDisk(disk)],
-    ['answers', outcomes.length === 0 ? 'none yet' : outcomes.join(', ')],
+    ['responses', outcomes.length === 0 ? 'none yet' : outcomes.join(', ')],
     ['hit ratio', hitRatio === null ? undefined : `${(100 * hitRatio).toFixed(1)} %`],
     ['sent to clients', prettyBytes(statistics.sentBytes)],
     ['received', `${prettyBytes(statistics.receivedBytes)} from origins`],
@@ -72,7 +72,7 @@ function withTop(facts: string, top: Statistics['top']): string {
 
 function formatReload({ at, error }: NonNullable<Statistics['reload']>): string[] {
   if (error === null) return [`applied ${formatAge(at)}`]
-  return [`REFUSED ${formatAge(at)}; the previous configuration stays in use`, ...error.split('\n')]
+  return [`REJECTED ${formatAge(at)}; the previous configuration stays in use`, ...error.split('\n')]
 }
 
 function formatPrefetch({ fetched, used, unusedBytes }: NonNullable<Statistics['prefetch']>): string {
@@ -83,7 +83,7 @@ function formatDisk({ used, reserved, maxSize, free, minFree }: Statistics['disk
   const limit = maxSize === null ? '(no limit set)' : `of ${prettyBytes(maxSize)}`
   const least = minFree === null ? '' : `, ${prettyBytes(minFree)} of it to be kept free`
   return [
-    `${used === null ? 'not measured yet' : prettyBytes(used)} used ${limit}`,
+    used === null ? 'usage not measured yet' : `${prettyBytes(used)} used ${limit}`,
     ...(reserved === 0 ? [] : [`${prettyBytes(reserved)} reserved for downloads in progress`]),
     `${prettyBytes(free)} free on the disk${least}`,
   ]

@@ -46,7 +46,7 @@ export function addToken(program: Command): void {
     )
     .option(
       '--address <pattern>',
-      'what the role publish may publish; may be repeated',
+      'an address pattern that the publish role may publish; may be repeated',
       (pattern, earlier: readonly string[] = []) => [...earlier, pattern],
     )
     .option('--json', 'print the result as JSON')

@@ -30,7 +30,7 @@ export function defineVerify(command: Command): void {
       .option('--no-repair', 'only report damage; do not fetch or remove anything')
       .option('--rate <size>', 'the maximum to read per second, e.g. 50MB; default: as configured', parseRate)
       .option('--detach', 'print the id of the job and let it run in the background', false)
-      .option('-q, --quiet', 'no progress', false),
+      .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
   ).action((words: string[], options: Options) => verify(command, words, options))
 }

@@ -71,7 +71,7 @@ export function defineWarm(command: Command): void {
           .choices(CLIENT_NAMES)
           .argParser(collectClient),
       )
-      .option('--no-recursive', 'only the directory itself, no root modules below it')
+      .option('--no-recursive', 'read only the directory itself, not the root modules below it')
       .option(
         '--exclude <glob>',
         'skip the root modules in and below matching directories; may be repeated',
@@ -89,7 +89,7 @@ export function defineWarm(command: Command): void {
       .option('--dry-run', 'fetch nothing; only show what would be fetched', false)
       .option('--detach', 'print the id of the job and let it run in the background', false)
       .option('--pin <name>', 'when the job is done, pin its items under this name to protect them from eviction')
-      .option('-q, --quiet', 'no progress', false)
+      .option('-q, --quiet', 'do not show progress', false)
       .addHelpText('after', NOTES),
     EXAMPLES,
   ).action((words: string[], options: Options) => warm(command, words, options))

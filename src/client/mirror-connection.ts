@@ -80,7 +80,7 @@ export class MirrorConnection implements Disposable {
     const { data } = ClientProfile.safeParse(parseJsonObject(await this.fetch(CLIENT_PROFILE_PATH)))
     if (data !== undefined) return data
     const { host, origin } = this.#endpoint.url
-    const reason = 'it is not a Terramirror'
+    const reason = 'it is not a Terramirror server'
     throw new MirrorError('UPSTREAM_INVALID', `${host} responded, but ${reason}`, { host, upstreamUrl: origin, reason })
   }
 

@@ -84,7 +84,7 @@ function explain(error: MirrorError, source: string | undefined): string {
   }
   if (!error.is('UPSTREAM_STATUS')) return `${error.message}. Check --mirror or TERRAMIRROR_URL`
   const { upstreamStatus } = error.fields
-  if (upstreamStatus === 404) return 'nothing there supports this command. Check the URL, or upgrade the mirror'
+  if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
   if (upstreamStatus !== 401) return error.message
   if (source !== undefined) return `${error.message}. The token came from ${source}`
   return `it requires credentials. Set ${TOKEN_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`

@@ -47,7 +47,7 @@ export function publishPattern() {
 /** The name of an operator. */
 export function operatorName() {
   return tokenName().refine((name) => !/^admin[.-]token$/.test(name), {
-    error: 'the audit uses this name for the main token; choose another',
+    error: 'the audit log uses this name for the main token; choose another',
   })
 }
 

@@ -95,5 +95,7 @@ function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string
   const owners = PUBLIC_ISSUERS[issuer.toLowerCase().replace(/\/$/, '')]
   if (owners === undefined || Object.entries(owners).some(([claim, form]) => form.test(claims[claim] ?? ''))) return
   const names = Object.keys(owners).join(', ')
-  report(`anyone can get a token from this issuer; name your organization, without * in its name, in one of ${names}`)
+  report(
+    `anyone can get a token from this issuer; require your organization, without wildcards, in one of these claims: ${names}`,
+  )
 }

@@ -75,7 +75,7 @@ function staticToken() {
     sha256: tokenDigest().meta({ description: 'The SHA-256 of the token.', example: '9f2c'.repeat(16) }),
     policy: tokenName()
       .exactOptional()
-      .meta({ description: 'One of `policies`. Default: only the common policy applies.', example: 'payments' }),
+      .meta({ description: 'One of `policies`. Default: only the global policy applies.', example: 'payments' }),
     expires: expiry()
       .exactOptional()
       .meta({ description: 'When the token stops working. A date includes that day, in UTC.', example: '2027-06-30' }),

@@ -64,7 +64,7 @@ function toJs(document: YamlDocument, name: string): unknown {
   } catch {
     throw new MirrorError(
       'CONFIGURATION',
-      `${name}: not valid YAML: an alias without its anchor, or too many; a pattern that begins with * needs quotes`,
+      `${name}: not valid YAML: an alias has no anchor, or there are too many aliases; a pattern that begins with * needs quotes`,
       {},
     )
   }

@@ -55,7 +55,7 @@ export function gitHost() {
       .describe('At this host, `acme/Net` and `acme/net` are different repositories.'),
     commitsById: choice(['any', 'pullRequests']).exactOptional().meta({
       description:
-        'Which commits on no branch or tag are fetched for clients: any, or only the heads of pull requests. Default: `pullRequests` for github.com, which also serves commits of forks, otherwise `any`.',
+        'Which commits clients can fetch by ID if they are not on a branch or tag: any commit, or only the heads of pull requests. Default: `pullRequests` for github.com, which also serves commits of forks, otherwise `any`.',
       example: 'any',
     }),
     address: hostAndPort().exactOptional().meta({

@@ -89,7 +89,7 @@ function selection<Pattern extends z.ZodType>(pattern: Pattern, what: string, [i
       .prefault([])
       .meta({ description: `These ${what} are hidden.`, example: [excluded] }),
   })
-  return filled(lists, `${what} ("{}" allows all)`).exactOptional().describe(`Which ${what} pass.`)
+  return filled(lists, `${what} ("{}" allows all)`).exactOptional().describe(`Which ${what} are allowed.`)
 }
 
 /** A map from patterns to rules, as a list: two spellings of one pattern must both apply. */

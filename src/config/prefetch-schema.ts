@@ -12,7 +12,7 @@ export function prefetch() {
         .describe('Providers and modules are watched for this long after a client last downloaded them.'),
       every: time(100, 7 * DAY)
         .prefault('1h')
-        .describe('The interval between checks of their version lists.'),
+        .describe('How often their version lists are checked.'),
       maxPercent: wholeNumber(1, 100)
         .prefault(10)
         .describe('The share of `archives.maxSize` for prefetched archives that no client has used yet.'),

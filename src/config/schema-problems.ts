@@ -45,7 +45,7 @@ function formatMessage(issue: Issue): string {
     return 'this setting is required here'
   if (issue.code === 'invalid_type' && (issue.expected === 'object' || issue.expected === 'record')) {
     const received = issue.message.split(' received ')[1] ?? ''
-    return `expected keys with values, not ${valueNames[received] ?? received}`
+    return `expected a map of settings, not ${valueNames[received] ?? received}`
   }
   if (issue.code === 'invalid_value') return `expected ${issue.values.map(String).join(' or ')}`
   return issue.message.replace(/^(Invalid input|Invalid option|Too small|Too big): /, '')

@@ -177,7 +177,7 @@ export function createSections(folder: string) {
       discovery: time(0, 30 * DAY)
         .prefault('1h')
         .describe('Service discovery documents.'),
-      notFound: time(0, 60_000).prefault('30s').describe('An origin\'s "not found"; at most `60s`.'),
+      notFound: time(0, 60_000).prefault('30s').describe('"Not found" responses; at most `60s`.'),
     }).describe('How long responses from origins are cached before they are requested again.'),
     archives: section({
       maxSize: size(1).exactOptional().meta({
@@ -187,7 +187,7 @@ export function createSections(folder: string) {
       }),
       minFree: size(1).exactOptional().meta({
         description:
-          'The space to keep free on the disk of `dataDir`, even if other programs fill it. The mirror evicts archives to keep it free, and fetches nothing that would use it. Default: no limit.',
+          'The space to keep free on the disk of `dataDir`, even if other programs fill it. The mirror evicts archives to keep this space free, and rejects downloads that would use it. Default: no limit.',
         example: '5GB',
       }),
       maxArchiveSize: size(1)
@@ -231,7 +231,7 @@ export function createSections(folder: string) {
       .describe('Client authentication; see [access](access.md). Without this section, anyone can use the mirror.'),
     policy: filled(policyRules(), 'rules')
       .optional()
-      .describe('The common policy, which applies to all clients; see [policies](policies.md).'),
+      .describe('The global policy, which applies to all clients; see [policies](policies.md).'),
     policies: entry(z.record(tokenName(), entry(policyRules())))
       .prefault({})
       .describe(
@@ -336,7 +336,7 @@ function upstream(path: Path) {
       example: 'http://user:password@proxy.example:3128',
     }),
     noProxy: text().exactOptional().meta({
-      description: 'Hosts, domains and networks that are reached without the proxy.',
+      description: 'Hosts, domains and networks that bypass the proxy.',
       example: 'localhost,.acme.example,10.0.0.0/8',
     }),
     caFile: path.exactOptional().meta({

@@ -76,11 +76,11 @@ export function shared(path: Path) {
     takeoverAfter: time(1, HOUR)
       .prefault('10s')
       .describe(
-        'If a replica is silent for this long, another replica takes over its downloads. Its jobs are taken over after three times as long.',
+        'If a replica is silent for this long, another replica takes over its downloads. Its jobs are taken over after three times this period.',
       ),
     outageTimeout: time(1, HOUR)
       .prefault('60s')
-      .describe('How long an uncached archive waits for a bucket that is down.'),
+      .describe('How long a request for an uncached archive waits while the bucket is down.'),
   })
 }
 

@@ -76,7 +76,7 @@ async function judgeRunning(
   } catch (error) {
     const reason = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
     return about.problem(
-      `the mirror runs, but ${place} does not respond: ${reason}`,
+      `the mirror is running, but ${place} does not respond: ${reason}`,
       'If admin.listen has changed since the start, restart the mirror. Otherwise see its log.',
     )
   }
@@ -95,8 +95,8 @@ async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Fi
   const facts = await stat(folder).catch(() => undefined)
   if (facts !== undefined && (facts.mode & 0o022) !== 0) {
     return about.problem(
-      `other users can write ${folder}, the directory of admin.listen.socket`,
-      `Name a directory below it: ${join(folder, 'terramirror', 'admin.sock')}.`,
+      `other users can write to ${folder}, the directory of admin.listen.socket`,
+      `Use a subdirectory: ${join(folder, 'terramirror', 'admin.sock')}.`,
     )
   }
   const found = await lstat(path).catch(() => undefined)

@@ -24,10 +24,10 @@ export async function checkCertificate(context: CheckContext): Promise<readonly 
 }
 
 function judgePlain({ baseUrl }: CheckContext, about: FindingsAbout): Finding {
-  if (baseUrl !== undefined) return about.ok(`listen.tls is off: the proxy at ${baseUrl.href} must speak TLS`)
+  if (baseUrl !== undefined) return about.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
   return about.warning(
     'listen.tls is off, and clients reject a network mirror over plain http',
-    'Put a TLS proxy in front of the mirror and name its address (publicUrl or --base-url), or set listen.tls to auto.',
+    'Put a TLS proxy in front of the mirror and give its address (publicUrl or --base-url), or set listen.tls to auto.',
   )
 }
 
@@ -47,7 +47,7 @@ async function judgeFiles(files: Files, context: CheckContext, about: FindingsAb
     names: clientNames(context),
     roots,
     now: context.now(),
-    nameRemedy: `Reissue ${certFile} with these names, or let clients use a name that it has.`,
+    nameRemedy: `Reissue ${certFile} with these names, or point clients to a name that it covers.`,
     trustRemedy: 'Give that CA to every client, as docs/client-configuration.md says.',
   }
   return [...refused, ...(await judgeChain(chain, demands, about))]

@@ -34,13 +34,16 @@ async function judgeCache({ text, line }: PlacedText, file: ClientFile): Promise
       return undefined
     case 'missing':
       return about.warning(
-        `${where} does not exist, so every command of the client starts with an error`,
+        `${where} does not exist, so every client command prints an error`,
         `Create it (mkdir -p ${folder}), or remove plugin_cache_dir.`,
       )
     case 'file':
-      return about.problem(`${where} is not a directory`, 'Name a directory, or remove plugin_cache_dir.')
+      return about.problem(`${where} is not a directory`, 'Set plugin_cache_dir to a directory, or remove it.')
     case 'closed':
-      return about.warning(`${where} cannot be written by this user`, `Let the users of the client write to ${folder}.`)
+      return about.warning(
+        `${where} cannot be written by this user`,
+        `Give the users who run the client write access to ${folder}.`,
+      )
   }
 }
 
@@ -54,10 +57,13 @@ async function judgeFilesystemMirror({ text, line }: PlacedText, file: ClientFil
     return about.problem(`${where} does not exist, so clients fail for each provider that they look up there`, remedy)
   if (state === 'file') return about.problem(`${where} is not a directory`, remedy)
   if (state === 'closed')
-    return about.problem(`${where} cannot be read by this user`, `Let the users of the client read ${text}.`)
+    return about.problem(
+      `${where} cannot be read by this user`,
+      `Give the users who run the client read access to ${text}.`,
+    )
   if (await hasProviders(text)) return undefined
   return about.warning(
-    `${where} has no directories HOST/NAMESPACE/TYPE, where clients look for providers`,
+    `${where} has no HOST/NAMESPACE/TYPE directories, where clients look for providers`,
     'Fill it with: terraform providers mirror DIR.',
   )
 }

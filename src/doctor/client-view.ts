@@ -62,7 +62,7 @@ function describeSilence(error: unknown, { href, hostname, port }: URL, about: F
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
     return about.problem(
       `${href} speaks plain http, and clients need https`,
-      'Set listen.tls to auto, or let clients use the address of the TLS proxy.',
+      'Set listen.tls to auto, or point clients to the address of the TLS proxy.',
     )
   }
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') {
@@ -104,7 +104,7 @@ async function judgeTrust(
     own.length > 0 && isReadable
       ? `export SSL_CERT_FILE=${bundle}`
       : 'set SSL_CERT_FILE to a file that contains it and the public roots'
-  const trustRemedy = `Let clients trust it as docs/client-configuration.md says. For this shell: ${setting}.`
+  const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`
   const demands = {
     names: [name],
     roots: certificates,
@@ -113,7 +113,7 @@ async function judgeTrust(
     nameRemedy: `Set publicUrl or listen.tls: { auto: true, names: [${name}] }; with your own certificate, reissue it with this name.`,
   }
   const findings = await judgeChain([...chain, ...own], demands, about)
-  if (problem !== undefined) findings.push(about.problem(problem, 'Name a PEM file, or unset the variable.'))
+  if (problem !== undefined) findings.push(about.problem(problem, 'Set the variable to a PEM file, or unset it.'))
   return findings.length > 0 ? findings : [about.ok('clients on this machine accept it')]
 }
 
@@ -131,14 +131,14 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
   if (status >= 300 && status < 400) {
     return about.problem(
       `${href} redirects to ${redacted(headers.location)}`,
-      'Let clients use that address itself, or remove the redirect from the proxy.',
+      'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
   const text = decode(headers, body)
   if (headers['x-request-id'] !== undefined && text.includes('"ROUTE_NOT_FOUND"')) {
     return about.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
-      `Let the proxy remove ${pathname} before it forwards a request.`,
+      `Configure the proxy to remove ${pathname} before it forwards a request.`,
     )
   }
   if (status === 401 || status === 403) {
@@ -149,7 +149,7 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
   }
   const kind = headers['content-type'] ?? 'no media type'
   return about.problem(
-    `${href}healthz returned status ${status} (${kind}), not by this mirror`,
+    `${href}healthz returned status ${status} (${kind}), which did not come from this mirror`,
     'Check the base URL and its path, and that the proxy forwards to the mirror.',
   )
 }

@@ -22,9 +22,9 @@ export async function judgeClock(dates: readonly number[], { config, now }: Chec
     const written = await findNewest(config.dataDir)
     if (written !== undefined && written.at - here.getTime() > DANGER_MS) {
       const at = new Date(written.at).toISOString()
-      return about.problem(`it says ${here.toISOString()}, and ${written.file} was written at ${at}`, remedy)
+      return about.problem(`the time here is ${here.toISOString()}, but ${written.file} was written at ${at}`, remedy)
     }
-    return about.skipped(`it says ${here.toISOString()}; no origin sent a time to compare it with`)
+    return about.skipped(`the time here is ${here.toISOString()}; no origin sent a time to compare it with`)
   }
   const amount = `${Math.round(Math.abs(ahead) / 1000)} s ${ahead > 0 ? 'ahead of' : 'behind'} the origins`
   if (Math.abs(ahead) > DANGER_MS) {

@@ -67,7 +67,7 @@ async function checkFormat(dataDir: string): Promise<Finding | undefined> {
   const text = await readFile(join(dataDir, 'format'), 'utf8').catch(() => undefined)
   if (text === undefined || text.trim() === String(FORMAT)) return undefined
   const isNumber = /^\d+\s*$/.test(text)
-  const found = isNumber ? `format ${text.trim()}` : `a file "format" without a number`
+  const found = isNumber ? `format ${text.trim()}` : `a "format" file that contains no number`
   const remedy = isNumber
     ? 'Use the version of the mirror that wrote it'
     : `Restore the file (its content is ${FORMAT})`

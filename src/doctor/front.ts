@@ -36,7 +36,7 @@ export async function checkFront(
   const mode = (await findAuthMode(baseUrl, signal)) ?? 'none'
   const token = given ?? routes.find(({ mirror, token }) => token && mirror.href === baseUrl.href)?.token
   const { login } = token && mode !== 'none' ? await signIn({ mirror: baseUrl, mode, token }, context, signal) : {}
-  const closed = findingsAbout('base URL: documents').skipped('they need a token that is accepted: --token-file FILE')
+  const closed = findingsAbout('base URL: documents').skipped('they require a valid token; pass --token-file FILE')
   const seen = await Promise.all([
     mode === 'required' && !login ? closed : judgeProviders({ baseUrl, login, signal }, context),
     judgeDiscovery(baseUrl, context, signal),
@@ -151,7 +151,7 @@ async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Vi
   const type = headers['content-type'] ?? 'missing'
   if (!/^application\/json *(;|$)/i.test(type)) {
     const text = `${url.href} has the media type ${type}; clients accept only application/json`
-    return { finding: about.problem(text, 'Let the proxy pass on Content-Type unchanged.') }
+    return { finding: about.problem(text, 'Configure the proxy to forward Content-Type unchanged.') }
   }
   const encoding = headers['content-encoding'] ?? 'identity'
   if (encoding !== 'identity' && encoding !== 'gzip') {
@@ -196,14 +196,14 @@ async function judgeArchive(url: URL, about: FindingsAbout, signal: AbortSignal)
     )
   }
   if (head.status !== 200 || head.headers['content-length'] !== whole.headers['content-length']) {
-    const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, GET with ${whole.headers['content-length']}`
-    return about.warning(text, 'Let the proxy forward HEAD to the mirror.')
+    const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, but GET returned ${whole.headers['content-length']}`
+    return about.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
   }
   const part = await askMirror(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
   if (part.status !== 206) {
     return about.warning(
       `a range request for an archive returned status ${part.status}: interrupted downloads start again from the beginning`,
-      'Let the proxy forward the Range header to the mirror.',
+      'Configure the proxy to forward the Range header to the mirror.',
     )
   }
   return about.ok('length, HEAD and ranges arrive unchanged, and nothing is compressed')
@@ -231,7 +231,7 @@ async function judgeDiscovery(
   return [
     about.warning(
       `${url.href} ${found}: source addresses that begin with ${url.host} do not lead to the mirror`,
-      `Let the proxy redirect it to ${new URL('.well-known/terraform.json', baseUrl).href}, unless no configuration uses such addresses.`,
+      `Configure the proxy to redirect it to ${new URL('.well-known/terraform.json', baseUrl).href}, unless no configuration uses such addresses.`,
     ),
   ]
 }

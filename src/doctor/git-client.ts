@@ -24,11 +24,11 @@ export async function checkGitClient(context: CheckContext, signal: AbortSignal)
   const about = findingsAbout('git')
   try {
     const problem = findGitVersionProblem(await git('--version'))
-    if (problem !== undefined) return [about.problem(problem, 'Install a newer git on the machine of the mirror.')]
+    if (problem !== undefined) return [about.problem(problem, "Install a newer git on the mirror's machine.")]
   } catch (error) {
     signal.throwIfAborted()
     const fault = `git cannot be run (${errnoOf(error) ?? 'it failed'}), so no repository can be served`
-    return [about.problem(fault, 'Install git on the machine of the mirror.')]
+    return [about.problem(fault, "Install git on the mirror's machine.")]
   }
   const mirror = baseUrl?.href ?? `https://localhost:${config.listen.port}/`
   const findings: Finding[] = []
@@ -58,7 +58,7 @@ async function checkHost(
   const other = targets.find((target) => !target.startsWith(ours))
   if (other !== undefined) {
     return about.problem(
-      `another insteadOf rule leads git on this machine to ${URL.parse(other)?.host || 'another address'}`,
+      `another insteadOf rule redirects git on this machine to ${URL.parse(other)?.host || 'another address'}`,
       'Delete that rule: `git config --show-origin --get-regexp insteadof` shows where it is.',
     )
   }

@@ -39,7 +39,7 @@ export async function judgeChain(
 ): Promise<Finding[]> {
   const [leaf] = chain
   if (leaf === undefined)
-    return [about.problem('there is no certificate', 'Name a file with a certificate chain in PEM.')]
+    return [about.problem('there is no certificate', 'Use a file with a certificate chain in PEM format.')]
   const { path, end } = findPath(chain, demands.roots)
   return [
     ...(await judgeNames(leaf, demands, about)),

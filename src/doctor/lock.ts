@@ -36,7 +36,7 @@ export function judgeLock(state: LockState, { config: { dataDir }, otherUser }: 
   const about = findingsAbout('lock')
   if (state.kind === 'free' && otherUser !== undefined) return about.closed(join(dataDir, 'lock'), otherUser)
   if (state.kind === 'free') return about.ok('not locked: the mirror is not running')
-  if (state.kind === 'running') return about.ok(`the mirror runs: ${state.holder}`)
+  if (state.kind === 'running') return about.ok(`the mirror is running: ${state.holder}`)
   if (state.kind === 'stale') {
     return about.warning(
       `left by ${state.holder}, which no longer runs: it was killed, or its machine stopped`,

@@ -115,7 +115,7 @@ async function findNameFault({ hostname, settings }: NamedOrigin, about: Finding
       const refusal = findRefusal(host, address, settings.allowPrivateAddresses)
       if (refusal === undefined) continue
       const remedy =
-        'If that is intended, set allowPrivateAddresses or address of this origin. Otherwise correct the DNS record.'
+        'If that is intended, set allowPrivateAddresses or address for this origin. Otherwise correct the DNS record.'
       return about.problem(`the mirror refuses to connect: ${refusal.reason}`, remedy)
     }
     return undefined
@@ -143,7 +143,7 @@ function describeDialFault(
   if (proxy !== undefined && status !== undefined) {
     return about.problem(
       `the proxy ${proxy.url.host} refuses a connection to ${hostname} (${status})`,
-      `Allow ${hostname}:443 on the proxy, or name the host in upstream.noProxy.`,
+      `Allow ${hostname}:443 on the proxy, or add the host to upstream.noProxy.`,
     )
   }
   if (proxy !== undefined) {
@@ -200,7 +200,7 @@ function describeTlsFault(
   about: FindingsAbout,
 ): Finding {
   if (lacksSecureRenegotiation(reason)) {
-    const text = 'the server, or a firewall on the way, does not support secure renegotiation (RFC 5746)'
+    const text = 'the server, or a firewall in between, does not support secure renegotiation (RFC 5746)'
     return about.problem(text, 'Have it upgraded, or set upstream.allowLegacyTls.')
   }
   if (issuer === undefined) {
@@ -222,7 +222,7 @@ function describeTlsFault(
     )
   }
   const text = `its certificate was issued by ${issuer}, which this machine does not trust (${fault})`
-  const remedy = `If that is your TLS-inspecting proxy, name its CA in upstream.caFile; if it is the registry's own, in origins["${hostname}"].caFile.`
+  const remedy = `If that is your TLS-inspecting proxy, set upstream.caFile to its CA. If it is the registry's own CA, set origins["${hostname}"].caFile.`
   return about.problem(text, remedy)
 }
 

@@ -60,7 +60,7 @@ function createRemoteChecks(names: readonly string[], context: CheckContext, cho
       run: async (signal: AbortSignal) => {
         const { hostname, settings } = origin
         if (settings.networkMirror !== undefined) {
-          connection.reject(new Error('a network mirror is not at the host of its origin'))
+          connection.reject(new Error('not checked, because this origin is served from a network mirror'))
           return await judgeNetworkMirror(hostname, context, await chooseProvider(hostname), signal)
         }
         connect(origin, context, signal).then(connection.resolve, connection.reject)

@@ -19,7 +19,7 @@ export async function checkListener(context: CheckContext, signal: AbortSignal):
   const problem = await findHealthProblem(config)
   if (problem === undefined) return [about.ok(`the mirror responds on ${host} port ${port}`)]
   const remedy = 'If the configuration has changed since the start, restart the mirror. Otherwise see its log.'
-  return [about.problem(`the mirror runs, but ${problem}`, remedy)]
+  return [about.problem(`the mirror is running, but ${problem}`, remedy)]
 }
 
 /** Without the files of the mirror, only its answer tells whether it is one. */

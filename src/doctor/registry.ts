@@ -54,7 +54,7 @@ export async function judgeRegistry(question: RegistryQuestion, signal: AbortSig
     }
     return [list.problem(textOf(error), remedyFor(error, hostname))]
   }
-  const found = list.ok(`discovery and list are fine; ${name} ${listed.version} is the newest`)
+  const found = list.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await judgeRelease(question, { address, listed, now }, signal)]
 }
 
@@ -104,13 +104,13 @@ function textOf(error: unknown): string {
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   NO_PROVIDER_SERVICE: (host) => `Check that ${host} is the host of a registry, or set its services["providers.v1"].`,
   UPSTREAM_INVALID: (host) =>
-    `Perhaps a sign-in page or a filter answers for ${host}. Ask the operators of the registry, or set services of this origin, which replaces discovery.`,
-  UPSTREAM_TLS: () => 'Name the CA in caFile of this origin, of the host in hosts, or of upstream.',
+    `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`,
+  UPSTREAM_TLS: () => 'Set caFile to the CA certificate, for this origin or under hosts or upstream.',
   UPSTREAM_REFUSED: () =>
-    'If that destination is intended, set allowPrivateAddresses, allowedHosts or allowHttp of this origin.',
-  UPSTREAM_RATE_LIMITED: () => 'Wait; a token of this origin, or of the host in hosts, raises the limit.',
+    'If that destination is intended, set allowPrivateAddresses, allowedHosts or allowHttp for this origin.',
+  UPSTREAM_RATE_LIMITED: () => 'Wait, or raise the rate limit by setting a token for this origin or under hosts.',
   UPSTREAM_TIMEOUT: () => 'Try again, and check proxies and firewalls.',
-  UPSTREAM_UNREACHABLE: () => 'The origin refers to that host: allow it in firewall and proxy.',
+  UPSTREAM_UNREACHABLE: () => 'The origin links to that host. Allow it in your firewall and proxy.',
   SIGNATURE_INVALID: () =>
     'The mirror rejects such releases, as clients do: tell the publisher. A wrong clock here has the same effect.',
   SIGNATURE_MISSING: () => 'The mirror rejects such releases: tell the publisher.',

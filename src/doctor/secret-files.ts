@@ -43,6 +43,6 @@ export async function checkSecretFiles(
 }
 
 function describe(count: number): string {
-  if (count === 0) return 'the configuration names none'
-  return `${count} named, and other users cannot read ${count === 1 ? 'it' : 'them'}`
+  if (count === 0) return 'the configuration references none'
+  return `${count} referenced, and other users cannot read ${count === 1 ? 'it' : 'them'}`
 }

@@ -19,7 +19,9 @@ export async function checkServedCertificate(context: CheckContext, signal: Abor
   const [own] = parseCertificates(await readFile(file, 'utf8').catch(() => ''))
   const served = await readServed(localAddress(host), port, signal)
   if (typeof served === 'string') {
-    return [about.problem(`${host} port ${port} has no certificate: ${served}`, 'See the line about the listener.')]
+    return [
+      about.problem(`${host} port ${port} has no certificate: ${served}`, 'See the result of the listener check.'),
+    ]
   }
   if (own !== undefined && served.raw.equals(own.raw)) return [about.ok(`the mirror uses ${file}`)]
   const text = `${host} port ${port} uses a different certificate from ${file}: one that is valid until ${served.validTo}`

@@ -23,14 +23,14 @@ export async function checkSpace({
     const text = `archives.minFree (${prettyBytes(minFree)}) is more than the whole disk (${prettyBytes(total)}): the mirror cannot fetch anything`
     findings.push(about.problem(text, 'Lower archives.minFree, or use a larger disk.'))
   } else if (minFree !== undefined && free < minFree) {
-    const text = `${prettyBytes(free)} are free, less than archives.minFree (${prettyBytes(minFree)}): the mirror evicts archives, and rejects those that are not cached`
+    const text = `${prettyBytes(free)} is free, less than archives.minFree (${prettyBytes(minFree)}): the mirror evicts archives, and rejects requests for uncached archives`
     findings.push(about.problem(text, 'Free space on that disk, or lower archives.minFree.'))
   } else if (free < LOW_BYTES) {
     findings.push(
-      about.problem(`only ${prettyBytes(free)} are free`, 'Free space on that disk: nothing new can be cached.'),
+      about.problem(`only ${prettyBytes(free)} is free`, 'Free space on that disk: nothing new can be cached.'),
     )
   } else if (free < maxArchiveSize && (maxSize === undefined || maxSize > free)) {
-    const text = `${prettyBytes(free)} are free, less than the largest archive that the mirror accepts (archives.maxArchiveSize, ${prettyBytes(maxArchiveSize)})`
+    const text = `${prettyBytes(free)} is free, less than the largest archive that the mirror accepts (archives.maxArchiveSize, ${prettyBytes(maxArchiveSize)})`
     findings.push(
       about.warning(text, 'Free space on that disk, or set archives.maxSize so that old archives are evicted.'),
     )
@@ -47,7 +47,7 @@ export async function checkSpace({
       ),
     )
   }
-  return findings.length > 0 ? findings : [about.ok(`${prettyBytes(free)} of ${prettyBytes(total)} are free`)]
+  return findings.length > 0 ? findings : [about.ok(`${prettyBytes(free)} of ${prettyBytes(total)} is free`)]
 }
 
 async function nearest(path: string): Promise<string> {

@@ -47,7 +47,10 @@ export class BucketCleanup {
     const blobs = await store.waits.patiently(() => Array.fromAsync(store.blobs.list()))
     const { index } = await indexCache.current()
     const { isComplete } = index
-    if (!isComplete) log.warn('the bucket has invalid records; archives without a record stay until those are replaced')
+    if (!isComplete)
+      log.warn(
+        'the bucket has invalid records; archives without a record are kept until the invalid records are replaced',
+      )
     const old = new Set(blobs.flatMap(({ digest, modifiedAt }) => (modifiedAt < orphanedBefore ? digest : [])))
     const isNeeded = index.findNeeded()
     const unneeded = new Set([...released, ...(isComplete ? old : [])].filter((digest) => !isNeeded(digest)))
@@ -60,7 +63,7 @@ export class BucketCleanup {
       deleted.add(digest)
     }
     await each(unneeded, { atOnce: AT_ONCE, signal }, (digest) => store.waits.patiently(() => remove(digest)))
-    if (deleted.size > 0) log.info({ archives: deleted.size }, 'deleted archives that no item needs from the bucket')
+    if (deleted.size > 0) log.info({ archives: deleted.size }, 'deleted unreferenced archives from the bucket')
     const sizes = new Map(blobs.flatMap(({ digest, size }) => (deleted.has(digest) ? [] : [[digest, size] as const])))
     return { index, sizes, deleted }
   }

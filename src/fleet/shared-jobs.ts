@@ -150,7 +150,9 @@ export class SharedJobs {
 
   async #renew(id: string, journal: SharedJournal): Promise<void> {
     if (this.#closing.signal.aborted) return
-    await journal.flush().catch((err: unknown) => this.#log.warn({ job: id, err }, 'left a job to the other replicas'))
+    await journal
+      .flush()
+      .catch((err: unknown) => this.#log.warn({ job: id, err }, 'handed a job over to the other replicas'))
     if (journal.state === 'lost') await this.#local.abandon(id)
     else if (journal.isCancelled && this.#findOwn(id)) await this.#local.cancel(id)
     if (journal.state !== 'open' && this.#local.findUnfinished(id) === undefined) this.#journals.delete(id)

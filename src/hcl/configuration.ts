@@ -191,7 +191,8 @@ export class ModuleMerge {
   ) {
     const earlier = map.get(key)
     if (earlier === undefined) map.set(key, each)
-    else this.#problem(each.file, each.line, `Duplicate ${what}: it is at ${earlier.file}:${earlier.line} already`)
+    else
+      this.#problem(each.file, each.line, `Duplicate ${what}: it is already defined at ${earlier.file}:${earlier.line}`)
   }
 
   #missingBase(file: string, what: string, line: number): void {

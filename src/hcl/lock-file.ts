@@ -61,7 +61,7 @@ export function readLockedProviders(body: HclBody): LockedProvider[] {
     const name = formatProviderAddress(address)
     const earlier = providers.get(name)
     if (earlier !== undefined) {
-      throw new FileFault(`Duplicate provider lock: ${name} is locked at line ${earlier.line} already`, block.line)
+      throw new FileFault(`Duplicate provider lock: ${name} is already locked at line ${earlier.line}`, block.line)
     }
     providers.set(name, provider)
     if (providers.size > MAX_PROVIDERS)

@@ -29,7 +29,7 @@ const MAX_WHOLE_CHUNKS = 8
 /** Half of this measured a sixth more processor time. */
 const PIECE_BYTES = 64 * 1024
 
-const CLIENT_LEFT = new Error('the client has left')
+const CLIENT_LEFT = new Error('the client disconnected')
 
 const chunks = new SharedChunks(new BufferPool({ buffers: 48, bufferBytes: CHUNK_BYTES }), { maxReserved: 32 })
 /** The downloads of each file. Its next downloads get another `id`, so they never see what was read long ago. */

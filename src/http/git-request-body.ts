@@ -61,7 +61,7 @@ export class GitRequestBodies {
       pieces.length = 0
       incoming.unpipe(decoded).resume()
       if (isMirrorError(error)) throw error
-      throw new MirrorError('REQUEST_INVALID', 'the request of git is incomplete or damaged', { problems: [] }, error)
+      throw new MirrorError('REQUEST_INVALID', 'the git request is incomplete or damaged', { problems: [] }, error)
     } finally {
       clearTimeout(limit)
     }
@@ -69,6 +69,6 @@ export class GitRequestBodies {
 }
 
 function tooLarge(): MirrorError<'REQUEST_INVALID'> {
-  const message = `the request of git is too large: the limit is ${MAX_BYTES / MIB} MiB after decompression`
+  const message = `the git request is too large: the limit is ${MAX_BYTES / MIB} MiB after decompression`
   return new MirrorError('REQUEST_INVALID', message, { problems: [] })
 }

@@ -93,7 +93,7 @@ async function answer(
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
   const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_ANSWER_MS).unref()
-  const onClose = (): void => stop.abort(new Error('the client has left'))
+  const onClose = (): void => stop.abort(new Error('the client disconnected'))
   // It may have left while it waited for a fetch.
   if (outgoing.destroyed) onClose()
   else outgoing.once('close', onClose)

@@ -24,7 +24,7 @@ export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics:
   routes.get('/metrics', async (context) => {
     if (accountForRoute(context).auth !== undefined) {
       const message =
-        'metrics name origins and providers, so with "auth" they are at /metrics of the admin listener only'
+        'with "auth", metrics are served only at /metrics on the admin listener, because they reveal origins and providers'
       throw new MirrorError('ITEM_NOT_FOUND', message, { item: 'metrics' })
     }
     return await sendMetrics(context, parts.metrics)

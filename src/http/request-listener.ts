@@ -78,7 +78,7 @@ export function findHostileTarget(target: string): MirrorError | undefined {
 
 /** The message does not repeat the input, which may contain a password. */
 function hostile(reason: string): MirrorError {
-  return new MirrorError('HOSTILE_INPUT', `refused: ${reason}`, { input: '', reason })
+  return new MirrorError('HOSTILE_INPUT', `rejected: ${reason}`, { input: '', reason })
 }
 
 function refuse(exchange: Exchange, outgoing: ServerResponse, error: Error): void {

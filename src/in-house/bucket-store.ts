@@ -148,7 +148,7 @@ export async function openSharedKey({ records, keys, bucket }: SharedStore): Pro
     const privateKey = await openpgp.readPrivateKey({ armoredKey })
     return await openpgp.decryptKey({ privateKey, passphrase: [...passphrases] }).catch((error: unknown) => {
       const record = `${key.join('/')}.json`
-      const message = `shared.key does not open ${record} in the bucket ${bucket.name}; add the previous key, or delete the object`
+      const message = `shared.key cannot decrypt ${record} in the bucket ${bucket.name}; add the previous key, or delete the object`
       throw new MirrorError('BUCKET_RECORD_INVALID', message, { record }, error)
     })
   }

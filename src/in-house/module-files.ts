@@ -80,7 +80,7 @@ async function isComplete(entry: Entry, directory: Directory, limits: ModuleLimi
     return (await directory.unlessUnreadable(path, inspectOnce('module', entry, check))) ?? false
   } catch (error) {
     if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
-    const remedy = 'Wait until it is copied, or copy it again.'
+    const remedy = 'Wait until the copy has finished, or copy it again.'
     directory.report({ path, level: 'rejected', text: `is incomplete: ${error.fields.reason}`, remedy })
     return false
   }

@@ -175,7 +175,7 @@ function readDigests(
     return digests
   } catch (error) {
     if (!isMirrorError(error) || !error.is('CHECKSUMS_INVALID')) throw error
-    const remedy = 'Wait until it is copied, or create it again with sha256sum.'
+    const remedy = 'Wait until the copy has finished, or create it again with sha256sum.'
     report({ path, level: 'rejected', text: `is not usable: ${error.fields.reason}`, remedy })
     return undefined
   }
@@ -197,7 +197,7 @@ async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem
     return [{ level: 'rejected', text: `is a second copy of ${first.filename}`, remedy: 'Delete one of the two.' }]
   }
   if (digests?.has(zip.name) === false) {
-    const remedy = 'Create SHA256SUMS again with all packages, under their present names.'
+    const remedy = 'Create SHA256SUMS again with all packages, under their current names.'
     return [{ level: 'rejected', text: 'is not listed in SHA256SUMS', remedy }]
   }
   return await inspectOnce('package', zip, () => inspectZip(zip.absolutePath, context))
@@ -207,7 +207,7 @@ async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem
 async function inspectZip(path: string, { type, platform }: ZipContext): Promise<ZipProblem[]> {
   const unsafety = await findUnsafety(path)
   if (unsafety !== undefined) {
-    const remedy = 'Wait until it is copied, or pack it again with plain files only.'
+    const remedy = 'Wait until the copy has finished, or pack it again with plain files only.'
     return [{ level: 'rejected', text: `is incomplete or unsafe: ${unsafety}`, remedy }]
   }
   const program = `terraform-provider-${type}`

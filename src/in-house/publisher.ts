@@ -82,7 +82,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
   const { version } = release
   if (others.length > 0 || (upload.item.version ?? version) !== version) {
     const found = releases.map((each) => each.version).join(' and ')
-    throw invalid([`the files are of ${found}; upload only those of ${upload.item.version ?? 'one version'}`])
+    throw invalid([`the files belong to ${found}; upload only the files of ${upload.item.version ?? 'one version'}`])
   }
   const paths = files.map(({ absolutePath }) => absolutePath)
   const digests = await packageDigests(release)
@@ -129,7 +129,7 @@ function findRelease<T extends { version: Version }>(releases: readonly T[], { i
   const found = alike.find((each) => each.version === version)
   if (found !== undefined || alike[0] === undefined) return found
   const subject = { address: formatItemAddress(item), version: alike[0].version }
-  throw versionExists(subject, `version constraints cannot tell it from ${version}`)
+  throw versionExists(subject, `version constraints cannot distinguish it from ${version}`)
 }
 
 /** @throws MirrorError `VERSION_EXISTS` */
@@ -139,13 +139,14 @@ function addOnce({ findInstalled, signal }: Upload, { item, digests, findPublish
   return addresses.run(subject.address.toLowerCase(), async () => {
     let published = await findPublished()
     if (published === undefined) {
-      if (!isContained(await findInstalled(item))) throw versionExists(subject, 'clients have installed other files')
+      if (!isContained(await findInstalled(item)))
+        throw versionExists(subject, 'clients have installed different files')
       signal.throwIfAborted()
       if (await add()) return { ...subject, outcome: 'published' as const }
       published = await findPublished()
     }
     if (published?.size === digests.size && isContained(published)) return { ...subject, outcome: 'unchanged' as const }
-    throw versionExists(subject, 'it has other files')
+    throw versionExists(subject, 'it has different files')
   })
 }
 

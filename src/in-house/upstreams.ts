@@ -68,7 +68,7 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
       if (found.size > maxArchiveBytes) throw tooLarge(url, maxArchiveBytes)
       const reason = await reading(hostname, Promise.resolve(found.findDamage?.()), signal)
       if (reason !== undefined) {
-        const message = `${filename} of ${hostname} is damaged: ${reason}; wait until it is copied, or copy it again`
+        const message = `${filename} of ${hostname} is damaged: ${reason}; wait until the copy has finished, or copy it again`
         throw new MirrorError('UPSTREAM_INVALID', message, { host: hostname, upstreamUrl: archiveUrl, reason })
       }
       return { size: found.size, [Symbol.asyncIterator]: () => piecesOf(found, hostname) }

@@ -15,7 +15,7 @@ export class BucketMetrics {
     })
     this.#rejections = new Counter({
       name: 'terramirror_bucket_rejections_total',
-      help: 'Records and blobs in the shared bucket that were not what a replica wrote.',
+      help: 'Records and blobs in the shared bucket that failed verification.',
       labelNames: ['kind'],
       registers,
     })

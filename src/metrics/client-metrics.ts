@@ -55,7 +55,7 @@ export class ClientMetrics {
     })
     this.#staleSeconds = new Histogram({
       name: 'terramirror_stale_answer_age_seconds',
-      help: 'Age of stale responses: the time since their origin last confirmed them, by route, if known.',
+      help: 'Age of stale responses, by route: the time since their origin last confirmed them, if known.',
       labelNames: ['route'],
       buckets: [60, 600, 3_600, 21_600, 86_400, 604_800, 2_592_000],
       registers,
@@ -99,7 +99,7 @@ class ProviderMetrics {
     const registers = [registry]
     this.#requests = new Counter({
       name: 'terramirror_provider_requests_total',
-      help: `Successful requests, by provider and cache outcome; beyond ${MAX_PROVIDERS} providers in use, "other". Only with metrics.perProvider.`,
+      help: `Successful requests, by provider and cache outcome. Providers beyond the first ${MAX_PROVIDERS} in use count as "other". Only with metrics.perProvider.`,
       labelNames: ['provider', 'outcome'],
       registers,
     })

@@ -103,7 +103,7 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
     })
     this.#dangling = new MeasuredGauge({
       name: 'terramirror_scrub_dangling_records',
-      help: 'Records that name a missing file, according to the last full verification.',
+      help: 'Records that reference a missing file, according to the last full verification.',
       registers,
     })
     this.#cachedItems = new Gauge({

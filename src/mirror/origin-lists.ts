@@ -204,7 +204,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       const { problems } = list
       if (problems.length > 0) {
         const { name, formatAddress } = this.#kind
-        log.warn({ [name]: formatAddress(address), problems }, 'left entries out of the version list of an origin')
+        log.warn({ [name]: formatAddress(address), problems }, 'skipped entries in the version list of an origin')
       }
       await this.#parts.onList?.(this.#kind.formatAddress(address), list, async () => {
         const found = (await this.#find(key))?.found

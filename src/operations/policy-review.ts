@@ -43,7 +43,7 @@ export class PolicyReview {
     if (hiding !== undefined) {
       return { address, version, summary: `${name} ${verdictOf(hiding)}.`, findings: [...facts, ...findings] }
     }
-    const callers = policy === undefined ? 'Callers without a policy of their own' : `Callers with the policy ${policy}`
+    const callers = policy === undefined ? 'Callers without a named policy' : `Callers with the policy ${policy}`
     if (version === null && !isRepositoryName(address)) {
       const list = await this.#explainList(filter, address, callers)
       const said = list.hidesAll ? `Every version of ${address} is hidden by a policy.` : summary
@@ -73,7 +73,7 @@ export class PolicyReview {
     if (filter === undefined) {
       const [first] = this.#names()
       const advice = first === undefined ? '' : `, so name one, as in "terramirror policy ${first}"`
-      throw this.#unknown(`no common policy is configured${advice}`)
+      throw this.#unknown(`no global policy is configured${advice}`)
     }
     const since = this.#parts.now() - days * 86_400_000
     const requested = new Map<string, number>()

@@ -106,7 +106,7 @@ function quote(value: JsonValue | undefined): string {
 
 function invalid(source: Source, reason: string): MirrorError<'UPSTREAM_INVALID'> {
   const upstreamUrl = redactUrl(source.documentUrl)
-  return new MirrorError('UPSTREAM_INVALID', `the download document at ${upstreamUrl} cannot be used: ${reason}`, {
+  return new MirrorError('UPSTREAM_INVALID', `the download metadata at ${upstreamUrl} cannot be used: ${reason}`, {
     host: URL.parse(source.documentUrl)?.host ?? '',
     upstreamUrl,
     reason,

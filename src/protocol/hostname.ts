@@ -96,7 +96,9 @@ function findFault(label: { written: string; ascii: string; shown: string }): st
   // Full-width digits, ligatures, soft hyphens and the like are mapped away: the name would not be the one that was read.
   const folded = foldCase(label.written)
   const same = folded === label.shown || (punycode && folded === label.ascii)
-  return same && isAscii(folded) === isAscii(label.written) ? undefined : 'characters that are replaced by others'
+  return same && isAscii(folded) === isAscii(label.written)
+    ? undefined
+    : 'it has characters that change when it is normalized'
 }
 
 /** Lower case and composed. Each character by itself: the final sigma of `toLowerCase` is another letter in IDN. */

@@ -66,7 +66,7 @@ export function formatModuleAddress({ hostname, namespace, name, targetSystem }:
 function parsePart(what: string, text: string, grammar: RegExp): string {
   if (grammar.test(text)) return text
   const hostile = text.length > 2 * MAX_PART_LENGTH || text === '.' || text === '..' || /[\p{Cc}/\\]/u.test(text)
-  if (hostile) throw refused(text, `a module's ${what} is a short word`)
+  if (hostile) throw refused(text, `a module's ${what} must be a short name, without slashes or control characters`)
   throw invalid(
     text,
     what === 'target system'

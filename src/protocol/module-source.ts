@@ -228,7 +228,7 @@ function parseSubfolder(text: string, scheme: string): string {
     .normalize(`./${text}`)
     .split('/')
     .filter((part) => part !== '' && part !== '.')
-  if (parts.includes('..')) throw refusedSource(scheme, 'its subdirectory leaves the package')
+  if (parts.includes('..')) throw refusedSource(scheme, 'its subdirectory is outside the package')
   const isArchive = scheme === 'https' || scheme === 'http'
   if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
     throw refusedSource(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')

@@ -82,7 +82,7 @@ function addEntry(listed: Map<Version, ListedModuleVersion>, item: JsonValue): s
   if (!isJsonObject(item) || typeof spelling !== 'string')
     return 'left out an entry that is not an object with a version'
   const version = parseModuleVersion(spelling)
-  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version as clients accept it`
+  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version that clients accept`
   const earlier = listed.get(version)
   if (earlier !== undefined && rank(version, spelling) >= rank(version, earlier.spelling)) {
     return spelling === earlier.spelling

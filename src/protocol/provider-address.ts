@@ -78,7 +78,8 @@ function assertHarmless(name: 'namespace' | 'type', text: string): void {
   if (text.length > 2 * MAX_PART_LENGTH || lengthOf(text) > MAX_PART_LENGTH) {
     throw hostile(text, `a provider's ${name} has at most ${MAX_PART_LENGTH} characters`)
   }
-  if (/[\p{Cc}/\\]/u.test(text)) throw hostile(text, `a provider's ${name} has no control bytes or slashes`)
+  if (/[\p{Cc}/\\]/u.test(text))
+    throw hostile(text, `a provider's ${name} must not contain control characters or slashes`)
   if (text === '.' || text === '..') throw hostile(text, `a provider's ${name} must not be a path`)
 }
 

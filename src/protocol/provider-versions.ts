@@ -61,7 +61,7 @@ function addEntry(listed: Map<Version, ListedVersion>, item: JsonValue): string 
   }
   const spelling = item.version
   const version = parseVersion(spelling)
-  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version as clients accept it`
+  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version that clients accept`
 
   const entry = {
     version,

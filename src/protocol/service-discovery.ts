@@ -59,7 +59,7 @@ export function findService(document: DiscoveryDocument, name: ServiceName): URL
   const url = URL.parse(reference, document.url)
   if (url !== null && isUsable(url)) return baseUrl(url)
   const reason = `"${name}" is not an http or https URL without user name and password`
-  throw new MirrorError('UPSTREAM_INVALID', `the service discovery document at ${document.url} is wrong: ${reason}`, {
+  throw new MirrorError('UPSTREAM_INVALID', `the service discovery document at ${document.url} is invalid: ${reason}`, {
     host: URL.parse(document.url)?.host ?? '',
     upstreamUrl: document.url,
     reason,

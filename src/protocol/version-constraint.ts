@@ -152,7 +152,8 @@ function parseTerm(text: string, owner: Owner): Term | string {
     return `${quote(operator)} is not an operator${meant === undefined ? '' : `; did you mean ${quote(meant)}?`}`
   }
   if (owner === 'provider' && prefix !== '') return `the version in ${quote(text)} must not begin with v`
-  if (owner === 'provider' && !['', ' '].includes(space)) return `in ${quote(text)}, one space follows the operator`
+  if (owner === 'provider' && !['', ' '].includes(space))
+    return `in ${quote(text)}, only one space may follow the operator`
   const boundary = owner === 'module' ? parseModuleVersion(version) : parseVersion(version)
   if (boundary === undefined)
     return `${quote(version)} is not a version${owner === 'module' ? '' : ' of one to three numbers'}`

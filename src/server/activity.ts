@@ -7,7 +7,7 @@ export function startActivity({ config, useCases, state, metrics, now, log }: Op
   const recordsCallers = config.history.callers
   const store = useCases.fleet?.shareActivity(recordsCallers) ?? new ActivityJournal({ state, recordsCallers, log })
   const activity = new Activity({ store, totals: () => metrics.totals(), recordsCallers, now, log })
-  const change = { code: 'RELEASE_CHANGED', message: 'it was published again with other files' }
+  const change = { code: 'RELEASE_CHANGED', message: 'it was republished with different content' }
   metrics.verification.onReleaseChanged = (item) =>
     activity.rejected({ ...change, item, caller: '', project: '', requestId: '' })
   return activity

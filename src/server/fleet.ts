@@ -104,7 +104,7 @@ export function createFleet(
       store.repeat('read changes from the bucket', store.timing.syncEvery, () => store.changes.poll())
       store.repeat('compare pins with the bucket', store.scanEveryMs, () => sharedPins.changedAll())
       store.repeat('report usage to the bucket', store.scanEveryMs / 2, () => usage.flush())
-      store.repeat('keep the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
+      store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
       if (limits !== undefined)
         store.repeat('apply the limits of the bucket', store.scanEveryMs, () => cleanup.runIfDue())
     },

@@ -14,7 +14,7 @@ export function createHandshakeLog(log: Log): (error: Error) => void {
     if (performance.now() - last < INTERVAL_MS) return
     last = performance.now()
     const reason = 'code' in error ? String(error.code) : error.message
-    const cause = CAUSES[reason] ?? 'aborted the TLS handshake: does it trust our CA?'
+    const cause = CAUSES[reason] ?? "aborted the TLS handshake: does it trust the mirror's CA?"
     log.info({ reason }, `a client ${cause}`)
   }
 }

@@ -120,7 +120,7 @@ async function readConnection({ caFile, tokenFile, address, allowPrivateAddresse
 async function readKeyFile(file: string, key: string): Promise<KeySet> {
   const keys = parseJsonAs(KeySet, await readText(file, key))
   if (keys !== undefined) return keys
-  const message = `${key}: ${file} is not a JSON Web Key Set; save the document that the issuer names as jwks_uri`
+  const message = `${key}: ${file} is not a JSON Web Key Set; save the key set from the issuer's jwks_uri`
   throw new MirrorError('CONFIGURATION', message, { key })
 }
 

@@ -46,9 +46,11 @@ export async function openSharedStore(
 /** These defaults are right for sidecars, which share a bucket but no address. */
 function warnOfOwnSecrets({ listen, admin }: Config, log: Log): void {
   if (listen.tls !== 'off' && 'auto' in listen.tls) {
-    log.warn('each replica creates its own certificate authority; behind one address, set listen.tls to files or off')
+    log.warn(
+      'each replica creates its own certificate authority; behind a load balancer, set listen.tls to files or off',
+    )
   }
   if (admin !== 'off' && admin.token === undefined && Object.keys(admin.tokens ?? {}).length === 0) {
-    log.warn('each replica creates its own admin token; behind one address, set TERRAMIRROR_ADMIN_TOKEN')
+    log.warn('each replica creates its own admin token; behind a load balancer, set TERRAMIRROR_ADMIN_TOKEN')
   }
 }

@@ -190,7 +190,7 @@ export class OriginUpstreams implements AsyncDisposable {
     if (known !== undefined) return known
     const { config, workspaces } = this.#parts
     const settings = config.git[host]
-    if (settings === undefined) throw new Error(`${host} is not in the section git`)
+    if (settings === undefined) throw new Error(`${host} is not in the "git" section of the configuration`)
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.#clientOptions(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })

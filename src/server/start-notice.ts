@@ -79,7 +79,7 @@ function authLines({ auth }: Config): string[] {
 
 function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartedServer): string[] {
   if (admin === 'off' || adminUrl === undefined) return []
-  const consoleLines = adminUrl.startsWith('unix:') ? [] : [`The console takes the same token: ${adminUrl}console/`]
+  const consoleLines = adminUrl.startsWith('unix:') ? [] : [`The console accepts the same token: ${adminUrl}console/`]
   const token = admin.token === undefined ? `in ${join(stateDir, ADMIN_TOKEN_FILE)}` : 'the configured one'
   return [`The admin API for operators is at ${adminUrl}; its token is ${token}.`, ...consoleLines]
 }

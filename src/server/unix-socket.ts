@@ -48,7 +48,7 @@ async function prepareFolder(path: string): Promise<void> {
   if (uid !== 0 && uid !== own) throw unusable(path, `its directory belongs to another user (uid ${uid})`)
   if ((mode & GROUP_AND_OTHERS_WRITE) === 0) return
   const advice = `use a directory below it, such as ${join(folder, 'terramirror', 'admin.sock')}, which is created with the right mode`
-  throw unusable(path, `other users can write its directory; ${advice}`)
+  throw unusable(path, `other users can write to its directory; ${advice}`)
 }
 
 async function assertFree(path: string): Promise<void> {

@@ -43,7 +43,7 @@ export const FORMS: readonly Form[] = [
     door: 'mirror',
     direct: true,
     about:
-      'Clients ask registries that this mirror does not serve directly. This does not help in an outage: clients try the next source only after a true “not found”.',
+      'Clients connect directly to registries that this mirror does not serve. This is not a fallback for outages: clients try the next source only after a “not found” response.',
   },
   {
     value: 'host',
@@ -77,7 +77,7 @@ export function clientSection(baseUrl: URL, origins: readonly string[], { withTo
 ${FORMS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
 ${blocks}
 ${withToken ? html`<p>Replace each <code>${token}</code> with your token, and make the file readable only by you.</p>` : ''}
-<p class="note">The slash at the end of each URL matters: without it clients leave out the last word of the path.</p>
+<p class="note">Keep the trailing slash in each URL. Without it, clients drop the last segment of the path.</p>
 </div>
 </section>`
 }

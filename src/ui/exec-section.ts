@@ -17,7 +17,7 @@ export function execSection({ baseUrl, withToken, authorityPem }: ClientSetup): 
   return html`<section aria-labelledby="exec">
 <h2 id="exec">Run one command</h2>
 <div class="content">
-<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror. You write no file and install no CA.${fingerprint && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
+<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror. You do not need to write a file or install a CA.${fingerprint && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
 ${CLIENTS.map(({ value, label }) => html`<div data-client="${value}">${codeBlock({ caption: `${label} with exec`, code: `${variables}terramirror exec -- ${value} init\n` })}</div>`)}
 </div>
 </section>`

@@ -18,11 +18,11 @@ const TEXT = {
     lines: ['Cached: served at once.', 'Not cached: fetched once.'],
     check: ['Verified here:', 'signature and SHA-256'],
   },
-  origin: { title: 'Origin registries', lines: ['asked only for', 'what is not cached'] },
+  origin: { title: 'Origin registries', lines: ['contacted only for', 'what is not cached'] },
 }
 
 const DESCRIPTION =
-  'The client asks Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of every archive, caches it, and then sends it to the client.'
+  'The client sends requests to Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of every archive, caches it, and then sends it to the client.'
 
 /** A picture of how a request is answered: a row for wide windows, a column for narrow ones. */
 export function flowPicture(): Markup {
@@ -34,7 +34,7 @@ function wide(): Markup {
     box({ x: 2, y: 45, width: 190, height: 120, role: 'edge', ...TEXT.client }),
     box({ x: 332, y: 5, width: 296, height: 200, role: 'mirror', ...TEXT.mirror }),
     box({ x: 768, y: 45, width: 190, height: 120, role: 'edge', ...TEXT.origin }),
-    arrow('M200 85H324', 'asks', [262, 74]),
+    arrow('M200 85H324', 'requests', [262, 74]),
     arrow('M324 130H200', 'verified bytes', [262, 152], 'safe'),
     arrow('M636 85H760', 'if not cached', [698, 74]),
     arrow('M760 130H636', 'bytes', [698, 152]),
@@ -47,7 +47,7 @@ function narrow(): Markup {
     box({ x: 60, y: 2, width: 200, height: 100, role: 'edge', ...TEXT.client }),
     box({ x: 12, y: 166, width: 296, height: 180, role: 'mirror', ...TEXT.mirror }),
     box({ x: 60, y: 398, width: 200, height: 100, role: 'edge', ...TEXT.origin }),
-    arrow('M130 108V160', 'asks', [96, 139]),
+    arrow('M130 108V160', 'requests', [90, 139]),
     arrow('M190 160V108', 'verified bytes', [252, 139], 'safe'),
     arrow('M130 352V392', 'if not cached', [84, 377]),
     arrow('M190 392V352', 'bytes', [226, 377]),

@@ -40,7 +40,7 @@ export function renderFrame({ title, header, main, footer, allows = [], ...own }
 <style>${raw(style)}</style>
 </head>
 <body>
-<a class="skip" href="#main">Skip to the content</a>
+<a class="skip" href="#main">Skip to content</a>
 <header class="bar">${header}</header>
 <main id="main">
 ${main}

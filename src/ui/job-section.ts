@@ -40,7 +40,7 @@ export const CREDENTIALS_CHOICE: Choice = {
 
 /** The set-up of a CI job that needs no credentials. */
 export function jobSection(subject: JobSubject): Markup {
-  return section(html`<p>Two environment variables are all that a job needs. Any CI system can set them; the files that they name contain no secrets.</p>
+  return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
 ${CLIENTS.map(
   ({ value, label }) =>
     html`<div data-client="${value}">${codeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, subject) })}</div>`,
@@ -53,7 +53,7 @@ export function authenticatedJobSection(subject: JobSubject): Markup {
   const takesJwts = identities.length > 0
   // Audiences that differ may name other teams.
   const audience = findAudience(identities, baseUrl) ?? AUDIENCE_PLACEHOLDER
-  return section(html`<p>This job uses the client and the set-up that you chose above. It contains no secret, so you can commit it.</p>
+  return section(html`<p>This job uses the client and the setup that you chose above. It contains no secret, so you can commit it.</p>
 <div class="choices">${choiceButtons(JOB_CHOICE)}${takesJwts ? choiceButtons(CREDENTIALS_CHOICE) : ''}</div>
 ${takesJwts ? html`<p class="about" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>` : ''}
 ${jobBlocks(subject, { kind: 'token' })}

@@ -85,7 +85,7 @@ function introduction(supply: Supply, baseUrl: URL): Markup {
 <h1>A verifying mirror for Terraform and OpenTofu</h1>
 ${
   supply.mode === 'sealed'
-    ? html`<p class="lead">${place} It is sealed: it serves ${sealedScope(supply)}, which was verified on arrival, and never asks a registry.</p>`
+    ? html`<p class="lead">${place} It is sealed: it serves ${sealedScope(supply)}, which was verified on arrival, and never contacts a registry.</p>`
     : html`<p class="lead">${place} It fetches each archive once, verifies and caches it, and serves it even while a registry is slow or down.</p>
 ${flowPicture()}`
 }
@@ -96,11 +96,11 @@ function wrongPathNotice({ kind, baseUrl }: NonNullable<PageVisit['wrongPath']>)
   const what = kind === 'base-url' ? 'This path is for clients, not for browsers.' : 'Nothing is served at this path.'
   // The base URLs of the registry protocols name an origin; `REGISTRY` is the placeholder.
   const whose = baseUrl.includes('/REGISTRY/') ? ', where REGISTRY is the host of the source addresses' : ''
-  return html`<div class="notice" role="alert"><p><strong>${what}</strong> The base URL for Terraform and OpenTofu is <code>${baseUrl}</code>, with the slash at its end${whose}. The configurations below have it.</p></div>`
+  return html`<div class="notice" role="alert"><p><strong>${what}</strong> The base URL for Terraform and OpenTofu is <code>${baseUrl}</code>, including the trailing slash${whose}. The configurations below use it.</p></div>`
 }
 
 function plainHttpNotice(): Markup {
-  return html`<div class="notice"><p><strong>This address is plain http.</strong> Terraform and OpenTofu refuse a network mirror without TLS: put a TLS proxy in front of it and set <code>publicUrl</code> to the address of the proxy.</p></div>`
+  return html`<div class="notice"><p><strong>This address is plain http.</strong> Terraform and OpenTofu reject a network mirror without TLS. Put a reverse proxy that terminates TLS in front of the mirror, and set <code>publicUrl</code> to the address of the proxy.</p></div>`
 }
 
 function foreignAuthority(baseUrl: URL): Markup {
@@ -108,7 +108,7 @@ function foreignAuthority(baseUrl: URL): Markup {
   return html`<section aria-labelledby="trust">
 <h2 id="trust">Trust its certificate</h2>
 <div class="content">
-<p>The certificate of this address was not made by the mirror itself. If your machines do not trust it, ask the people who run this mirror for its certificate authority.</p>
+<p>The certificate for this address was not issued by the mirror’s own CA. If your machines do not trust it, ask the people who run this mirror for the CA certificate.</p>
 </div>
 </section>`
 }

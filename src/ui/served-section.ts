@@ -18,7 +18,7 @@ export function servedSection(origins: readonly ServedOrigin[]): Markup {
   return html`<section aria-labelledby="served">
 <h2 id="served">Served registries</h2>
 <div class="content">
-<p>This mirror serves providers and modules of these hosts. It answers “not found” for all others.</p>
+<p>This mirror serves providers and modules from these hosts. It returns “not found” for all others.</p>
 <ul class="origins">${origins.map(
     ({ host, signatures }) => html`<li><code>${host}</code> <span>${RULES[signatures]}</span></li>`,
   )}</ul>

@@ -29,7 +29,7 @@ const systemsFor = (bundle: string): readonly System[] => [
         code: `curl --cacert ca.pem --output ca-bundle.pem ${bundle}\nexport SSL_CERT_FILE="$PWD/ca-bundle.pem"\n`,
       },
     ],
-    note: 'SSL_CERT_FILE replaces the system’s roots, so ca-bundle.pem has both: the public roots and ca.pem. On the mirror’s own machine both files are in the folder trust of its data folder.',
+    note: 'SSL_CERT_FILE replaces the system’s roots, so ca-bundle.pem has both: the public roots and ca.pem. On the mirror’s own machine both files are in trust/ in its data directory.',
   },
   {
     value: 'macos',
@@ -45,8 +45,8 @@ const systemsFor = (bundle: string): readonly System[] => [
   {
     value: 'windows',
     label: 'Windows',
-    blocks: [{ caption: 'Windows, in a terminal of an administrator', code: 'certutil -addstore Root ca.pem\n' }],
-    note: 'The client reads the certificate store of the system; SSL_CERT_FILE is ignored on Windows.',
+    blocks: [{ caption: 'Windows, in an administrator terminal', code: 'certutil -addstore Root ca.pem\n' }],
+    note: 'The client reads the system certificate store; SSL_CERT_FILE is ignored on Windows.',
   },
   {
     value: 'containers',
@@ -61,7 +61,7 @@ const systemsFor = (bundle: string): readonly System[] => [
         code: 'docker run -v "$PWD/ca-bundle.pem:/etc/terramirror-ca.pem:ro" -e SSL_CERT_FILE=/etc/terramirror-ca.pem "$IMAGE"\n',
       },
     ],
-    note: 'ca-bundle.pem is downloaded as under “Linux”.',
+    note: 'To download ca-bundle.pem, see “Linux”.',
   },
 ]
 

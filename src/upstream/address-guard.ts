@@ -42,7 +42,7 @@ export function findRefusal(host: string, address: string, allowPrivate: boolean
   const addressClass = classifyAddress(address)
   if (addressClass === 'public' || (addressClass === 'private' && allowPrivate)) return undefined
   const subject = host === address ? address : `${host} resolves to ${address}, which`
-  if (addressClass === 'forbidden') return new AddressRefused(`${subject} is never the address of an origin`)
+  if (addressClass === 'forbidden') return new AddressRefused(`${subject} is never allowed as the address of an origin`)
   return new AddressRefused(`${subject} is not a public address, and the origin does not set allowPrivateAddresses`)
 }
 

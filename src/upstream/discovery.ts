@@ -169,7 +169,7 @@ export class Discovery {
     this.#failedAt = this.#options.now()
     this.#options.log.warn(
       { hostname: this.#options.hostname, ...describe(error) },
-      'service discovery failed; the remembered document stays in use',
+      'service discovery failed; the cached result stays in use',
     )
   }
 

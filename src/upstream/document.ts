@@ -40,7 +40,7 @@ const smallBytes = 256_000
 
 // Both totals are for all origins of the process.
 const receiving = new Budget({
-  name: 'large responses of origins (32 MB together)',
+  name: 'large responses from origins (32 MB together)',
   total: 32_000_000,
   maxWaitMs: 30_000,
 })

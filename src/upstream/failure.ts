@@ -49,7 +49,7 @@ export function failureOf(error: unknown, context: FailureContext): AttemptFaile
   if (error instanceof AddressRefused) return refused(context.url, error.reason, error)
   const code = codeOf(error)
   if (lacksSecureRenegotiation(error)) {
-    const message = `${context.url.host}, or a firewall on the way, does not support secure renegotiation (RFC 5746); to connect anyway, set upstream.allowLegacyTls`
+    const message = `${context.url.host}, or a firewall in between, does not support secure renegotiation (RFC 5746); to connect anyway, set upstream.allowLegacyTls`
     return new MirrorError('UPSTREAM_TLS', message, placeOf(context.url))
   }
   if (code === 'UND_ERR_PRX_TLS' || certificateCodes.test(code)) return certificateFailure(error, context.url)
@@ -117,10 +117,10 @@ const certificateCodes =
 
 function certificateFailure(error: unknown, url: URL): MirrorError {
   const place = placeOf(url)
-  const subject = codeOf(error) === 'UND_ERR_PRX_TLS' ? `the proxy on the way to ${url.host}` : url.host
+  const subject = codeOf(error) === 'UND_ERR_PRX_TLS' ? `the proxy for ${url.host}` : url.host
   const message =
     `The certificate of ${subject} is not trusted: ${describe(error)} (${place.upstreamUrl}). ` +
-    'If a private CA issued it, name that CA in caFile of the origin, of the host or of upstream'
+    'If a private CA issued it, set caFile to that CA, for the origin or under hosts or upstream'
   return new MirrorError('UPSTREAM_TLS', message, place, withoutAdvice(error))
 }
 
@@ -138,7 +138,9 @@ function timeout(error: unknown, url: URL): AttemptFailed {
 
 function proxyFailure(error: unknown, status: number, url: URL): AttemptFailed | MirrorError {
   const why =
-    status === 407 ? 'the proxy did not accept our credentials (407)' : `the proxy refused the connection (${status})`
+    status === 407
+      ? "the proxy did not accept the mirror's credentials (407)"
+      : `the proxy refused the connection (${status})`
   const failure = unreachable(url, why, error)
   return status >= 500 ? new AttemptFailed(failure, 'connection') : failure
 }
@@ -163,7 +165,7 @@ function codeOf(error: unknown): string {
 function describe(error: unknown): string {
   const message = error instanceof Error ? error.message : String(error)
   if (codeOf(error) === 'ERR_SSL_PACKET_LENGTH_TOO_LONG' || codeOf(error) === 'ERR_SSL_WRONG_VERSION_NUMBER') {
-    return 'it does not speak TLS; for plain http set allowHttp and services of the origin'
+    return 'it does not speak TLS; for plain http set allowHttp and services for the origin'
   }
   const [, openSslReason] = /^[0-9A-F]+:error:[0-9A-F]+:[^:]*:[^:]*:([^:]+):/.exec(message) ?? []
   const text = openSslReason ?? message.replace(/; if the root CA is installed locally.*$/s, '')

@@ -170,7 +170,7 @@ class GuardedOriginClient implements OriginClient {
       url.hash = ''
       return url
     }
-    const reason = 'it names something that is not a URL'
+    const reason = 'it contains an invalid URL'
     const fields = { host: this.#options.hostname, upstreamUrl: '(invalid URL)', reason }
     throw new MirrorError(
       'UPSTREAM_INVALID',

@@ -99,7 +99,7 @@ function isLimit(answer: OriginAnswer): boolean {
 function limited(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
   const place = placeOf(url)
   const seconds = Math.ceil(retryAfterMs / 1_000)
-  const message = `${url.host} limits our requests (upstream ${upstreamStatus}, ${place.upstreamUrl}); the next request is sent in ${seconds} s`
+  const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${place.upstreamUrl}); the next request is sent in ${seconds} s`
   const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...place, upstreamStatus, retryAfterMs })
   return new AttemptFailed(failure, 'rate-limit', retryAfterMs)
 }

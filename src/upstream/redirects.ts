@@ -133,7 +133,7 @@ function isDowngrade(from: URL, to: URL): boolean {
 
 function parseLocation(location: string, base: URL): URL {
   const target = URL.parse(Buffer.from(location, 'latin1').toString('utf8'), base)
-  if (target === null) throw invalid(base, 'it redirects to something that is not a URL')
+  if (target === null) throw invalid(base, 'it redirects to an invalid URL')
   target.hash = ''
   return target
 }

@@ -27,7 +27,7 @@ export function createUrlRules(options: UrlRuleOptions): UrlRules {
     if (url.protocol !== 'https:' && !(url.protocol === 'http:' && options.allowHttp)) {
       throw refused(url, `${url.protocol} is not an allowed scheme for this origin`)
     }
-    if (url.username !== '' || url.password !== '') throw refused(url, 'the URL carries a user name or password')
+    if (url.username !== '' || url.password !== '') throw refused(url, 'the URL contains a user name or password')
     if (patterns !== undefined && !isOwn && !patterns.some((matches) => matches(url))) {
       throw refused(url, `${url.host} is not among the allowedHosts of ${options.hostname}`)
     }

@@ -174,7 +174,7 @@ function contradiction(
   filename: string,
   statements: readonly { digest: Sha256; checksums: AcceptedChecksums }[],
 ): MirrorError {
-  const said = statements.map(({ digest, checksums }) => `${digest} (${checksums.sumsUrl ?? 'its download document'})`)
+  const said = statements.map(({ digest, checksums }) => `${digest} (${checksums.sumsUrl ?? 'its download metadata'})`)
   const reason = `the origin gives ${filename} two digests: ${said.join(' and ')}`
   return new MirrorError('CHECKSUMS_INVALID', `${reason}; it may be changing, try again`, { reason })
 }
@@ -197,7 +197,7 @@ function authenticatePlatform(
     return new MirrorError('CHECKSUM_MISSING', message, { filename, upstreamUrl })
   }
   if (shasum !== undefined && shasum !== digest) {
-    const message = `two digests of ${filename}: ${upstreamUrl} says ${digest}, but the download document says ${shasum}; ask the publisher which one is right`
+    const message = `two digests of ${filename}: ${upstreamUrl} says ${digest}, but the download metadata says ${shasum}; ask the publisher which one is right`
     return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected: digest, actual: shasum, upstreamUrl })
   }
   const contradicting = statedHashes.some((hash) => hash.startsWith('zh:') && hash !== zipHash(digest))
@@ -240,7 +240,7 @@ function signerNotes({ basis, sumsUrl }: AcceptedChecksums): VerificationNote[] 
   const notes: VerificationNote[] = []
   if (weak) notes.push({ level: 'info', text: `weak signature (SHA-1 or a short key) by ${keyId} over ${sumsUrl}` })
   if (keyExpired) {
-    notes.push({ level: 'warn', text: `key ${keyId} has expired since it signed ${sumsUrl} at ${signedAt}` })
+    notes.push({ level: 'warn', text: `key ${keyId} expired after it signed ${sumsUrl} at ${signedAt}` })
   }
   return notes
 }

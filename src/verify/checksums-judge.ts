@@ -107,7 +107,7 @@ export class ChecksumsJudge {
       })
     }
     if (this.#rules.signatures === 'required') {
-      const reason = 'signatures are required of this origin'
+      const reason = 'this origin requires signatures'
       const advice = 'to accept its providers by checksum only, set verification.signatures: whenListed for this origin'
       throw new MirrorError('SIGNATURE_REQUIRED', `${who}, and ${reason}; ${advice}`, { reason })
     }

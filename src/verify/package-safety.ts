@@ -70,7 +70,7 @@ function findUnsafeEntry(entry: Entry, name: string): string | undefined {
   if (/^\/|^[A-Za-z]:/.test(name)) return 'an entry has an absolute path'
   // biome-ignore lint/suspicious/noControlCharactersInRegex: they are what is looked for
   if (/[\\\x00-\x1f\x7f]/.test(name)) return 'the name of an entry has backslashes or control characters'
-  if (name === '' || name.split('/').includes('..')) return 'an entry leaves the directory'
+  if (name === '' || name.split('/').includes('..')) return 'an entry has a path outside the directory'
   if (entry.isEncrypted()) return 'an entry is encrypted'
   if (isSpecialFile(entry)) return 'an entry is a link or a special file'
   return undefined

@@ -32,7 +32,7 @@ export function parseSha256Sums(bytes: Uint8Array, upstreamUrl?: string): Sha256
     }
     entries.set(filename, digest)
   }
-  if (entries.size === 0) throw invalid('no line of it is a digest and a file name', upstreamUrl)
+  if (entries.size === 0) throw invalid('no line has a digest and a file name', upstreamUrl)
   return { entries, find: (filename) => entries.get(filename) }
 }
 

@@ -84,7 +84,7 @@ function refusalOfForm(bytes: Uint8Array): string | undefined {
   if (bytes.length > MAX_SIGNATURE_BYTES) return `a signature larger than ${MAX_SIGNATURE_BYTES} bytes`
   if (first >= 0x80) return undefined
   const armored = Buffer.from(bytes.subarray(0, 100)).toString('latin1').includes('-----BEGIN PGP')
-  return armored ? 'the signature is armored, and clients read binary ones only' : 'not an OpenPGP signature'
+  return armored ? 'the signature is armored, and clients accept only binary signatures' : 'not an OpenPGP signature'
 }
 
 interface Candidate {

@@ -47,7 +47,7 @@ function findEntryFault(entry: JsonObject, platform: string, trial: PackagesTria
   if (known !== undefined && !hashes.includes(zipHash(known.digest))) return `it lacks ${zipHash(known.digest)}`
   const wrong = hashes.find((hash) => isContradicted(hash, known, trial.files))
   if (wrong !== undefined) return `${wrong.slice(0, 80)} is not what is published`
-  if (trial.unproven === 'refuse' && !isProven(hashes, known)) return 'not all of it is proven'
+  if (trial.unproven === 'refuse' && !isProven(hashes, known)) return 'not all of it can be verified'
   return undefined
 }
 

@@ -362,7 +362,7 @@ test('terramirror stats tells what was saved, how full it is and what is used mo
     /^modules +not counted yet$/m,
     /^disk +3\.1 GB used of 100 GB$/m,
     /^ +8 MB reserved for downloads in progress$/m,
-    /^answers +90 hit, 10 miss$/m,
+    /^responses +90 hit, 10 miss$/m,
     /^hit ratio +90\.0 %$/m,
     /^saved +27 GB/m,
     /^ +80 +\d+ \w+ ago +registry\.terraform\.io\/hashicorp\/aws 5\.100\.0 linux_amd64$/m,

@@ -246,8 +246,8 @@ describe('wrong values', () => {
     ['hosts: { a.example: { token: a, basic: "b:c" } }', 'hosts["a.example"]: token and basic cannot be combined'],
     ['origins: { a.example: { allowHttp: 1 } }', 'allowHttp: expected true or false'],
     ['- 1', 'config.yaml: expected a map of settings at the top level'],
-    ['origins: []', 'origins: expected keys with values, not a list'],
-    ['listen: 8443', 'listen: expected keys with values, not a number'],
+    ['origins: []', 'origins: expected a map of settings, not a list'],
+    ['listen: 8443', 'listen: expected a map of settings, not a number'],
     ['dataDir: ~/mirror', 'dataDir: ~ is expanded only by shells'],
     ['stateDir: "~"', 'stateDir: ~ is expanded only by shells'],
     [

@@ -43,7 +43,7 @@ const explained = [
 
 /** What the mirror logs in troubles that docs/errors.md explains by their code. */
 const LOGGED: Readonly<Record<string, string>> = {
-  'unknown-authority': 'INFO a client aborted the TLS handshake: does it trust our CA?',
+  'unknown-authority': "INFO a client aborted the TLS handshake: does it trust the mirror's CA?",
   'wrong-path':
     'WARN … route="not found" … status=404 … [ROUTE_NOT_FOUND] nothing is served at this path; Terraform and OpenTofu reach this mirror with network_mirror { url = "https://localhost:…/providers/" } (with the trailing slash)',
   'provider-not-found':
@@ -57,7 +57,7 @@ const LOGGED: Readonly<Record<string, string>> = {
     'WARN … status=502 … [UPSTREAM_STATUS] https://registry.acme.example/v1/providers/acme/origin-fails/versions returned status 500',
   'origin-hangs': 'WARN … status=504 … [UPSTREAM_TIMEOUT] …origin-hangs… did not respond … time',
   'rate-limit':
-    'WARN … [UPSTREAM_RATE_LIMITED] limited.acme.example limits our requests (upstream 429, https://limited.acme.example/.well-known/terraform.json); the next request is sent in … s',
+    'WARN … [UPSTREAM_RATE_LIMITED] limited.acme.example is rate limiting this mirror (upstream 429, https://limited.acme.example/.well-known/terraform.json); the next request is sent in … s',
   'origin-untrusted':
     'WARN … [UPSTREAM_TLS] The certificate of untrusted.acme.example is not trusted: unable to get local issuer certificate …',
   'origin-wants-token':

@@ -155,7 +155,7 @@ test('doctor and stats report a refused reload, the token that survived it, and 
   expect(findings.about('problem reload')).toContain('upstream.caFile')
   expect(findings.about('warning reload')).toContain('changes to mode')
   expect(findings.about('problem token')).toContain('accepts it, although the configuration rejects it')
-  expect((await operate(running, 'stats')).stdout).toMatch(/last reload +REFUSED.*\n.*caFile.*\nneeds restart +mode/)
+  expect((await operate(running, 'stats')).stdout).toMatch(/last reload +REJECTED.*\n.*caFile.*\nneeds restart +mode/)
   await running.reload(revoking)
   expect((await look()).all.filter(({ check }) => check === 'reload')).toMatchObject([{ verdict: 'ok' }])
 })
@@ -170,7 +170,7 @@ describe('a JWT', () => {
   })
 
   test.each([
-    [{ iss: 'https://other.test' }, /ci wants iss ".*" \(it has "https:\/\/other.test"\)/],
+    [{ iss: 'https://other.test' }, /ci requires iss ".*" \(it has "https:\/\/other.test"\)/],
     [{ aud: ['x'], ref: undefined }, /aud ".*" \(it has \["x"\]\) and ref "refs\/heads\/\*\*" \(it has none\)/],
     [{ exp: 1 }, /but the JWT has expired.*\n.*this job would see/],
     [{ nbf: 2 ** 33 }, /identity ci, but .* not valid yet/],

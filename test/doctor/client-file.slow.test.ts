@@ -203,7 +203,7 @@ describe('folders that a client configuration names', () => {
   test.each([
     ['is missing', 'none', /^problem .*:3: the filesystem_mirror .*\/none does not exist, so clients fail/m],
     ['is written with a variable', '$HOME/providers', /^problem .*:3: .* is used literally.*Write the absolute path/m],
-    ['has no providers', '', /^warning .*:3: .* has no directories HOST\/NAMESPACE\/TYPE/m],
+    ['has no providers', '', /^warning .*:3: .* has no HOST\/NAMESPACE\/TYPE directories/m],
   ])('a filesystem mirror that %s', async (_, name, expected) => {
     const file = await write('terraformrc', withMirror(name.startsWith('$') ? name : join(folder, name)))
     expect((await examine(file)).lines.join('\n')).toMatch(expected)

@@ -87,7 +87,14 @@ describe('a healthy mirror', () => {
       const made = { client: 'terraform', door: 'both', direct: false, baseUrl, origins: [HOST] } as const
       const findings = await examineRunning(await writeClient(formatClientConfiguration(made)))
       expect(findings.complaints).toEqual([])
-      const wells = ['configuration', 'secret files', 'data folder', 'state folder', 'space', 'lock: the mirror runs']
+      const wells = [
+        'configuration',
+        'secret files',
+        'data folder',
+        'state folder',
+        'space',
+        'lock: the mirror is running',
+      ]
       const more = [
         'listener',
         'certificate',
@@ -105,7 +112,7 @@ describe('a healthy mirror', () => {
       const run = await runCommand(['doctor', '--config', file, '--offline', '--json'], env)
       expect([run.code, JSON.parse(run.stdout).well]).toEqual([0, true])
       const text = await runCommand(['doctor', '--config', file, '--offline'], env)
-      expect(text.stdout).toContain('ok       lock: the mirror runs: process')
+      expect(text.stdout).toContain('ok       lock: the mirror is running: process')
       expect(text.stdout).toMatch(/no problems found\n$/)
     })
 
@@ -158,7 +165,9 @@ describe('a healthy mirror', () => {
 
     test('but whose port was changed in the configuration since: does not answer there', async () => {
       const findings = await examineRunning(undefined, { set: [`listen.port=${await freePort()}`] })
-      expect(findings.about('problem listener')).toMatch(/the mirror runs, but .*ECONNREFUSED.*restart the mirror/)
+      expect(findings.about('problem listener')).toMatch(
+        /the mirror is running, but .*ECONNREFUSED.*restart the mirror/,
+      )
     })
 
     test.each([
@@ -315,7 +324,7 @@ describe('files and folders', () => {
 
   test('an admin socket in a folder that others can write', async () => {
     const findings = await examineWith({ admin: { listen: { socket: '/tmp/terramirror.sock' } } })
-    expect(findings.about('problem admin API')).toMatch(/other users can write \/tmp.*Name a directory below it/)
+    expect(findings.about('problem admin API')).toMatch(/other users can write to \/tmp.*Use a subdirectory/)
   })
 
   test.each([
@@ -415,7 +424,7 @@ describe('origins', () => {
   test('a sign-in page in place of discovery', async () => {
     origin.fault({ kind: 'discovery' }, { status: 200, body: '<html>', contentType: 'text/html' })
     const findings = await examineWith({})
-    expect(findings.about('problem origin')).toMatch(/media type is text\/html.*sign-in page or a filter/)
+    expect(findings.about('problem origin')).toMatch(/media type is text\/html.*sign-in page or a web filter/)
   })
 
   test('a host that is no registry', async () => {

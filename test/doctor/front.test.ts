@@ -74,7 +74,7 @@ const broken: readonly [string, (answer: PassedAnswer) => void, RegExp][] = [
     (answer) => {
       if (isDocument(answer)) answer.headers = { ...answer.headers, 'content-type': 'text/plain' }
     },
-    /problem base URL: documents: .*media type text\/plain; clients accept only application\/json.*pass on Content-Type unchanged/,
+    /problem base URL: documents: .*media type text\/plain; clients accept only application\/json.*forward Content-Type unchanged/,
   ],
   [
     'compresses documents with brotli',
@@ -129,7 +129,7 @@ const broken: readonly [string, (answer: PassedAnswer) => void, RegExp][] = [
       answer.headers = { 'content-type': 'text/html' }
       answer.body = Buffer.from('<html>')
     },
-    /problem base URL: .*healthz returned status 200 \(text\/html\), not by this mirror/,
+    /problem base URL: .*healthz returned status 200 \(text\/html\), which did not come from this mirror/,
   ],
   [
     'wants credentials',
@@ -164,7 +164,9 @@ test('a front that does not cut its path off', async () => {
 test('no way to service discovery at the root of the host', async () => {
   await using front = await startTlsFront({ prefix: '/mirrors/tf', target: mirror.url })
   const findings = await examineBehind(front, front.url)
-  expect(findings.about('warning base URL: service discovery')).toMatch(/returns 404.*Let the proxy redirect it/)
+  expect(findings.about('warning base URL: service discovery')).toMatch(
+    /returns 404.*Configure the proxy to redirect it/,
+  )
 })
 
 test('plain http at an https address', async () => {

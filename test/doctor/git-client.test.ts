@@ -39,7 +39,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
     'has a longer rule, which wins',
     RULE + TRUST + OTHER,
     'problem',
-    /another insteadOf rule leads git .* to git\.acme\.example/,
+    /another insteadOf rule redirects git .* to git\.acme\.example/,
   ],
 ])('doctor says that git on this machine %s', async ([, gitConfig, verdict, says, override]) => {
   await using folder = await makeTempFolder()

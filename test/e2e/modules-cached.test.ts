@@ -137,7 +137,7 @@ describe.skipIf(!ready)('a module that is not cached yet', () => {
     expect(problems).toEqual(
       expect.arrayContaining([
         'left out "v1.0.0": the same version as "1.0.0"',
-        'left out "master": not a version as clients accept it',
+        'left out "master": not a version that clients accept',
       ]),
     )
     for (const version of ['master', '1.9.9'])

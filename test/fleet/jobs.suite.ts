@@ -57,7 +57,7 @@ export function describeJobs(openFleet: () => Promise<TestFleet>): void {
         await operate(second, `DELETE /packages/${HOST}/${WIDGET}`)
         await expect.poll(() => cachedAt(first)).toEqual([])
       }
-      expect(behind.logText + ahead.logText).not.toMatch(/took over|taking it over|rejected a record/)
+      expect(behind.logText + ahead.logText).not.toMatch(/took over|taking over a download|rejected a record/)
     })
   })
 }

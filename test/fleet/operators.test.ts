@@ -146,7 +146,7 @@ describe('jobs', () => {
     const id = await startStuckJob(fleet, owner)
     await owner.restart()
     expect(await jobEnd(heir, id)).toMatchObject({ state: 'done', outcomes: { done: 12 } })
-    expect(owner.logText).not.toContain('taking it over')
+    expect(owner.logText).not.toContain('taking over a download')
   })
 
   test('an owner that was paused is refused when it wakes up', async () => {

@@ -94,8 +94,8 @@ describe('files as people have them', () => {
     const problems = [
       /v1\.2\.0_linux_amd64\.zip has the same version .*Delete one/,
       /2\.0\.0_linux_amd64\.zip has no terraform-provider-tool at its top level.*zip -j/,
-      /2\.1\.0_linux_amd64\.zip is incomplete .*Wait until it is copied/,
-      /2\.2\.0_linux_amd64\.zip is incomplete or unsafe: an entry leaves/,
+      /2\.1\.0_linux_amd64\.zip is incomplete .*Wait until the copy has finished/,
+      /2\.2\.0_linux_amd64\.zip is incomplete or unsafe: an entry has a path outside/,
       /2\.3\.0_linux_amd64\.zip is a link to something outside.*Replace the link/,
       /2\.6\.0_linux_amd64\.zip is a link to something that does not exist/,
       /tool\.zip does not have the name of a provider package/,

@@ -88,7 +88,7 @@ test('a version is listed at once, can be published again, and is never replaced
   expect(await moduleVersions(mirror)).toEqual(['1.2.0', '1.3.0'])
 
   await rm(root, { recursive: true })
-  expect(await publish(mirror, other, TOOL)).toMatch(/^1 .*clients have installed other files/)
+  expect(await publish(mirror, other, TOOL)).toMatch(/^1 .*clients have installed different files/)
   expect(await publish(mirror, { 'main.tf': 'other' }, NETWORK, '1.2.0')).toMatch(/^1 .*clients have installed/)
   expect(await publish(mirror, dist, TOOL)).toMatch(/^0 Published/)
   expect(await publish(mirror, module, NETWORK, '1.2.0')).toMatch(/^0 Published/)
@@ -105,7 +105,7 @@ test('an upload that is not valid says why, and leaves nothing', async () => {
     [{ ...good, ...(await release('1.0.0', { program: 'changed' })) }, [TOOL], 'does not have the digest'],
     [partial, [TOOL], 'lists packages that are missing'],
     [{ ...good, ...(await release('2.0.0', { sums: key })) }, [TOOL], '1.0.0 and 2.0.0'],
-    [good, [TOOL, '2.0.0'], 'only those of 2.0.0'],
+    [good, [TOOL, '2.0.0'], 'only the files of 2.0.0'],
     [good, [`${HOST}/team/other`], 'belongs to the provider tool'],
     [good, ['registry.terraform.io/team/tool'], 'not an in-house origin'],
     [{ 'README.md': '' }, [NETWORK, '1.0.0'], 'no .tf'],

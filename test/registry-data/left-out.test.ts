@@ -72,14 +72,14 @@ describeVectors('what is left out of real registry data is left out for a stated
     expect(Object.keys(json.versions)).toHaveLength(real.versions.length)
     const [line] = registry.mirror.logLines.filter(({ problems }) => problems !== undefined)
     expect(line?.problems).toEqual([
-      'left out "v1.0.0": not a version as clients accept it',
-      'left out "latest": not a version as clients accept it',
-      'left out "": not a version as clients accept it',
-      'left out "1.2.3.4": not a version as clients accept it',
-      'left out "1.0.0-": not a version as clients accept it',
-      'left out "1.0.0+": not a version as clients accept it',
-      'left out "1.0.0-a..b": not a version as clients accept it',
-      'left out " 1.0.1": not a version as clients accept it',
+      'left out "v1.0.0": not a version that clients accept',
+      'left out "latest": not a version that clients accept',
+      'left out "": not a version that clients accept',
+      'left out "1.2.3.4": not a version that clients accept',
+      'left out "1.0.0-": not a version that clients accept',
+      'left out "1.0.0+": not a version that clients accept',
+      'left out "1.0.0-a..b": not a version that clients accept',
+      'left out " 1.0.1": not a version that clients accept',
       'left out "1.14": the same version as "1.14.0"',
     ])
   })

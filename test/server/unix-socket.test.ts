@@ -97,7 +97,7 @@ test.each([0o770, 0o707, 0o1777])('a folder that others can write (0%o) is refus
   await chmod(dirname(path), mode)
   const advice = join(dirname(path), 'terramirror', 'admin.sock')
   await expect(open()).rejects.toThrow(
-    `other users can write its directory; use a directory below it, such as ${advice}`,
+    `other users can write to its directory; use a directory below it, such as ${advice}`,
   )
   expect(await readdir(dirname(path))).toEqual([])
   path = advice

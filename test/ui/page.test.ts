@@ -87,7 +87,7 @@ describe('what the page says', () => {
   it('without its own authority it offers none', () => {
     const { html } = render({ authorityPem: () => undefined })
     for (const word of ['/ca.pem', 'Download', 'SSL_CERT_FILE', 'certutil']) expect(html).not.toContain(word)
-    expect(html).toContain('was not made by the mirror itself')
+    expect(html).toContain('was not issued by the mirror’s own CA')
   })
 
   it('over plain http it says that clients will refuse', () => {

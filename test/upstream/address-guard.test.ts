@@ -57,7 +57,7 @@ test.each([
   '2001::1',
   '4000::1',
   'not an address',
-])('%s is never the address of an origin', (address) => {
+])('%s is never allowed as the address of an origin', (address) => {
   expect(classifyAddress(address)).toBe('forbidden')
 })
 
@@ -105,7 +105,7 @@ test.each([
     allowPrivateAddresses: true,
     allowedHosts: undefined,
   })
-  expect(() => check(new URL(`https://${host}/latest/meta-data`))).toThrow(/never the address of an origin/)
+  expect(() => check(new URL(`https://${host}/latest/meta-data`))).toThrow(/never allowed as the address of an origin/)
 })
 
 // Systems connect 0.0.0.0 to loopback, so the server would be reached.

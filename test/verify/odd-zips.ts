@@ -79,7 +79,7 @@ async function dangerousZips(): Promise<OddZip[]> {
       name: 'a name that leaves the folder',
       bytes: named('../e'),
       ...refused,
-      unsafe: 'leaves the directory',
+      unsafe: 'has a path outside the directory',
     },
     { name: 'a symbolic link', bytes: link, ...unpacked, unsafe: 'link' },
     { name: 'a set encryption flag', bytes: flagged, ...unpacked, noHash: 'encrypted', unsafe: 'encrypted' },

@@ -84,7 +84,7 @@ describe.skipIf(!hasVectors)('the archives of the vectors', () => {
     ['zip/subdir.zip', undefined],
     ['zip/permissions.zip', undefined],
     ['zip/empty.zip', 'it is empty'],
-    ['zip/outside_parent.zip', 'an entry leaves the directory: "../demo.poc"'],
+    ['zip/outside_parent.zip', 'an entry has a path outside the directory: "../demo.poc"'],
   ]
   it.each(rows)('%s: %s', async (file, reason) => {
     expect(await findUnsafety(fileURLToPath(vector(`archives/${file}`)))).toBe(reason)

@@ -261,9 +261,12 @@ export class AdminClient {
       .then(({ info }) => info.version)
       .catch(() => undefined)
     const place = cause.issues[0]?.path.join('.') ?? ''
-    const reason = theirs === undefined || theirs === version ? '' : `: it is version ${theirs}, this is ${version}`
+    const reason =
+      theirs === undefined || theirs === version
+        ? ''
+        : `: the mirror is version ${theirs}, and this command is version ${version}`
     return new CommandError(
-      `a response from ${this.name} cannot be read (${place})${reason}; use the command of the same version`,
+      `a response from ${this.name} cannot be read (${place})${reason}; use the same version of terramirror as the mirror`,
       {
         cause,
       },

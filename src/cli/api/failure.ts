@@ -53,9 +53,9 @@ function findReason(code: string, { endpoint }: FailureContext): string | undefi
   const isSocket = 'socketPath' in target
   if (code === 'ECONNREFUSED') return `nothing listens at ${name}; ${NOT_LISTENING}`
   if (code === 'ENOENT' && isSocket) return `there is no socket at ${name}; ${NOT_LISTENING}`
-  if (code === 'EACCES' && isSocket) return `no permission for ${name}; run this as the user of the mirror`
+  if (code === 'EACCES' && isSocket) return `permission denied for ${name}; run this as the user of the mirror`
   if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return `the name in ${name} cannot be resolved (${code})`
-  if (code === 'ETIMEDOUT' || code === 'ABORT_ERR') return `${name} does not respond in time`
+  if (code === 'ETIMEDOUT' || code === 'ABORT_ERR') return `${name} did not respond in time`
   if (isSecure && (code === 'EPROTO' || code.startsWith('ERR_SSL_') || code.startsWith('ERR_TLS_HANDSHAKE'))) {
     if (code.includes('CERTIFICATE_REQUIRED')) {
       return `${name} requires a client certificate (listen.tls.clientCaFile), which commands cannot present; set admin.listen to a socket`
@@ -95,7 +95,9 @@ export function explainForeignAnswer(endpoint: Endpoint, status: number, body: u
     )
   }
   if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${API_PATH}`)) {
-    return new CommandError(`the mirror at ${name} does not support this yet; use the command of the same version`)
+    return new CommandError(
+      `the mirror at ${name} does not support this yet; use the same version of terramirror as the mirror`,
+    )
   }
   return new CommandError(
     `${name} is where the mirror serves clients, not its admin API, which listens on a port or socket of its own (admin.listen; default https://localhost:8444/)`,

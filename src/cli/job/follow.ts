@@ -75,7 +75,7 @@ function parseEvent({ event, data }: ServerSentEvent): JobEvent | undefined {
   if (event !== 'job' && event !== 'item') return undefined
   const parsed = JobEvent.safeParse({ event, data: parseJson(data) })
   if (parsed.success) return parsed.data
-  throw new CommandError('an event of the job cannot be read; use the command of the same version as the mirror', {
+  throw new CommandError('an event of the job cannot be read; use the same version of terramirror as the mirror', {
     cause: parsed.error,
   })
 }

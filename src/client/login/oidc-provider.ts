@@ -127,7 +127,7 @@ function explained<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
 function describeFailure(error: Error): string {
   if (error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError) {
     const hint = /_client$/.test(error.error)
-      ? '. It must know auth.login.clientId as a public client, without a secret'
+      ? '. Register auth.login.clientId there as a public client, without a secret'
       : ''
     return `${error.error_description ?? 'the request was rejected'} (${error.error})${hint}`
   }

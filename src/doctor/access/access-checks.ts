@@ -49,7 +49,8 @@ async function tryGivenToken(subject: AccessSubject, context: AccessContext, sig
   if (token === undefined) return []
   const about = findingsAbout(`token of ${token.source}`)
   const mode = mirror && (await findAuthMode(mirror, signal))
-  if (!mirror || !mode) return [about.skipped('it was not tried at a running mirror; name one with --base-url')]
+  if (!mirror || !mode)
+    return [about.skipped("it was not tested against a running mirror; pass the mirror's URL with --base-url")]
   if (mode === 'none') return [about.skipped(`${mirror.href} does not require a token`)]
   return [await tryToken({ mirror, mode, token }, context, signal)]
 }

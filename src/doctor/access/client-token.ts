@@ -27,7 +27,8 @@ export async function readGivenToken(
   const read = file === undefined ? { text: env[TOKEN_VARIABLE] ?? '' } : await readText(resolve(cwd, file))
   const about = findingsAbout('token')
   // The name stays out of the text, because people give the token itself by mistake.
-  if ('problem' in read) return about.problem(`the file of --token-file ${read.problem}`, 'Name a file with the token.')
+  if ('problem' in read)
+    return about.problem(`the file of --token-file ${read.problem}`, 'Pass a file that contains the token.')
   const value = read.text.trim()
   if (isBearerToken(value)) return { value, source }
   if (value === '' && file === undefined) return undefined

@@ -9,7 +9,7 @@ import type { CheckContext } from '../check-context.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
 import { openUpstreams } from '../origins.ts'
 
-const USE_FILE = 'Save the document that the issuer names as jwks_uri, and set "keys" of the identity to that file.'
+const USE_FILE = 'Save the key set from the issuer\'s jwks_uri, and set "keys" of the identity to that file.'
 const CHECK_CONNECTION = 'Check issuer, caFile, tokenFile and allowPrivateAddresses of the identity, or set "keys".'
 
 /** An identity with the keys that the mirror would use for it, if any. */

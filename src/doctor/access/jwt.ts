@@ -33,7 +33,7 @@ export async function matchJwt(
   const match = identities.find(({ config }) => findMismatches(config, claims).length === 0)
   if (match === undefined) {
     const reasons = identities.map(
-      ({ config }) => `${config.name} wants ${findMismatches(config, claims).join(' and ')}`,
+      ({ config }) => `${config.name} requires ${findMismatches(config, claims).join(' and ')}`,
     )
     const text = `the JWT matches no identity: ${reasons.join('; ') || 'none is configured'}`
     return {

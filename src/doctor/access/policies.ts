@@ -57,7 +57,7 @@ function summarize(name: string | undefined, context: CheckContext): string {
     describeKind(policies, 'providers'),
     describeKind(policies, 'modules'),
     ...(Object.keys(git).length === 0 ? [] : [describeKind(policies, 'git')]),
-    ...(hidden.length === 0 ? [] : [`nothing of ${hidden.join(', ')}`]),
+    ...(hidden.length === 0 ? [] : [`nothing from ${hidden.join(', ')}`]),
     ...new Set(policies.flatMap(describeVersionRules)),
   ].join('; ')
 }
@@ -73,8 +73,8 @@ function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules'
 
 function describeVersionRules({ versions, minimumAge, preReleases, signers }: Policy): string[] {
   return [
-    ...versions.map(({ pattern, constraint }) => `of ${pattern} only ${formatVersionConstraint(constraint)}`),
-    ...signers.map(({ pattern, keys }) => `of ${pattern} only what ${keys.join(' or ')} signed`),
+    ...versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
+    ...signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
     ...(minimumAge > 0 ? [`no version younger than ${formatTime(minimumAge)}`] : []),
     ...(preReleases ? [] : ['no pre-releases']),
   ]

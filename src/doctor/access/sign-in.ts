@@ -49,13 +49,13 @@ export async function signIn(
   const about = findingsAbout(`token of ${token.source}`)
   if (!isBearerToken(token.value)) {
     const remedy = 'Write the token itself; clients do not expand variables in their configuration.'
-    return { finding: about.problem('it has characters that no token has', remedy) }
+    return { finding: about.problem('it contains characters that are not valid in a token', remedy) }
   }
   const login = await createLogin(`Bearer ${token.value}`, context)
   const answer = await askMirror(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch((error: Error) => error)
   if (answer instanceof Error) {
     const reason = errnoOf(answer) ?? answer.message
-    return { finding: about.skipped(`it was not tried: there is no trusted connection to ${mirror.href} (${reason})`) }
+    return { finding: about.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`) }
   }
   const { code, text } = errorOf(answer)
   if (answer.status === 200 || code === 'ROUTE_NOT_FOUND')
@@ -68,7 +68,12 @@ export async function signIn(
     return { finding: about.problem(`${mirror.href} rejects it: ${text}`, remedy) }
   }
   if (mode === 'required') {
-    return { finding: about.problem(`it does not arrive at ${mirror.href}`, 'Let the proxy forward Authorization.') }
+    return {
+      finding: about.problem(
+        `it does not reach ${mirror.href}`,
+        'Configure the proxy to forward the Authorization header.',
+      ),
+    }
   }
   const ignored = `${mirror.href} does not recognize it, and treats its holder as anonymous`
   const remedy = 'Check that it is the token for this mirror, and that no proxy removes Authorization.'

@@ -252,7 +252,7 @@ function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
 }
 
 function pending(id: ModuleId): MirrorError<'MODULE_PENDING'> {
-  const message = `${formatModuleName(id)} is being fetched; that takes longer than a client waits, so try again in a few seconds`
+  const message = `${formatModuleName(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
   return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
 }
 

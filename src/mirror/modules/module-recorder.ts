@@ -73,7 +73,7 @@ export class ModuleRecorder {
     await using incoming = await blobs.create()
     await using tree = await open()
     if (tree.notes.length > 0)
-      log.warn({ module: formatModuleName(id), notes: tree.notes }, 'left something out of a module')
+      log.warn({ module: formatModuleName(id), notes: tree.notes }, 'skipped an entry in a module')
     assertFolder(id, tree, subfolder)
     // Loaded when it is first needed.
     const { packModule } = await import('./module-archive.ts')

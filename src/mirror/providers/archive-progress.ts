@@ -43,7 +43,7 @@ export class ArchiveProgress {
 
   /** From now on these bytes may be read. Readers of an earlier attempt fail. */
   begin(bytes: ArrivingBytes): void {
-    this.#attempt?.abandon('the origin started the archive again')
+    this.#attempt?.abandon('the origin restarted the download')
     this.#attempt = new Attempt(bytes, this.#changes)
     this.#wake()
   }
@@ -178,7 +178,7 @@ class Attempt {
   /** Releases the end of the archive, if these are the bytes that were verified. */
   complete(digest: string): void {
     const { incoming, size = incoming.size } = this.#bytes
-    if (digest !== this.#bytes.digest) this.abandon('the origin has replaced the release meanwhile')
+    if (digest !== this.#bytes.digest) this.abandon('the origin replaced the release during the download')
     else if (size !== incoming.size) this.abandon('the archive does not have the announced length')
     else {
       this.ready = size

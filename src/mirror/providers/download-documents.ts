@@ -156,7 +156,10 @@ export class DownloadDocuments {
     const name = formatReleaseName(id)
     if (this.#reported.get(name) !== fault) {
       this.#reported.set(name, fault)
-      this.#parts.log.warn({ release: name, reason: fault }, 'left "packages" of an origin out of a document')
+      this.#parts.log.warn(
+        { release: name, reason: fault },
+        'omitted the "packages" field of an origin from a download response',
+      )
     }
     return undefined
   }
@@ -198,7 +201,7 @@ function lostEvidence(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
 function unknownChecksums(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
   const item = formatReleaseName(id)
   const message =
-    `${item}: no document of this release names checksums ${digest}; ` +
+    `${item}: no metadata of this release references the checksums ${digest}; ` +
     'if the release has changed since its metadata was read, run the command again'
   return new MirrorError('NOT_CACHED', message, { item })
 }

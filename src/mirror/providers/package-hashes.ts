@@ -84,7 +84,7 @@ export class PackageHashes {
     const claimed = stated.filter((hash) => hash.startsWith('h1:'))
     const contradicted = hashes.length > 0 && claimed.some((hash) => !hashes.includes(hash))
     if (contradicted) {
-      this.#log.error({ archive: name, claimed, computed: hashes }, 'an origin states a wrong h1; it is ignored')
+      this.#log.error({ archive: name, claimed, computed: hashes }, 'ignored an incorrect h1 hash from an origin')
     }
   }
 

@@ -43,7 +43,10 @@ export class ReleaseReplacement {
     await records.put(intentKey(id), { format: 1, generation, at })
     await save()
     const release = formatReleaseName(id)
-    log.warn({ release, generation }, 'replaced a release with what its origin offers now, as an operator accepted')
+    log.warn(
+      { release, generation },
+      "replaced a release with its origin's current files, because an operator accepted the change",
+    )
     await this.#retire(id, next, at)
   }
 

@@ -185,7 +185,7 @@ export class RepositoryUpdates {
       try {
         await space.use(address, () => this.#tidiers.run(() => copies.tidy(address, this.#limit())))
       } catch (error) {
-        if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not join the packs of a git repository')
+        if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
       }
     })
   }
@@ -205,15 +205,18 @@ export class RepositoryUpdates {
     for (const { tag, cached, offered } of followed)
       log.info({ repository, tag, from: cached, to: offered }, 'a tag was moved; clients get its new commit')
     for (const ref of overruled.filter((each) => !before.overruled.includes(each)))
-      log.warn({ repository, ref }, 'a ref does not follow its origin, because its name conflicts with a release tag')
+      log.warn(
+        { repository, ref },
+        'a ref is not updated from its origin, because its name conflicts with a release tag',
+      )
     const reported = new Set(before.moved.map(({ tag, offered }) => `${tag} ${offered}`))
     for (const { tag, cached, offered } of moved) {
       if (reported.has(`${tag} ${offered}`)) continue
       observer.releaseChanged(repository)
       const message =
         cached === undefined
-          ? 'a release tag was moved at its origin, which no longer has the first commit; the tag is left out'
-          : 'a release tag was moved at its origin; the first commit is still served'
+          ? 'a release tag was moved at its origin, which no longer has the original commit; the tag is not served'
+          : 'a release tag was moved at its origin; the original commit is still served'
       log.error({ repository, tag, held: cached, offered, code: 'RELEASE_CHANGED' }, message)
     }
   }

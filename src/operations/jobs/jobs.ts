@@ -226,6 +226,6 @@ export function unknownJob(id: string): MirrorError<'ITEM_NOT_FOUND'> {
 }
 
 function tooManyJobs(): MirrorError<'TOO_MANY_JOBS'> {
-  const message = `${MAX_WAITING} jobs are queued already; cancel some, or try again later`
+  const message = `${MAX_WAITING} jobs are already queued; cancel some, or try again later`
   return new MirrorError('TOO_MANY_JOBS', message, { max: MAX_WAITING })
 }

@@ -18,15 +18,15 @@ export function summarizeAddress(
   cached: number,
   isSealed: boolean,
 ): string {
-  const has = cached === 0 ? 'nothing of it is cached' : `${countedAre(cached, 'version')} cached`
+  const has = cached === 0 ? 'no version is cached' : `${countedAre(cached, 'version')} cached`
   if (isSealed) {
-    return cached === 0 ? 'is not available: nothing of it is cached, and this mirror is sealed' : `is served: ${has}`
+    return cached === 0 ? 'is not available: it is not cached, and this mirror is sealed' : `is served: ${has}`
   }
   if (listing === 'notListed') return `does not exist at its origin; ${has}`
-  if (listing === 'unknown') return `was not requested lately, or its origin did not respond; ${has}`
+  if (listing === 'unknown') return `was not requested recently, or its origin did not respond; ${has}`
   const outage = facts.find(({ about }) => about === 'origin')
   if (outage !== undefined)
-    return `is listed from an old list, because its origin cannot be reached (${outage.code}); ${has}`
+    return `is listed from a stale version list, because its origin cannot be reached (${outage.code}); ${has}`
   return `is listed${isStale ? ', and the next request fetches a new list' : ''}; ${has}`
 }
 
@@ -62,13 +62,13 @@ function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): s
   const outage = findOutage([...list.facts, ...facts], cached)
   if (outage !== undefined) {
     return cached === 0
-      ? `may not be available: nothing of it is cached, and its origin cannot be reached (${outage.code})`
+      ? `may not be available: it is not cached, and its origin cannot be reached (${outage.code})`
       : `is served from the cache, because its origin cannot be reached (${outage.code})`
   }
   const isListed = list.listing === 'listed'
   if (known === 0)
     return isListed ? 'is listed, but no client has requested it yet' : 'is unknown: no client has requested it'
-  if (cached === 0) return 'is known, but nothing of it is cached: its archives are fetched when clients request them'
+  if (cached === 0) return 'is known, but not cached: its archives are fetched when clients request them'
   return `is ${isListed ? 'listed and ' : ''}served; ${countedAre(cached, 'archive')} cached`
 }
 
@@ -83,5 +83,5 @@ function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
 }
 
 function countedAre(count: number, noun: string): string {
-  return `${counted(count, noun)} of it ${count === 1 ? 'is' : 'are'}`
+  return `${counted(count, noun)} ${count === 1 ? 'is' : 'are'}`
 }

@@ -38,7 +38,7 @@ export function ago(at: number, now: number): string {
 /** The fact that an archive is not cached, and what happens when a client requests it. */
 export function notCachedFact(about: string, isSealed: boolean): Fact {
   const then = isSealed
-    ? 'clients do not get it. Import it, or warm it while online'
+    ? 'clients cannot install it. Import it, or warm it while online'
     : 'the mirror fetches it when the first client requests it'
   return { about, verdict: 'missing', text: `Not cached: ${then}.` }
 }

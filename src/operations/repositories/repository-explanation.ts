@@ -20,7 +20,7 @@ export async function explainRepository(
 ): Promise<Explanation> {
   if (!parts.isAllowed(address)) return explainNotIncluded(address, ref)
   const findings: Fact[] = [
-    { about: 'policy', verdict: 'ok', text: 'The section `git` of the configuration includes this repository.' },
+    { about: 'policy', verdict: 'ok', text: 'The `git` section of the configuration includes this repository.' },
     ...(await parts.space.use(address, () => explainCopy(parts, address, ref))),
     ...explainOrigin(parts, address, ref),
     ...explainRename(await parts.renames.read(address)),
@@ -46,7 +46,7 @@ async function explainCopy(
   const commit = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
   if (commit === undefined)
     return [cached, { about: 'ref', verdict: 'missing', text: 'No such tag, branch or commit is cached.' }]
-  const rule = releases.has(ref) ? ' This is a release tag, so it stays there.' : ''
+  const rule = releases.has(ref) ? ' This is a release tag, so it stays at that commit.' : ''
   return [cached, { about: 'ref', verdict: 'ok', text: `Clients get commit ${commit}.${rule}` }]
 }
 
@@ -60,7 +60,7 @@ function explainOrigin({ updates, sources, now }: RepositoryParts, address: Repo
   if (last === undefined) return []
   const { at, overruled, failure } = last
   const checked: Fact = { about: 'origin', verdict: 'ok', text: `Checked for changes ${ago(at, now())}.` }
-  const text = 'It does not follow the origin, because its name conflicts with a release tag.'
+  const text = 'It is not updated from the origin, because its name conflicts with a release tag.'
   const conflicts = overruled
     .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
     .map((about): Fact => ({ about, verdict: 'refused', text }))
@@ -75,9 +75,12 @@ function explainRename(to: RepositoryAddress | undefined): Fact[] {
 
 function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fact {
   const there = offered === undefined ? 'The origin deleted this tag.' : `The origin moved this tag to ${offered}.`
-  const here = cached === undefined ? 'Its first commit is lost, so it is left out.' : `Clients still get ${cached}.`
-  const way = isSealed ? 'a purge with `forget` and another import follow' : 'a refresh with `accept` follows'
-  const advice = offered === undefined ? '' : ` Only ${way} the move.`
+  const here =
+    cached === undefined ? 'Its original commit is lost, so the tag is not served.' : `Clients still get ${cached}.`
+  const way = isSealed
+    ? 'purge the repository with `forget` and import it again'
+    : 'refresh the repository with `accept`'
+  const advice = offered === undefined ? '' : ` To accept the move, ${way}.`
   return { about: `tag ${tag}`, verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
 }
 

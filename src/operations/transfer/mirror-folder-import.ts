@@ -177,7 +177,7 @@ function changed(id: PackageId, actual: Sha256, expected: string): MirrorError<'
 
 function unproven(id: PackageId, cause: MirrorError): MirrorError<'CHECKSUM_MISSING'> {
   const filename = mirrorFileName(id)
-  const remedy = `name a lock file that has this version (--lock-file), import while the origin can be reached, or import what "terramirror export" wrote on another mirror`
+  const remedy = `pass a lock file that has this version (--lock-file), import while the origin is reachable, or import the output of "terramirror export" from another mirror`
   const message = `cannot verify that ${filename} is the published archive (${cause.message}); ${remedy}`
   return new MirrorError('CHECKSUM_MISSING', message, { filename }, cause)
 }

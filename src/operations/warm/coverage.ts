@@ -100,7 +100,7 @@ export class Coverage {
   }
 
   #addFailure(item: string, { file, line }: Origin, { outcome, reason = outcome, code = '' }: JobResult): void {
-    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? 'Remove the cause, and run warm again.'
+    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? 'Fix the cause, and run warm again.'
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy })
   }
 }

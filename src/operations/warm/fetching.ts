@@ -22,7 +22,7 @@ import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
 const EVICTED =
-  'it was deleted again before the job ended. If nobody purged it, the limit archives.maxSize or archives.minFree is too strict for everything that this job fetches: raise the limit, or warm less'
+  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree: allow more space, or warm fewer items'
 /** A module's repository may have a long history. */
 const MODULE_MS = 20 * 60_000
 

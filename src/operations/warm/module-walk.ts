@@ -212,7 +212,7 @@ export class ModuleWalk {
 }
 
 const tooDeep: Refusal = { outcome: 'refused', reason: `its call is nested more than ${MAX_DEPTH} modules deep` }
-const unreadable: Refusal = { outcome: 'failed', reason: 'its files cannot be read, so what it calls is unknown' }
+const unreadable: Refusal = { outcome: 'failed', reason: 'its files cannot be read, so its dependencies are unknown' }
 
 function noDirectory(path: string): Refusal {
   const reason = `it has no directory ${JSON.stringify(path)} with configuration files`

@@ -72,7 +72,7 @@ export class Planning implements WarmWork {
 
   get timeUp(): Refusal | undefined {
     if (performance.now() < this.#endsAt) return undefined
-    const reason = 'not looked up: the time limit of a dry run is over; name fewer items, or start the job'
+    const reason = 'not looked up: the dry run reached its time limit; name fewer items, or start the job'
     return { outcome: 'failed', reason }
   }
 

@@ -105,7 +105,7 @@ function parseModule(
   }
   const [name = '', ...folders] = source.split('//')
   const { kind, address } = parseItemAddress(name, defaultOrigin)
-  if (kind !== 'module') throw notA('module of a registry', source)
+  if (kind !== 'module') throw notA('registry module', source)
   return {
     address,
     wanted: parseWantedVersion(version, 'module'),

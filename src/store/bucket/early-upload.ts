@@ -84,7 +84,7 @@ export class EarlyUpload implements Disposable {
     for (let position = start; position < end; ) {
       const buffer = Buffer.allocUnsafe(Math.min(CHUNK_BYTES, end - position))
       const chunk = buffer.subarray(0, await this.#blob.reader.read(buffer, position, buffer.length))
-      if (chunk.length === 0) throw new Error('the file was cut short')
+      if (chunk.length === 0) throw new Error('the file was truncated')
       hash.update(chunk)
       this.#onBytes?.(chunk.length)
       position += chunk.length

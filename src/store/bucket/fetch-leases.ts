@@ -100,7 +100,7 @@ export class FetchLeases {
         lease.text.includes('"bytes"') &&
         stalledFor(lease.text.replace(/"beat":\d+/, ''), askedAt) > 3 * takeoverAfterMs
       if (isSilent || isStalled || askedAt > end) {
-        log.warn({ lease: name }, 'another replica does not finish a download; taking it over')
+        log.warn({ lease: name }, 'taking over a download that another replica did not finish')
         return { replaces: lease.etag }
       }
       // The slower the bucket answers, the less often it is asked.

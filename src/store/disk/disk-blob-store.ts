@@ -38,7 +38,7 @@ export class DiskBlobStore implements BlobStore {
   }
 
   async create(): Promise<IncomingBlob> {
-    return withStorageErrors('make a file in', this.#folders.tmp, () =>
+    return withStorageErrors('create a file in', this.#folders.tmp, () =>
       DiskIncomingBlob.create(this.#folders, (file, digest, size) => this.#keep(file, digest, size)),
     )
   }

@@ -29,5 +29,5 @@ export async function repositoryPage(visit: CatalogVisit, cached: CachedAddress)
       ? html`<p class="soft">No release tag is known. Use a branch or a commit as <code>ref</code>.</p>`
       : html`${list}${pager(url, formatCount(tags.length, 'tag'), page)}`
   return html`${subject(visit, cached, { kind: 'repository', facts, snippet: { caption: 'main.tf', code }, note: ' for git' })}
-${section('Release tags', 'They stay at their first commits.', content)}`
+${section('Release tags', 'Each tag stays at the commit where the mirror first saw it.', content)}`
 }

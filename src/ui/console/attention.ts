@@ -48,7 +48,7 @@ export async function findConcerns(
   if (reload?.error)
     concerns.push({
       severity: 'bad',
-      title: 'The last change of the configuration was rejected',
+      title: 'The last configuration change was rejected',
       text: reload.error,
     })
   if (reload?.needsRestart.length)
@@ -61,7 +61,7 @@ export async function findConcerns(
     if (isChanged && (await isReplaced(visit, item, lastAt))) continue
     concerns.push({
       severity: 'warn',
-      title: `${shortName(visit, item)} ${isChanged ? 'was published again with other files' : 'failed verification'}`,
+      title: `${shortName(visit, item)} ${isChanged ? 'was republished with different content' : 'failed verification'}`,
       text: isChanged
         ? 'Clients still get the first copy. Ask the publisher why it changed.'
         : 'Clients did not get it. Ask the publisher to fix the release.',

@@ -50,8 +50,8 @@ const refresh: ItemAction = {
         cached.items.length > 0 &&
         checkbox(
           'accept',
-          'Replace the cached files if the origin has other ones',
-          'Clients whose lock files name the first copy will then fail.',
+          'Replace the cached files if the origin has different files',
+          'Clients whose lock files have the original checksums will then fail.',
         ),
       button: 'Refresh',
     }
@@ -61,8 +61,8 @@ const refresh: ItemAction = {
     const { outcome, added, changes } = await visit.operations.refresh.refresh(request, { accept: form.has('accept') })
     const said = {
       unchanged: 'Nothing has changed.',
-      grown: 'The origin has more now.',
-      changed: 'The origin has other files.',
+      grown: 'The origin has new versions or platforms.',
+      changed: 'The origin has different files.',
       replaced: 'The cached files were replaced.',
     }
     const effects = [
@@ -80,7 +80,7 @@ const pin: ItemAction = {
       `Protects ${archives(cached.items.length)} (${formatSize(cached.size)}) from eviction and purge.`,
       kind !== 'repository' && version === undefined && 'Also protects versions that are cached later.',
     ],
-    options: html`<p class="field"><label for="set">Add it to this set of pins</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
+    options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
     button: 'Pin',
   }),
   async run(visit, { name }, form) {
@@ -108,7 +108,7 @@ const unpin: ItemAction = {
     const sets = await setsWith(visit, name)
     if (sets.length === 0)
       return {
-        effects: ['No set of pins names exactly this item. Change the set that covers it with “terramirror pin”.'],
+        effects: ['No pin set lists exactly this item. Change the set that covers it with “terramirror pin”.'],
         button: false,
       }
     return {

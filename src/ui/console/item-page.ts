@@ -51,9 +51,9 @@ export async function itemPage(visit: ConsoleVisit): Promise<ConsolePage> {
   const where = operations.replica === undefined ? '' : ', as this replica sees it'
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${breakable(title)}</h1>
 <p>${badge(cached.items.length === 0 && state === 'good' ? 'open' : state, message(summary.replace(name, 'It')))}</p></div></div>
-${section('Why', `In the order in which the mirror decides${where}`, steps(findings))}
+${section('Why', `In the order that the mirror checks them${where}`, steps(findings))}
 ${await orNotice(visit, () => callers(visit, subject))}
-${mayChange(visit) && section('Actions', 'Each one first shows what it would do.', actions(visit, subject))}
+${mayChange(visit) && section('Actions', 'Each action shows a preview first.', actions(visit, subject))}
 ${cached.items.length > 0 && section('Cached', `${formatCount(cached.items.length, 'archive')}, ${formatSize(cached.size)}`, archives(visit, subject))}`
   return { title: shortName(visit, name), tab: 'Items', main }
 }
@@ -103,7 +103,7 @@ function actions({ catalog }: ConsoleVisit, { name, cached }: Subject): Markup {
   return html`<ul class="acts">
 ${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
 ${offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
-${pinned < cached.items.length && offer('Pin', 'Keeps it, however full the disk becomes.')}
+${pinned < cached.items.length && offer('Pin', 'Protects it from eviction and purge.')}
 ${pinned > 0 && offer('Unpin', 'Allows it to be evicted and purged again.')}
 ${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}
 </ul>`

@@ -10,7 +10,7 @@ import { type ConsolePage, type ConsoleVisit, consoleLink } from './console-visi
 const ORDERS: Record<CatalogQuery['order'], string> = {
   size: 'Largest first',
   used: 'Last used first',
-  unused: 'Longest unused first',
+  unused: 'Least recently used first',
 }
 
 /** Everything that is cached, by size or last use. */

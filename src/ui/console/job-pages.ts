@@ -140,7 +140,7 @@ function result(job: Fixed<Job>): Markup {
 
 function notCovered({ coverage }: Fixed<Job>): Content {
   if (!coverage?.notCoveredCount) return false
-  const list = table('What init needs, and this job did not provide', coverage.notCovered, [
+  const list = table('What init needs but this job did not fetch', coverage.notCovered, [
     { title: 'Where', cell: ({ file, line }) => `${file}${line ? `:${line}` : ''}` },
     { title: 'Why', cell: ({ reason }) => formatSentence(reason) },
     { title: 'What to do', cell: ({ remedy }) => formatSentence(remedy) },

@@ -64,7 +64,9 @@ ${originSection(visit, origins)}`
 }
 
 function tooSlow(part: string): MirrorError {
-  return new MirrorError('OVERLOADED', `reading the ${part} takes long; reload the page in a moment`, { limit: part })
+  return new MirrorError('OVERLOADED', `reading the ${part} is taking a long time; reload the page in a moment`, {
+    limit: part,
+  })
 }
 
 function concernList(concerns: readonly Concern[]): Markup {
@@ -99,7 +101,7 @@ function diskSection(
   return section(
     'Disk',
     `${used === null ? 'Counting…' : `${formatSize(used)} of ${formatSize(capacity)} used`}${operations.replica === undefined ? '' : ' at this replica'}`,
-    html`${used !== null && meter(used, capacity)}<p>${eviction}${quarantine.files > 0 && ` The quarantine holds ${formatCount(quarantine.files, 'damaged file')}.`} <a href="items">See what takes the space.</a></p>`,
+    html`${used !== null && meter(used, capacity)}<p>${eviction}${quarantine.files > 0 && ` The quarantine contains ${formatCount(quarantine.files, 'damaged file')}.`} <a href="items">See what is using the space.</a></p>`,
   )
 }
 

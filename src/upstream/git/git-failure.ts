@@ -21,7 +21,7 @@ const MEANINGS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
   ],
   [
     /cannot run ssh|\bssh: (?:command )?not found/i,
-    () => refusedSource('git::ssh', '`ssh` is not installed on the machine of this mirror'),
+    () => refusedSource('git::ssh', "`ssh` is not installed on the mirror's machine"),
   ],
   [
     /protocol .* (?:not supported|disabled)|transport .* not allowed/i,
@@ -55,7 +55,7 @@ const MEANINGS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
     (place, said) =>
       new MirrorError(
         'UPSTREAM_TLS',
-        `The certificate of ${place.host} is not trusted: ${tlsReason(said)} (${place.upstreamUrl}). If a private CA issued it, name that CA in hosts.${place.host}.caFile or upstream.caFile`,
+        `The certificate of ${place.host} is not trusted: ${tlsReason(said)} (${place.upstreamUrl}). If a private CA issued it, set hosts.${place.host}.caFile or upstream.caFile to that CA`,
         place,
       ),
   ],

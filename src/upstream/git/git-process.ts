@@ -57,7 +57,7 @@ async function checkVersion(PATH: string | undefined): Promise<void> {
   git.end()
   const [output] = await Promise.all([text(git.output), git.exit])
   const problem = findGitVersionProblem(output)
-  if (problem !== undefined) throw refusedSource('git', `${problem} on the machine of this mirror`)
+  if (problem !== undefined) throw refusedSource('git', `${problem} on the mirror's machine`)
 }
 
 async function launch(args: readonly string[], { signal, ...context }: GitOptions): Promise<GitProcess> {
@@ -86,7 +86,7 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
 
 /** Callers take a git that fails for a sign of a damaged or empty repository. These ends are not. */
 function assertRan(exit: GitExit): GitExit {
-  if (exit.code === NOT_FOUND) throw refusedSource('git', '`git` is not installed on the machine of this mirror')
+  if (exit.code === NOT_FOUND) throw refusedSource('git', "`git` is not installed on the mirror's machine")
   if (exit.code === NOT_EXECUTABLE) throw gitUnavailable('the program cannot be executed')
   if (exit.signal !== null) throw gitUnavailable(`it was killed (${exit.signal})`)
   return exit

@@ -144,7 +144,7 @@ class ReleaseFetch implements Disposable {
       })
       if (answer.status === 404) return absent(platform, answer)
       if (answer.status !== 200)
-        throw statusError(answer, `the download document of ${formatPlatform(platform)} returned status`)
+        throw statusError(answer, `the download metadata of ${formatPlatform(platform)} returned status`)
       return parseDownloadDocument(parseJsonAnswer(answer), { documentUrl: answer.url.href, platform })
     } catch (error) {
       return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
@@ -209,7 +209,7 @@ class ReleaseFetch implements Disposable {
   #tooMany(): MirrorError {
     const { base } = this.#origin
     const reason = `it lists more than ${MAX_PLATFORMS} platforms for one version`
-    const message = `${base.host} was not asked for all platforms of ${this.#query.spelling}: ${reason}`
+    const message = `${base.host} was not queried for all platforms of ${this.#query.spelling}: ${reason}`
     return new MirrorError('UPSTREAM_INVALID', message, { host: base.host, upstreamUrl: redactUrl(base), reason })
   }
 

@@ -41,7 +41,7 @@ export async function answerUploadPack(
     if (code !== 0 && body !== undefined)
       throw new MirrorError(
         'REQUEST_INVALID',
-        'git cannot answer this request',
+        'git cannot handle this request',
         { problems: [] },
         new GitFailed(stderr),
       )

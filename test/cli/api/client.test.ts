@@ -193,10 +193,7 @@ describe('an answer', () => {
     const body = { ...Object(problem('ROUTE_NOT_FOUND', 'x')), base_url: '/admin/api/v1/' }
     api.route('GET origins', () => ({ status: 404, body }))
     const { code, stderr } = await run(api.options)
-    expect([code, stderr]).toEqual([
-      1,
-      expect.stringContaining('does not support this yet; use the command of the same'),
-    ])
+    expect([code, stderr]).toEqual([1, expect.stringContaining('does not support this yet; use the same version')])
   })
 
   test('of another version names both', async () => {
@@ -204,7 +201,9 @@ describe('an answer', () => {
     api.route('GET openapi.json', () => ({ body: { openapi: '3.1.0', info: { version: '9.9.9', title: 'x' } } }))
     const { code, stderr } = await run(api.options)
     expect(code).toBe(1)
-    expect(stderr).toMatch(/cannot be read \(items\.0\.host\): it is version 9\.9\.9, this is 0\.0\.0-test/)
+    expect(stderr).toMatch(
+      /cannot be read \(items\.0\.host\): the mirror is version 9\.9\.9, and this command is version 0\.0\.0-test/,
+    )
   })
 
   test('that refuses is told with its code and request, and harmless for a terminal', async () => {

@@ -17,7 +17,7 @@ async function publishBoth(): Promise<{ parts: TestParts; asked: string[]; unsig
   await signed.publish('1.0.0', { bytes: () => bytes, key })
   const findUnsafety = async (path: string) => {
     asked.push(path)
-    return 'an entry leaves the directory'
+    return 'an entry has a path outside the directory'
   }
   const upstreamFor = (host: string) => (host === gadget.hostname ? signed : unsigned)
   return { parts: createParts({ upstreamFor, findUnsafety }), asked, unsigned }
@@ -40,7 +40,10 @@ describe('an unsafe archive', () => {
   it('without a signature is refused with the reason, and neither stored nor frozen', async () => {
     const { parts } = await publishBoth()
     const error = await failureOf(open(parts, widget))
-    expect(error).toMatchObject({ code: 'ARCHIVE_UNSAFE', fields: { reason: 'an entry leaves the directory' } })
+    expect(error).toMatchObject({
+      code: 'ARCHIVE_UNSAFE',
+      fields: { reason: 'an entry has a path outside the directory' },
+    })
     expect(error.message).toContain('linux_amd64')
     expect(await parts.blobs.stat(digest)).toBeUndefined()
     expect(await parts.catalogue.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })

@@ -185,7 +185,7 @@ describe('bytes that turn out to be invalid', () => {
     const error = await failureOf(readOnce(torn, 5))
     expect(error).toMatchObject({
       code: 'UPSTREAM_INVALID',
-      message: expect.stringContaining('the origin started the archive again'),
+      message: expect.stringContaining('the origin restarted the download'),
     })
     expect(error.message).not.toContain('secret')
     tail.release(digest)

@@ -51,7 +51,7 @@ describe('the packages of a version', () => {
     await download(parts)
     await expect.poll(async () => (await listed(parts)).linux_amd64).toEqual([zh, h1('T')])
     expect((await listed(parts)).darwin_arm64?.[1]).toBe(h1('S'))
-    expect(parts.lines.some(({ msg }) => String(msg).includes('wrong h1'))).toBe(true)
+    expect(parts.lines.some(({ msg }) => String(msg).includes('incorrect h1'))).toBe(true)
   })
 
   it('that are cached but not hashed yet are hashed when a client asks', async () => {

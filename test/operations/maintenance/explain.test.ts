@@ -62,7 +62,7 @@ describe('a provider is explained', () => {
   it('that was never requested, without a request', async () => {
     const { ask, upstream } = await explained()
     await upstream.publish('1.0.0')
-    expect((await ask()).summary).toMatch(/was not requested lately.*nothing of it is cached/)
+    expect((await ask()).summary).toMatch(/was not requested recently.*no version is cached/)
     expect((await ask('1.0.0')).summary).toMatch(/is unknown: no client has requested it/)
     expect(upstream.asked).toEqual([])
   })
@@ -71,7 +71,7 @@ describe('a provider is explained', () => {
     const parts = await explained()
     await parts.upstream.publish('1.0.0')
     await parts.providerLists.list(widget, newCall())
-    expect(await parts.ask()).toMatchObject({ summary: expect.stringMatching(/is listed; nothing of it is cached/) })
+    expect(await parts.ask()).toMatchObject({ summary: expect.stringMatching(/is listed; no version is cached/) })
     expect(verdicts(await parts.ask())).toEqual(['policy ok', 'list ok', 'archive missing'])
     parts.clock.advance(freshness.freshForMs)
     const old = await parts.ask()
@@ -99,7 +99,7 @@ describe('a version is explained', () => {
     await parts.upstream.publish('1.0.0', { key })
     const digest = await download(parts)
     const answer = await parts.ask('1.0.0')
-    expect(answer.summary).toMatch(/1\.0\.0 is listed and served; 1 archive of it is cached\.$/)
+    expect(answer.summary).toMatch(/1\.0\.0 is listed and served; 1 archive is cached\.$/)
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64']
     expect(verdicts(answer)).toEqual([
       ...['policy ok', 'list ok', 'release ok', 'first copy ok', 'origin ok'],
@@ -177,10 +177,10 @@ describe('a version is explained', () => {
     const parts = await explained()
     await parts.upstream.publish('1.0.0')
     await parts.releases.getPackage({ ...widgetV1, platform: linux }, newCall())
-    expect((await parts.ask('1.0.0')).summary).toMatch(/nothing of it is cached: its archives are fetched when/)
+    expect((await parts.ask('1.0.0')).summary).toMatch(/not cached: its archives are fetched when/)
     parts.upstream.beforeArchive = () => Promise.reject(outage())
     await failureOf(download(parts))
-    const whileAway = /may not be available: nothing of it is cached, and its origin .*\(UPSTREAM_UNREACHABLE\)/
+    const whileAway = /may not be available: it is not cached, and its origin .*\(UPSTREAM_UNREACHABLE\)/
     expect((await parts.ask('1.0.0')).summary).toMatch(whileAway)
     parts.clock.advance(freshness.freshForMs)
     parts.upstream.beforeVersions = () => Promise.reject(outage())
@@ -195,7 +195,7 @@ describe('a version is explained', () => {
     const { ask } = await explained(online, { isSealed: true })
     expect((await ask('1.0.0')).summary).toMatch(/is served from the cache: 1 archive\.$/)
     expect((await ask('2.0.0')).summary).toMatch(/is not available: it is not cached, and this mirror is sealed/)
-    expect((await ask()).summary).toMatch(/is served: 1 version of it is cached/)
+    expect((await ask()).summary).toMatch(/is served: 1 version is cached/)
   })
 
   it('of a sealed mirror, never promising that it fetches', async () => {
@@ -252,7 +252,7 @@ describe('a module version is explained', () => {
     await failureOf(module.modules.get(everything, net, newCall()))
     const answer = await explain.explain(everything, 'registry.example.test/acme/net/aws', '1.0.0')
     expect(answer.summary).toMatch(
-      /may not be available: nothing of it is cached, and its origin cannot be reached \(UPSTREAM_UNREACHABLE\)/,
+      /may not be available: it is not cached, and its origin cannot be reached \(UPSTREAM_UNREACHABLE\)/,
     )
     expect(await explain.explain(everything, 'acme/net/aws')).toMatchObject({
       version: null,

@@ -46,11 +46,11 @@ export async function explainRelease(
 
 function explainRecord(release: Release | undefined): Fact {
   if (release === undefined) {
-    const text = 'Nothing is recorded of this version: no client has requested it, or no part of it could be accepted.'
+    const text = 'There is no record of this version: no client has requested it, or all of it was rejected.'
     return { about: 'release', verdict: 'missing', text }
   }
   const { generation, firstSeenAt, files, platforms, complete, spelling } = release
-  const gaps = complete ? '' : ' Some platforms that the origin names are missing.'
+  const gaps = complete ? '' : ' Some platforms that the origin lists are missing.'
   const text =
     `Recorded as ${spelling}, first seen ${firstSeenAt}, generation ${generation}: ` +
     `${counted(files.length, 'file')}, ${counted(Object.keys(platforms).length, 'platform')}.${gaps}`

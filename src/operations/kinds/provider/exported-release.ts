@@ -96,6 +96,7 @@ function readKeys({ signingKeys }: ReleasePackage, evidence: ExportedRelease['ev
 
 function find(evidence: ExportedRelease['evidence'], digest: Sha256 | undefined): Uint8Array {
   const bytes = digest && evidence.get(digest)
-  if (bytes === undefined) throw invalidExport(`the evidence ${digest ?? '(without digest)'} of a release is missing`)
+  if (bytes === undefined)
+    throw invalidExport(`the verification file ${digest ?? '(without digest)'} of a release is missing`)
   return bytes
 }

@@ -76,7 +76,7 @@ export function startPackageImport(view: View, parts: PackageTransferParts): Rec
     const { address, version, platform, digest } = record
     const of = last
     if (of?.release.address !== address || of.release.version !== version)
-      throw invalidExport(`the evidence for ${address} ${version} is missing before it`)
+      throw invalidExport(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
     const take: IncomingItem['take'] = async (blob) => {
       of.problems ??= takeRelease(view, of, parts)
       const problem = (await of.problems).get(platform)
@@ -94,10 +94,10 @@ async function collect(of: CollectedRelease, { digest, size, bytes }: BlobEntry)
   const collected = [...of.evidence.values()].reduce((sum, { length }) => sum + length, 0)
   if (collected + size > MAX_EVIDENCE_BYTES)
     throw invalidExport(
-      `the evidence ${digest} is too large: one release may have ${MAX_EVIDENCE_BYTES} bytes of evidence`,
+      `the verification file ${digest} is too large: the limit is ${MAX_EVIDENCE_BYTES} bytes per release`,
     )
   const whole = Buffer.concat(await Array.fromAsync(bytes))
-  if (sha256(whole) !== digest) throw invalidExport(`the evidence ${digest} is damaged`)
+  if (sha256(whole) !== digest) throw invalidExport(`the verification file ${digest} is damaged`)
   of.evidence.set(named, whole)
   return true
 }
