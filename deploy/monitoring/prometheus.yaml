@@ -9,7 +9,7 @@ scrape_configs:
     # `terramirror token prometheus --role metrics`. That role can read nothing else.
     #authorization: { credentials_file: /etc/prometheus/terramirror-token }
     tls_config:
-      # The authority of `tls: auto`: trust/ca.pem in dataDir. Not needed with a certificate of your own.
+      # The CA that `tls: auto` creates: trust/ca.pem in dataDir. Not needed with your own certificate.
       ca_file: /etc/prometheus/terramirror-ca.pem
     static_configs:
       # A name that is in the certificate: see listen.tls.names.

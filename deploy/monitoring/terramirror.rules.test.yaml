@@ -1,5 +1,5 @@
 # promtool test rules terramirror.rules.test.yaml
-# Each alert once with its trouble and once without; `_x30` repeats a value thirty times.
+# Each alert is tested once with its problem and once without. `_x30` repeats a value thirty times.
 rule_files: [terramirror.rules.yaml]
 evaluation_interval: 1m
 tests:
@@ -12,7 +12,7 @@ tests:
       - { series: 'terramirror_requests_total{instance="m", status="502", outcome="none"}', values: "0+5x200" }
       - { series: 'terramirror_requests_total{instance="m", status="200", outcome="stale"}', values: "7x200" }
       - { series: 'terramirror_origin_failing{instance="m", origin="a"}', values: "0x200" }
-      # Failed once, and was not asked for again.
+      # Failed once, and was not requested again.
       - { series: 'terramirror_origin_failing{instance="m", origin="b"}', values: "1x200" }
       - { series: 'terramirror_origin_last_error_timestamp_seconds{instance="m", origin="b"}', values: "-1800x200" }
       - { series: 'terramirror_disk_free_bytes{instance="m"}', values: "60x200" }
@@ -60,7 +60,7 @@ tests:
           - exp_labels: { severity: critical, job: terramirror, instance: m }
             exp_annotations:
               summary: Terramirror cannot be reached
-              description: Prometheus has had no metrics of m for 5 minutes. Clients with nothing but this mirror cannot install.
+              description: Prometheus has received no metrics from m for 5 minutes. Clients that use only this mirror cannot install providers or modules.
               runbook: docs/monitoring.md#terramirrordown
 
   - name: a mirror that Prometheus does not know
@@ -128,7 +128,7 @@ tests:
           - { labels: '{alertname="TerramirrorTokensRefused"}', value: 1 }
           - { labels: '{alertname="TerramirrorAuditFails"}', value: 1 }
           - { labels: '{alertname="TerramirrorReloadFailed"}', value: 1 }
-      # Nothing that lasts for hours is told of before that.
+      # Alerts that wait for hours do not fire early.
       - expr: 'count(ALERTS{alertname="TerramirrorStaleAnswers", alertstate="firing"})'
         eval_time: 110m
         exp_samples: []

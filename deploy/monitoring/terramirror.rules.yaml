@@ -1,5 +1,5 @@
-# Alerts for Terramirror. They expect the scrape job to be called "terramirror" (prometheus.yaml in this folder).
-# `runbook` names the paragraph of the documentation that says what to do. Check a change with
+# Alerts for Terramirror. They expect the scrape job to be called "terramirror" (prometheus.yaml in this directory).
+# `runbook` links to the section of the documentation that says what to do. Check a change with
 #   promtool check rules terramirror.rules.yaml && promtool test rules terramirror.rules.test.yaml
 groups:
   - name: terramirror
@@ -10,7 +10,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror cannot be reached
-          description: Prometheus has had no metrics of {{ if $labels.instance }}{{ $labels.instance }}{{ else }}any instance{{ end }} for 5 minutes. Clients with nothing but this mirror cannot install.
+          description: Prometheus has received no metrics from {{ if $labels.instance }}{{ $labels.instance }}{{ else }}any instance{{ end }} for 5 minutes. Clients that use only this mirror cannot install providers or modules.
           runbook: docs/monitoring.md#terramirrordown
 
       - alert: TerramirrorNotReady
@@ -18,7 +18,7 @@ groups:
         for: 10m
         labels: { severity: critical }
         annotations:
-          summary: Terramirror runs, but is not ready
+          summary: Terramirror is running but not ready
           description: "{{ $labels.instance }} has been starting or draining for 10 minutes."
           runbook: docs/monitoring.md#terramirrornotready
 
@@ -29,18 +29,18 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: Many requests fail at Terramirror
-          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} were answered with 5xx for 15 minutes."
+          summary: Terramirror has a high error rate
+          description: "{{ $value | humanizePercentage }} of the requests to {{ $labels.instance }} have returned 5xx for 15 minutes."
           runbook: docs/monitoring.md#terramirrorservererrors
 
-      # A single failure should not page anybody: only failures within the last half hour count.
+      # A single failure should not page anyone: only failures within the last half hour count.
       - alert: TerramirrorOriginFailing
         expr: terramirror_origin_failing == 1 and time() - terramirror_origin_last_error_timestamp_seconds < 1800
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: An origin does not answer as it should
-          description: "{{ $labels.origin }} has been failing for {{ $labels.instance }} for 15 minutes. What is cached is served; nothing else can be installed."
+          summary: An origin is failing
+          description: "{{ $labels.origin }} has been failing for 15 minutes, as seen from {{ $labels.instance }}. Clients can install only cached items from this origin."
           runbook: docs/monitoring.md#terramirrororiginfailing
 
       - alert: TerramirrorStaleAnswers
@@ -48,8 +48,8 @@ groups:
         for: 2h
         labels: { severity: warning }
         annotations:
-          summary: Terramirror has been serving stale answers for hours
-          description: "{{ $labels.instance }} has answered from its cache, without asking its origins, for 2 hours. New versions are not seen."
+          summary: Terramirror has been serving stale responses for hours
+          description: "{{ $labels.instance }} has served metadata that its origins could not confirm for 2 hours. Clients do not see new versions."
           runbook: docs/monitoring.md#terramirrorstaleanswers
 
       - alert: TerramirrorDiskNearlyFull
@@ -57,16 +57,16 @@ groups:
         for: 15m
         labels: { severity: critical }
         annotations:
-          summary: The disk of Terramirror is nearly full
-          description: "{{ $value | humanizePercentage }} of the file system below the data folder of {{ $labels.instance }} is free."
+          summary: Terramirror's disk is nearly full
+          description: "Only {{ $value | humanizePercentage }} of the file system with the data directory is free on {{ $labels.instance }}."
           runbook: docs/monitoring.md#terramirrordisknearlyfull
 
       - alert: TerramirrorStorageFull
         expr: increase(terramirror_space_refusals_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: Terramirror has no room for what clients ask for
-          description: "{{ $labels.instance }} refused downloads, because nothing could be evicted for them."
+          summary: Terramirror has no space for new downloads
+          description: "{{ $labels.instance }} rejected downloads, because the cache is full and nothing could be evicted."
           runbook: docs/monitoring.md#terramirrorstoragefull
 
       - alert: TerramirrorEvictsAllTheTime
@@ -76,24 +76,24 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: The limit of Terramirror is too small for what is used
-          description: "{{ $labels.instance }} evicted {{ $value | humanize1024 }}B within a day, more than half of what it had cached."
+          summary: Terramirror's cache is too small for the items in use
+          description: "{{ $labels.instance }} evicted {{ $value | humanize1024 }}B within a day, which is more than half of its cache."
           runbook: docs/monitoring.md#terramirrorevictsallthetime
 
       - alert: TerramirrorVerificationRefused
         expr: sum by (instance, verdict) (increase(terramirror_verification_verdicts_total{verdict=~"[A-Z][A-Z_]+"}[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: A provider does not verify
-          description: "{{ $labels.instance }} refused platforms of a release with {{ $labels.verdict }} within the last hour."
+          summary: A provider failed verification
+          description: "{{ $labels.instance }} rejected provider packages with {{ $labels.verdict }} within the last hour."
           runbook: docs/monitoring.md#terramirrorverificationrefused
 
       - alert: TerramirrorReleaseChanged
         expr: increase(terramirror_release_changes_total[1h]) > 0
         labels: { severity: critical }
         annotations:
-          summary: An origin offers other bytes for a known version
-          description: "An origin of {{ $labels.instance }} published a version again with other content. The first copy is still served."
+          summary: An origin republished a version with different content
+          description: "An origin of {{ $labels.instance }} republished a version with different content. The original is still served."
           runbook: docs/monitoring.md#terramirrorreleasechanged
 
       - alert: TerramirrorDamagedBlobs
@@ -101,7 +101,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror found damaged files
-          description: "Files of {{ $labels.instance }} do not have the content any more that was written. They were set aside, and no client got them. Look at the disk."
+          description: "Cached files on {{ $labels.instance }} no longer match their checksums. They were quarantined, and no client received them. Check the disk."
           runbook: docs/monitoring.md#terramirrordamagedblobs
 
       - alert: TerramirrorCertificateExpires
@@ -111,31 +111,31 @@ groups:
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: A TLS certificate of Terramirror expires soon
-          description: "The certificate ({{ $labels.certificate }}) of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
+          summary: A Terramirror TLS certificate expires soon
+          description: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/monitoring.md#terramirrorcertificateexpires
 
       - alert: TerramirrorJobsFail
         expr: sum by (instance, kind) (increase(terramirror_jobs_ended_total{state="failed"}[1h])) > 0
         labels: { severity: warning }
         annotations:
-          summary: A job of Terramirror failed
-          description: "A job ({{ $labels.kind }}) of {{ $labels.instance }} failed within the last hour."
+          summary: A Terramirror job failed
+          description: "A job ({{ $labels.kind }}) on {{ $labels.instance }} failed within the last hour."
           runbook: docs/monitoring.md#terramirrorjobsfail
 
       - alert: TerramirrorTokensRefused
         expr: sum by (instance) (increase(terramirror_admin_refused_tokens_total{reason="wrong"}[10m])) > 20
         labels: { severity: warning }
         annotations:
-          summary: Somebody tries tokens at Terramirror's admin API
-          description: "{{ $labels.instance }} refused {{ $value | humanize }} wrong tokens within 10 minutes."
+          summary: Terramirror's admin API is receiving many invalid tokens
+          description: "{{ $labels.instance }} rejected {{ $value | humanize }} invalid tokens within 10 minutes."
           runbook: docs/monitoring.md#terramirrortokensrefused
 
       - alert: TerramirrorAuditFails
         expr: increase(terramirror_audit_failures_total[15m]) > 0
         labels: { severity: critical }
         annotations:
-          summary: Changes at Terramirror are not in its audit log
+          summary: Changes are missing from Terramirror's audit log
           description: "{{ $labels.instance }} could not write its audit log."
           runbook: docs/monitoring.md#terramirrorauditfails
 
@@ -145,5 +145,5 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror could not reload its configuration
-          description: "{{ $labels.instance }} uses an older configuration. Tokens that were revoked since then still work."
+          description: "{{ $labels.instance }} still uses its previous configuration. Tokens that the new configuration revokes still work."
           runbook: docs/monitoring.md#terramirrorreloadfailed

@@ -32,14 +32,14 @@ describe('the dashboard', () => {
   const own = listMetrics().map(({ name }) => name)
   const known = new Set([...own, ...listProcessMetrics().map(({ name }) => name)])
 
-  it('answers the six questions', () => {
+  it('has one row for each of six topics', () => {
     expect(panels.filter(({ type }) => type === 'row').map(({ title }) => title)).toEqual([
-      'Is it well?',
-      'What do clients get?',
-      'What do origins do?',
-      'What does it save?',
-      'What is on disk?',
-      'What was refused, and what do operators do?',
+      'Health',
+      'Client requests',
+      'Origins',
+      'Saved traffic',
+      'Storage',
+      'Rejections and operations',
     ])
     expect(new Set(dashboard.panels.map(({ id }: { id: number }) => id)).size).toBe(panels.length)
   })

@@ -43,7 +43,7 @@ archives: { maxSize: {{ include "terramirror.gigabytes" (round $size (ternary 1 
 shared:
   key: ${env:TERRAMIRROR_SHARED_KEY}
 {{- else if and .Values.persistence.existingClaim (not .Values.persistence.size) }}
-# The size is unknown, and a guess could evict what the volume was filled with.
+# The size of the volume is unknown, and a wrong guess could evict cached items.
 archives: { minFree: 1GB }
 {{- else if eq .Values.mode "standalone" }}
 {{- $size := include "terramirror.gibibytes" (.Values.persistence.size | default "100Gi") }}

@@ -55,7 +55,7 @@ annotations: {{ merge (dict "checksum/config" (include "terramirror.restartCheck
 {{- define "terramirror.podSettings" -}}
 # A Service of this name would put TERRAMIRROR_… variables into the environment.
 enableServiceLinks: false
-# More than any pause of preStop plus the 30 seconds that running downloads get.
+# Must exceed any preStop pause plus the 30 seconds that running downloads get to finish.
 terminationGracePeriodSeconds: {{ include "terramirror.firstSet" (list .Values.terminationGracePeriodSeconds (ternary 60 45 (eq .Values.mode "fleet"))) }}
 {{- $automount := include "terramirror.firstSet" (list (.Values.serviceAccount).automount (ternary nil false (eq .Values.mode "sidecar"))) }}
 {{- if ne $automount "null" }}

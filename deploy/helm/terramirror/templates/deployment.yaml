@@ -15,7 +15,7 @@ spec:
   strategy: {{ .Values.strategy | default (dict "type" "RollingUpdate" "rollingUpdate" (dict "maxUnavailable" 0 "maxSurge" 1)) | toJson }}
   minReadySeconds: 5
   {{- else }}
-  # Only one process may write the volume.
+  # Only one process can write to the volume.
   strategy: { type: Recreate }
   {{- end }}
   {{- if not (kindIs "invalid" .Values.revisionHistoryLimit) }}

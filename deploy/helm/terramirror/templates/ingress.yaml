@@ -1,6 +1,6 @@
 {{- define "terramirror.nginxAnnotations" -}}
 nginx.ingress.kubernetes.io/backend-protocol: {{ include "terramirror.scheme" . | upper }}
-# The mirror is silent while it downloads and verifies an uncached archive.
+# The mirror sends nothing while it downloads and verifies an uncached archive.
 nginx.ingress.kubernetes.io/proxy-read-timeout: "600"
 nginx.ingress.kubernetes.io/proxy-buffering: "off"
 # The mirror limits git's requests itself.

@@ -3,7 +3,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
   {{- include "terramirror.metadata" (list .) | nindent 2 }}
-  # It has the archives, and the CA that clients trust.
+  # The claim contains the cached archives and the CA that clients trust.
   annotations: {{ include "terramirror.merge" (list (dict "helm.sh/resource-policy" "keep") .Values.persistence.annotations) | fromJson | include "terramirror.strings" }}
 spec:
   {{- include "terramirror.claim" . | nindent 2 }}

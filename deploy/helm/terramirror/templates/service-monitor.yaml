@@ -8,7 +8,7 @@ metadata:
   namespace: {{ .Release.Namespace | quote }}
   labels: {{ include "terramirror.labels" (list . $monitor.labels (include "terramirror.selector" . | fromJson)) }}
 spec:
-  # The alerts of deploy/monitoring ask for job="terramirror".
+  # The alerts in deploy/monitoring select job="terramirror".
   jobLabel: app.kubernetes.io/name
   selector:
     matchLabels: {{ include "terramirror.selector" . }}

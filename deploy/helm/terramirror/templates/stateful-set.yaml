@@ -25,7 +25,7 @@ spec:
       securityContext: {{ omit $podContext "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" | toJson }}
       initContainers:
         {{- include "terramirror.items" (list .Values.extraInitContainers) | indent 8 }}
-        # With restartPolicy it is a sidecar: the runner starts when it is ready, and it ends after the runner.
+        # restartPolicy makes the mirror a sidecar: the runner starts once the mirror is ready, and the mirror stops last.
         - name: terramirror
           restartPolicy: Always
           {{- include "terramirror.container" . | nindent 10 }}
@@ -44,7 +44,7 @@ spec:
             {{- include "terramirror.items" (list $set.runner.env) | indent 12 }}
           volumeMounts:
             - { name: terramirror-config, mountPath: /etc/terraform/terraformrc, subPath: terraformrc, readOnly: true }
-            # Only this file: the mirror's keys are in the same directory.
+            # Mount only this file, because the mirror's private keys are in the same directory.
             - name: terramirror-data
               mountPath: /etc/terraform/ca-bundle.pem
               subPath: {{ with .Values.persistence.subPath }}{{ . }}/{{ end }}state/tls/ca-bundle.pem

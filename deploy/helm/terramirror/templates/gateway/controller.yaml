@@ -9,7 +9,7 @@ metadata:
   annotations: { helm.sh/resource-policy: keep }
   labels: {{ include "terramirror.labels" (list . (dict "pod-security.kubernetes.io/enforce" "restricted")) }}
 ---
-# The gateway stores its certificate authority here. The Secret starts empty, so the gateway needs no right to create Secrets.
+# The gateway stores its certificate authority here. The Secret starts empty, so the gateway needs no permission to create Secrets.
 apiVersion: v1
 kind: Secret
 metadata:
@@ -39,7 +39,7 @@ spec:
       labels: {{ $labels }}
     spec:
       serviceAccountName: terramirror-gateway
-      # More than the pause of preStop plus the 30 seconds that running downloads get.
+      # Must exceed the preStop pause plus the 30 seconds that running downloads get to finish.
       terminationGracePeriodSeconds: 45
       enableServiceLinks: false
       {{- include "terramirror.fields" (pick .Values "imagePullSecrets") | indent 6 }}
@@ -58,7 +58,7 @@ spec:
             - gateway
             - --service-type={{ $controller.serviceType }}
             - --pod-label=app.kubernetes.io/name=terramirror-gateway
-            # Generated certificates can have this name and names below it.
+            # Generated certificates can cover this domain and its subdomains.
             - --certificate-domain={{ .Values.gateway.hostname }}
             {{- range $controller.extraArgs }}
             - {{ quote . }}

@@ -4,7 +4,7 @@ matches:
   - path: {{ toJson . }}
   {{- end }}
 filters:
-  # At an unknown path, a browser would get the mirror's page, which names the origins.
+  # Without this filter, a browser that requests an unknown path would get the mirror's web page, which lists the origins.
   - type: RequestHeaderModifier
     requestHeaderModifier:
       set:
@@ -42,7 +42,7 @@ spec:
   validation:
     hostname: {{ include "terramirror.host" . }}
     caCertificateRefs:
-      # You create it: the mirror's /data/trust/ca.pem under the key ca.crt.
+      # Create this ConfigMap yourself, with the mirror's /data/trust/ca.pem under the key ca.crt.
       - { group: "", kind: ConfigMap, name: {{ include "terramirror.backendCaName" . }} }
 {{- end }}
 {{- end }}
