@@ -227,6 +227,8 @@ export const DENIALS = [
  * User input as it may be shown: short, and without everything before an `@` or after a `?`, as in URLs.
  */
 export function redactInput(text: string, length = 80): string {
+  // With a `?` before an `@`, either side can be the secret: a password or a query.
+  if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
   return text.replace(/^.*@/s, '…@').replace(/\?.*$/s, '?…').slice(0, length)
 }
 

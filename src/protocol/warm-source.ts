@@ -1,4 +1,4 @@
-import { MirrorError } from '../errors.ts'
+import { MirrorError, redactInput } from '../errors.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
 import { isRepositoryName } from './repository-address.ts'
@@ -41,18 +41,23 @@ export function parseWarmSource(text: string): WarmSource {
   if (isRepositoryName(text)) return parseGitSource(text)
   const [, source = '', separator = '', rest = ''] = /^([^@\s]*)([@\s]?)(.*)$/s.exec(text.trim()) ?? []
   const [, version = '', platform] = /^(.*?)(?:(?<!\s)\s+([a-z0-9]+_[a-z0-9]+))?$/s.exec(rest.trim()) ?? []
+  // In a URL, the part before `@` is a credential. It must not become an address, which later messages would repeat.
+  const isUrl = /^[^/]*:(?!\d+\/)/.test(source) || rest.includes('/')
+  if (isUrl) {
+    throw invalid(
+      `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
+    )
+  }
   if (!source.includes('/')) {
-    throw invalid(`${JSON.stringify(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
+    throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
   if (separator === '') return { source }
   // An unquoted `>` made a file of the rest.
   if (!/[\da-z]/i.test(version)) {
-    throw invalid(`${JSON.stringify(text)}: the version is missing; put it in quotes: '${source}@~> 5.0'`)
+    throw invalid(`${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`)
   }
   if (version !== 'latest' && !/\d/.test(version)) {
-    throw invalid(
-      `${JSON.stringify(text)}: ${JSON.stringify(version)} is not a version; expected 5.100.0, '~> 5.0' or latest`,
-    )
+    throw invalid(`${quote(source)}: ${quote(version)} is not a version; expected 5.100.0, '~> 5.0' or latest`)
   }
   // People copy versions from release tags.
   return {
@@ -105,6 +110,10 @@ export function parseWarmList(text: string, file: string): WarmSources {
     }
   }
   return { providers, modules }
+}
+
+function quote(input: string): string {
+  return JSON.stringify(redactInput(input))
 }
 
 function invalid(problem: string): MirrorError {

@@ -23,5 +23,5 @@ export function withConsole(api: RequestListener, parts: ConsoleParts & { readon
 
 function isForConsole({ url = '', method, headers }: IncomingMessage): boolean {
   if (url === '/') return method === 'GET' && headers.accept?.includes('text/html') === true
-  return /^\/console(?:\/[a-z-]*)?(?:\?|$)/.test(url)
+  return /^\/console(?:\/(?:[a-z-]+\/?)?)?(?:\?|$)/.test(url)
 }

@@ -22,6 +22,7 @@ describe('providers and modules', () => {
     ['hashicorp/aws@latest', { source: 'hashicorp/aws', version: 'latest' }],
     ['hashicorp/aws@5.100.0', { source: 'hashicorp/aws', version: '5.100.0' }],
     ['hashicorp/aws@~> 5.0', { source: 'hashicorp/aws', version: '~> 5.0' }],
+    ['acme.example:8443/a/b@1.0.0', { source: 'acme.example:8443/a/b', version: '1.0.0' }],
     ['acme.example/a/b@>= 5.0, < 6.0, != 5.5.0', { source: 'acme.example/a/b', version: '>= 5.0, < 6.0, != 5.5.0' }],
   ])('%s', async (word, provider) => {
     const request = await readWarmRequest({ ...nothing, words: [word], module: [word] })
@@ -57,6 +58,26 @@ describe('providers and modules', () => {
       ],
       modules: [{ source: 'acme/vpc/aws', version: '~> 5.0' }],
     })
+  })
+
+  test.each([
+    ['no slash', 'x'.repeat(50_000)],
+    ['no version', `acme/${'x'.repeat(50_000)}@`],
+    ['a long version', `acme/widget ${'x'.repeat(50_000)}`],
+    ['a password', 'https://me:s3cret@git.example/acme/net'],
+    ['a password, and a digit in the host', 'module https://me:s3cret@git1.example'],
+    ['a password with a slash', 'me:s3cret/x@git1.example'],
+    ['a token as the user', 's3cret/x@git1.example/acme/net'],
+    ['a token in the query', 'https://files.example/net.zip?token=s3cret'],
+    ['a token after an @ in the query', 'https://files.example/net.zip?user=me@acme.example&token=s3cret'],
+  ])('an invalid line with %s is reported briefly and without secrets', async (_, line) => {
+    await using folder = await makeTempFolder()
+    const file = join(folder.path, 'list')
+    await writeFile(file, `${line}\n`)
+    const error = await readWarmRequest({ ...nothing, fromFile: [file] }).catch((thrown) => thrown)
+    expect(error).toEqual(wrong(`${file}:1: `))
+    expect(error.message).not.toContain('s3cret')
+    expect(error.message.length).toBeLessThan(file.length + 300)
   })
 
   test('come from lists too, with comments, and a wrong line is named', async () => {

@@ -87,7 +87,11 @@ describe('unpacking a provider while it arrives', () => {
     Buffer.from(bytes.toString('latin1').replaceAll(from, to), 'latin1')
   test.each([
     ['has another checksum', async () => unpack(await zip([file]), { digest: '0'.repeat(64) }), 'does not match'],
-    ['leaves its directory', async () => unpack(patch(await zip([file]), 'a/program', '../rogram')), 'outside the directory'],
+    [
+      'leaves its directory',
+      async () => unpack(patch(await zip([file]), 'a/program', '../rogram')),
+      'outside the directory',
+    ],
     ['has a link', async () => unpack(await zip([{ ...file, mode: 0o120777 }])), 'link'],
     [
       'has a wrong CRC',

@@ -68,6 +68,17 @@ describe('access', () => {
   )
 
   test.each([
+    ['items/', '../items'],
+    ['item/?q=acme%2Fwidget', '../item?q=acme%2Fwidget'],
+    ['sign-in/', '../sign-in'],
+  ])('"%s" redirects to the path without the trailing slash, with or without a session', async (page, location) => {
+    for (const headers of [{}, { cookie: writer.cookie }]) {
+      const response = await askAdmin(mirror, `//console/${page}`, { token: null, headers })
+      expect([response.status, response.headers.location]).toEqual([308, location])
+    }
+  })
+
+  test.each([
     ['scraper', 403],
     ['red', 401],
   ])('the token %s gets no session', async (name, expected) => {
@@ -203,9 +214,9 @@ describe('actions', () => {
   test('a changed release needs attention, and is replaced only if the operator says so', async () => {
     await origin.publish({ provider: 'acme/widget', version: '5.0.0', platforms: [LINUX] })
     expect((await writer.post('refresh', { q: 'acme/widget 5.0.0' })).status).toBe(409)
-    expect((await writer.open('')).text).toContain('acme/widget 5.0.0 was published again')
+    expect((await writer.open('')).text).toContain('acme/widget 5.0.0 was republished')
     expect((await writer.post('refresh', { q: 'acme/widget 5.0.0', accept: 'on' })).text).toContain('were replaced')
-    expect((await writer.open('')).text).not.toContain('acme/widget 5.0.0 was published again')
+    expect((await writer.open('')).text).not.toContain('acme/widget 5.0.0 was republished')
   })
 
   test.each([

@@ -16,7 +16,7 @@ import { type ExplainedList, explainList } from './explain-list.ts'
 import { summarizeAddress, summarizeVersion } from './explanation-summary.ts'
 import { nameVersions } from './fact.ts'
 
-/** The list of a sealed origin is never used. */
+/** The list of a sealed origin is never used. The text speaks of this origin only, because in-house origins are not sealed. */
 const SEALED: ExplainedList = {
   listing: 'unknown',
   isStale: false,
@@ -24,7 +24,7 @@ const SEALED: ExplainedList = {
     {
       about: 'policy',
       verdict: 'ok',
-      text: 'This mirror is sealed: it contacts no origin, and lists and serves only what is cached.',
+      text: 'This mirror is sealed: it does not contact this origin, and serves only its cached versions.',
     },
   ],
 }

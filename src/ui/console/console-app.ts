@@ -65,6 +65,10 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   const sessions = new Sessions({ ...parts, key: parts.sessionKey })
   const app = new Hono<ConsoleEnv>({ strict: true })
   for (const path of ['/', '/console']) app.get(path, (context) => redirect(context, 'console/'))
+  // Pages link to each other with relative URLs, which would break after a trailing slash.
+  app.all('/console/:page/', (context) =>
+    redirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
+  )
   app.post('/console/sign-in', (context) => signIn(context, sessions, parts))
   app.use(async (context, next) => {
     const { incoming } = context.env
@@ -98,7 +102,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   app.onError((error, context) => {
     const problem = reportError(context.env.incoming, error)
     const { visit } = context.var
-    const main = html`${heading('This did not work')}${errorNotice(problem)}`
+    const main = html`${heading('The request failed')}${errorNotice(problem)}`
     const page = visit ? renderConsolePage(visit, { title: 'Error', main }) : renderConsoleSignIn('', problem)
     return send(context, { ...page, status: problem.status })
   })
@@ -214,7 +218,7 @@ function send(context: Context<ConsoleEnv>, page: HtmlPage): Response {
   return sendHtml(context, page, { 'Referrer-Policy': 'same-origin', ...challenge })
 }
 
-function redirect(context: Context<ConsoleEnv>, location: string): Response {
+function redirect(context: Context<ConsoleEnv>, location: string, status: 303 | 308 = 303): Response {
   accountForRoute(context)
-  return context.body(null, 303, { Location: location, 'Cache-Control': 'no-store' })
+  return context.body(null, status, { Location: location, 'Cache-Control': 'no-store' })
 }
