@@ -177,7 +177,7 @@ export function createSections(folder: string) {
       discovery: time(0, 30 * DAY)
         .prefault('1h')
         .describe('Service discovery documents.'),
-      notFound: time(0, 60_000).prefault('30s').describe('"Not found" responses; at most `60s`.'),
+      notFound: time(0, 60_000).prefault('30s').describe('Responses with the status 404; at most `60s`.'),
     }).describe('How long responses from origins are cached before they are requested again.'),
     archives: section({
       maxSize: size(1).exactOptional().meta({
