@@ -25,7 +25,7 @@ export function addGateway(program: Command): void {
   const logLevel = new Option('--log-level <level>', 'how much to log')
   program
     .command('gateway')
-    .description('publish a mirror in Kubernetes: a small implementation of the Gateway API')
+    .description('expose a mirror in Kubernetes: a small implementation of the Gateway API')
     .option('--controller-name <name>', 'serve GatewayClasses with this name', controller, 'terramirror.dev/gateway')
     .addOption(serviceType.choices(['ClusterIP', 'LoadBalancer']).default('ClusterIP'))
     .option('--certificate-domain <domain>', 'a domain for generated certificates; may be repeated', repeated(name))

@@ -58,7 +58,10 @@ function login() {
     parameters: z
       .record(z.string(), z.string())
       .prefault({})
-      .describe('Additional parameters of the authorization request, such as `audience`, `resource` or `prompt`.'),
+      .meta({
+        kind: 'map of text',
+        description: 'Additional parameters of the authorization request, such as `audience`, `resource` or `prompt`.',
+      }),
     ports: z
       .tuple([port, port])
       .refine(([first, last]) => first <= last, { error: 'expected [FIRST, LAST], the lower port first' })

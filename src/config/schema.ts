@@ -152,11 +152,11 @@ export function createSections(folder: string) {
     mode: choice(['online', 'sealed'])
       .prefault('online')
       .describe(
-        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket.',
+        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service.',
       ),
     defaultOrigin: host(readRegistryHost).exactOptional().meta({
       description:
-        "The origin for source addresses that begin with the mirror's own host, and for names without a host in commands. Rarely needed. Default: the origin without `filesystem` if there is exactly one, otherwise `registry.terraform.io`.",
+        "The origin for source addresses that begin with the mirror's own host, and for names without a host in commands. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.",
       example: 'registry.terraform.io',
     }),
     origins: originsSchema(path),
@@ -325,7 +325,7 @@ function upstream(path: Path) {
     retries: wholeNumber(0, 20)
       .prefault(3)
       .describe(
-        'How many times a failed request is retried. An interrupted download waits up to 30 s for its origin. `0` disables both.',
+        'How many times a failed request is retried. The mirror also tries to resume an interrupted download for up to 30 s. `0` disables retrying and resuming.',
       ),
     concurrency: wholeNumber(1, 10_000)
       .prefault(32)

@@ -10,20 +10,22 @@ const INTRODUCTION = `# Configuration
 
 <!-- Written by \`npm run docs\` from src/config/schema.ts: change that, not this page. -->
 
-No file is needed. \`--config FILE\`, else \`config.yaml\` or \`config.yml\` in the current directory; \`--set KEY=VALUE\` overrides the file.
-[\`terramirror config\`](commands.md#terramirror-config) validates it and prints the result.
-[config.example.yaml](../config.example.yaml) has every key in its place, ready to be copied.
+The configuration file is optional. The mirror reads the file that you pass with \`--config\`. Without that option, it looks for \`config.yaml\` or
+\`config.yml\` in the current directory. \`--set KEY=VALUE\` overrides individual settings.
+[\`terramirror config\`](commands.md#terramirror-config) validates the configuration and prints the result.
+[config.example.yaml](../config.example.yaml) shows every setting, ready to be copied.
 
-- Sizes: \`500kB\`, \`20MB\`, \`2GB\` (powers of 1000), \`20MiB\` (powers of 1024). Times: \`500ms\`, \`30s\`, \`5m\`, \`24h\`, \`7d\`, \`2w\`, \`1h30m\`.
-- A list with one value can be written as that value.
-  Other spellings with one meaning are taken too: \`20gb\`, \`5 min\`, \`INFO\`, \`origins\` as a list of hosts.
-- In text, \`\${env:NAME}\` is an environment variable and \`\${file:PATH}\` the content of a file, without its last line break: use them for
-  secrets. \`$\${\` stands for the characters \`\${\`.
-- Relative paths start at the folder of the configuration file; without one, at the current folder.
-- An unknown key prevents the start. The message has its place and the nearest known key.
+- Sizes look like \`500kB\`, \`20MB\`, \`2GB\` (powers of 1000) or \`20MiB\` (powers of 1024).
+- Times look like \`500ms\`, \`30s\`, \`5m\`, \`24h\`, \`7d\`, \`2w\` or \`1h30m\`.
+- Unambiguous variants such as \`20gb\`, \`5 min\` and \`INFO\` are also accepted.
+- You can write a single value instead of a list with one entry. \`origins\` can be a plain list of hosts.
+- For secrets, use \`\${env:NAME}\` to insert an environment variable, or \`\${file:PATH}\` to insert a file without its final line break. Write
+  \`$\${\` for a literal \`\${\`.
+- Relative paths are relative to the directory of the configuration file. If there is no file, they are relative to the current directory.
+- The mirror does not start if a setting is unknown. The error gives its location and suggests the closest valid name.
 - For completion and validation in an editor, use the JSON Schema [deploy/config.schema.json](../deploy/config.schema.json). With the YAML
   language server, start your file with \`# yaml-language-server: $schema=PATH\`.
-- \`HOST\` below stands for a host name of yours.
+- \`HOST\` below stands for any host name.
 `
 
 /** One key, as the page has it. */
