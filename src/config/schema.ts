@@ -119,7 +119,7 @@ export function createSections(folder: string) {
       }),
       behindTlsProxy: flag().exactOptional().meta({
         description:
-          "A reverse proxy shows clients its own certificate and connects to the mirror with TLS. The mirror's certificate then does not need the host of `publicUrl`. Default: `false`.",
+          "Set this if a reverse proxy presents its own certificate to clients and connects to the mirror with TLS. The mirror's certificate then does not need the host of `publicUrl`. Default: `false`.",
         example: true,
       }),
       maxConnections: wholeNumber(16, 1_000_000)
@@ -283,7 +283,7 @@ function originsSchema(path: Path) {
     })
     .prefault({ [DEFAULT_ORIGIN]: {}, [OPENTOFU_REGISTRY]: {} })
     .describe(
-      'The registries that are served, by `host[:port]` as clients write it, or `*.domain` for every host below it. Default: registry.terraform.io and registry.opentofu.org. Your own list replaces the default, unless all its origins have `filesystem`.',
+      'The registries that are served, by `host[:port]` as clients write it, or `*.domain` for every host below it. Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the public ones that you want to keep. If you list only in-house origins, both public registries stay available.',
     )
 }
 
