@@ -40,8 +40,8 @@ mode: online # online, or sealed for air-gapped networks: fetches nothing; serve
 #defaultOrigin: registry.acme.example
 
 # The registries whose providers are served, by host[:port] as clients write it, or *.domain for every host below it.
-# Default: registry.terraform.io and registry.opentofu.org. Your own list replaces the default, unless all its
-# origins have "filesystem".
+# Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the
+# public ones that you want to keep. In-house origins do not replace the default.
 origins:
   registry.terraform.io:
   registry.opentofu.org:
