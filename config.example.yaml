@@ -51,7 +51,7 @@ origins:
       signatures: whenListed # required, or whenListed: if the origin lists no keys, checksums are enough
       #expiredKeys: refuse # accept: the key must have been valid at the time of signing; refuse: reject expired keys
   #registry.acme.example:
-    #token: ${env:ACME_TOKEN} # sent to this host, and to the services that its discovery names
+    #token: ${env:ACME_TOKEN} # sent to this host, and to the service URLs in its discovery response
     #address: 10.1.2.3:8443 # connect here instead of the host's own address; TLS still checks the host's name
     # services: base URLs to use instead of discovery.
     #services:

@@ -55,7 +55,7 @@ export function gitHost() {
       .describe('At this host, `acme/Net` and `acme/net` are different repositories.'),
     commitsById: choice(['any', 'pullRequests']).exactOptional().meta({
       description:
-        'Which commits clients can fetch by ID if they are not on a branch or tag: any commit, or only the heads of pull requests. Default: `pullRequests` for github.com, which also serves commits of forks, otherwise `any`.',
+        'Applies to commits that are not on a branch or tag. `any` lets clients fetch any such commit by ID. `pullRequests` allows only the heads of pull requests. Default: `any`, except on github.com. There the default is `pullRequests`, because GitHub also serves commits from forks.',
       example: 'any',
     }),
     address: hostAndPort().exactOptional().meta({

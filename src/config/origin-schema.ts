@@ -8,7 +8,8 @@ export function origin(path: Path) {
   return z
     .strictObject({
       token: token().exactOptional().meta({
-        description: 'Bearer token, sent to this host and to the services that its discovery names.',
+        description:
+          'The bearer token for this registry. The mirror also sends it to the service URLs in the discovery response.',
         example: `\${env:ACME_TOKEN}`,
       }),
       address: hostAndPort().exactOptional().meta({

@@ -156,7 +156,7 @@ export function createSections(folder: string) {
       ),
     defaultOrigin: host(readRegistryHost).exactOptional().meta({
       description:
-        "The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.",
+        'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',
       example: 'registry.terraform.io',
     }),
     origins: originsSchema(path),
@@ -182,7 +182,7 @@ export function createSections(folder: string) {
     archives: section({
       maxSize: size(1).exactOptional().meta({
         description:
-          'The maximum disk space for archives, checksums and signatures, including downloads in progress. The least recently used items are evicted to stay below it. Default: no limit.',
+          'The maximum disk space for archives, checksums, signatures and git repositories, including downloads in progress. The least recently used items are evicted to stay below it. Default: no limit.',
         example: '100GB',
       }),
       minFree: size(1).exactOptional().meta({

@@ -28,7 +28,7 @@ export class InstanceMetrics {
     })
     this.#certificate = new Gauge({
       name: 'terramirror_certificate_expiry_timestamp_seconds',
-      help: 'When the TLS certificate of the mirror (server) and its own certificate authority (authority) expire, in seconds since 1970.',
+      help: 'When a certificate expires, in seconds since 1970. The label is "server" for the TLS certificate of the mirror, or "authority" for its private CA.',
       labelNames: ['certificate'],
       registers,
     })

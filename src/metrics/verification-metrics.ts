@@ -12,7 +12,7 @@ export class VerificationMetrics implements MirrorObserver {
     const registers = [registry]
     this.#verdicts = new Counter({
       name: 'terramirror_verification_verdicts_total',
-      help: 'Provider packages that were accepted (by rule) or rejected (by error code).',
+      help: 'Verification results of provider packages. For an accepted package, the verdict is signed-checksums, unsigned-checksums or stated-checksum. For a rejected package, it is the error code.',
       labelNames: ['verdict'],
       registers,
     })
