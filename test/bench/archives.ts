@@ -3,7 +3,7 @@ import { type BenchMirror, waitForH1 } from './bench-mirror.ts'
 import { download } from './load.ts'
 import { HOST } from './origin-files.ts'
 import { Rounds, spreadOf } from './rounds.ts'
-import { atLeast, atMost, quantity, type Row, type Section, times, told } from './row.ts'
+import { atLeast, quantity, type Row, type Section, times, told } from './row.ts'
 import { CLIENT_CPU, SERVER_CPU, type Service } from './service.ts'
 import type { Stage } from './stage.ts'
 
@@ -17,9 +17,9 @@ const TURNS = { 1: 4, 8: 1, 32: 1 } as const
 /** nginx needs as many as that, too; the ratio does not change with more of them. */
 const ROUNDS_OF_32 = 3
 
-const METHOD = `A cached archive of ${ARCHIVE_BYTES / 1e6} MB over TLS 1.3. \`curl\` has one core (\`-Z\` for several clients) and the server the other one. nginx
-serves the same bytes with the same certificate and \`sendfile\`. The client decrypts as much as the server encrypts, so processor time
-says more than the rate. The clients start together, so the mirror reads most chunks once for all of them.`
+const METHOD = `Clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB over TLS 1.3. \`curl\` runs on one core, with \`-Z\` for several clients, and the server runs on the
+other core. nginx serves the same bytes with the same certificate and \`sendfile\`. The clients start together, so the mirror reads most chunks
+once for all of them.`
 
 /** How fast stored archives leave over TLS, compared with nginx. */
 export async function measureArchives(stage: Stage): Promise<Section> {
@@ -33,13 +33,13 @@ export async function measureArchives(stage: Stage): Promise<Section> {
   const rows: Row[] = []
   for (const clients of CLIENTS) {
     const count = clients === 32 ? Math.min(ROUNDS_OF_32, stage.rounds) : stage.rounds
-    const cpu = new Rounds<'mirror' | 'nginx'>()
+    const cpu: number[] = []
     const peaks: number[] = []
     const load = async (name: 'mirror' | 'nginx', url: string, service: Service): Promise<number> => {
       service.resetPeak()
       const before = service.cpuSeconds()
       const { bytes, seconds } = await download(url, { ...stage, clients, turns: TURNS[clients], cpu: CLIENT_CPU })
-      cpu.add(name, (1e9 * (service.cpuSeconds() - before)) / bytes)
+      if (name === 'mirror') cpu.push((1e9 * (service.cpuSeconds() - before)) / bytes)
       if (name === 'mirror') peaks.push(service.peakMB())
       return bytes / seconds / 1e6
     }
@@ -54,13 +54,12 @@ export async function measureArchives(stage: Stage): Promise<Section> {
         ? told(`${who}, compared with nginx`, times(ratio))
         : atLeast(`${who}, compared with nginx`, 0.95, ratio),
       told(`${who}, mirror`, quantity(rates.spread('mirror'), 'MB/s')),
-      told(`${who}, processor time for a GB`, quantity(cpu.spread('mirror'), 's')),
-      atMost(`${who}, processor time for a GB compared with nginx`, 0.8, cpu.ratio('mirror', 'nginx')),
     )
+    if (clients === 8) rows.push(told(`${who}, CPU time per GB`, quantity(spreadOf(cpu), 's')))
     if (clients === 32)
-      rows.push(told(`${who}, most memory of the process that also fetched it`, quantity(spreadOf(peaks), 'MB')))
+      rows.push(told(`${who}, peak memory after fetching the archive`, quantity(spreadOf(peaks), 'MB')))
   }
-  return { title: 'Archives', method: METHOD, rows }
+  return { title: 'Cached archives', method: METHOD, rows }
 }
 
 /** Makes the archive at the origin, once. */

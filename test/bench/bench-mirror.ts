@@ -25,8 +25,6 @@ export interface MirrorSettings {
   readonly accessLog?: boolean
   /** The throttled origin instead of the fast one. */
   readonly slow?: boolean
-  /** The origin over plain HTTP, as operators can allow it. */
-  readonly plainOrigin?: boolean
   /** Of archives that are being fetched; default as without a configuration. */
   readonly delivery?: 'verified' | 'progressive'
   /** The cores that it may use; default all. */
@@ -58,12 +56,6 @@ function startCommand(main = 'dist/terramirror.js'): [string, ...string[]] {
   return ['env', ...variables, process.execPath, ...FLAGS, main, 'serve']
 }
 
-function originSettings(origin: OriginPorts, { slow, plainOrigin }: MirrorSettings, caFile: string): object {
-  if (!plainOrigin) return { address: `127.0.0.1:${slow ? origin.slow : origin.fast}`, caFile }
-  const registry = `http://127.0.0.1:${slow ? origin.slowPlain : origin.fastPlain}/v1/providers/`
-  return { services: { 'providers.v1': registry }, allowHttp: true, allowPrivateAddresses: true }
-}
-
 /** Starts it. The caller disposes of it. @throws Error with its log if it does not serve */
 export async function startBenchMirror(parts: {
   folder: string
@@ -80,7 +72,7 @@ export async function startBenchMirror(parts: {
     listen: { port: 0, tls: settings.tls ? { certFile, keyFile } : 'off' },
     dataDir,
     stateDir: join(folder, 'state'),
-    origins: { [HOST]: originSettings(origin, settings, caFile) },
+    origins: { [HOST]: { address: `127.0.0.1:${settings.slow ? origin.slow : origin.fast}`, caFile } },
     ...(settings.delivery === undefined ? {} : { archives: { delivery: settings.delivery } }),
     log: { level: settings.accessLog ? 'info' : 'warn', format: 'json' },
     ...settings.config,

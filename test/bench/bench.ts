@@ -28,16 +28,17 @@ import { assertTools, type Tool } from './tools.ts'
 
 const USAGE = `npm run bench -- [--only NAME,NAME] [--rounds N] [--write]
 
-Measures the whole system compared with nginx, on this machine, and prints each figure with its target.
+Measures terraform init and the server against their peers on this machine, and prints each figure with its target.
 
   --only     some of: SECTIONS
-  --rounds   how often each comparison is made; default 5
+  --rounds   how often each comparison runs; default 5. One round of init takes up to 2 minutes
   --write    put the measured sections into docs/performance-figures.md, and write docs/performance.md from it
   --help     this text
 `
 const DOCS = new URL('../../docs/', import.meta.url)
 
 const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stage: Stage) => Promise<Section> }>> = {
+  init: { tools: ['terraform', 'terragrunt'], measure: measureInit },
   documents: { tools: ['wrk', 'taskset'], measure: measureDocuments },
   archives: { tools: ['taskset'], measure: measureArchives },
   cold: { tools: [], measure: measureCold },
@@ -47,7 +48,6 @@ const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stag
   start: { tools: [], measure: measureStart },
   memory: { tools: [], measure: measureMemory },
   stock: { tools: [], measure: measureStock },
-  init: { tools: ['terraform'], measure: measureInit },
   token: { tools: ['wrk', 'taskset'], measure: measureToken },
   clients: { tools: [], measure: measureClients },
   morning: { tools: ['taskset'], measure: measureMorning },
@@ -95,6 +95,7 @@ async function measureAll(
   await using stage = await openStage(rounds)
   const sections: Section[] = []
   for (const name of names) {
+    console.error(`Measuring ${name}…`)
     const section = await SECTIONS[name]?.measure(stage)
     if (section === undefined) continue
     sections.push(section)

@@ -11,8 +11,8 @@ import { pathOf } from './tools.ts'
 const CONNECTIONS = 8
 const DOWNLOADS = 8
 
-const METHOD = `\`wrk -t1 -c8\` asks for \`VERSION.json\` while 8 archives leave without a pause, all over TLS, with the server on one core. The
-downloading clients have a low priority (\`nice\`), so that the wait for the server is measured.`
+const METHOD = `\`wrk -t1 -c8\` requests \`VERSION.json\` while 8 clients download archives without a pause. Everything uses TLS, and the server has one core. The
+downloading clients run with \`nice\`, so that the latency is the server's.`
 
 /** How long documents wait while archives leave. */
 export async function measureBeside(stage: Stage): Promise<Section> {
@@ -35,11 +35,11 @@ export async function measureBeside(stage: Stage): Promise<Section> {
     await ended
   }
   return {
-    title: 'Documents beside archives',
+    title: 'Metadata during downloads',
     method: METHOD,
     rows: [
-      below(`\`VERSION.json\`, 99 of 100, beside ${DOWNLOADS} downloads`, 10, 'ms', spreadOf(beside)),
-      told('`VERSION.json`, 99 of 100, alone', `${spreadOf(alone).median.toFixed(2)} ms`),
+      below(`\`VERSION.json\`, p99, during ${DOWNLOADS} downloads`, 10, 'ms', spreadOf(beside)),
+      told('`VERSION.json`, p99, without downloads', `${spreadOf(alone).median.toFixed(2)} ms`),
     ],
   }
 }

@@ -11,9 +11,9 @@ const ARCHIVE = 'bench/crowd/1.0.0/linux_amd64/archive.zip'
 
 const PLATFORMS = Array.from({ length: 40 }, (_, index) => `linux_arch${index}`)
 
-const METHOD = `The most resident memory while TLS clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB at once. Right after a fetch, the process also
-has the code for origins and signatures, and the thread for \`h1:\`. Otherwise it is a new one.
-Clients of one archive share its buffers; those of different ones cannot.`
+const METHOD = `Peak resident memory while clients download a cached archive of ${ARCHIVE_BYTES / 1e6} MB over TLS, all at once. The process is newly started, except
+in the rows that say "after a fetch". After a fetch, it has also loaded the code for origins and signatures, and started the thread for \`h1:\`.
+Clients share buffers only if they download the same archive.`
 
 /** How much memory many clients take. */
 export async function measureClients(stage: Stage): Promise<Section> {
@@ -43,10 +43,10 @@ export async function measureClients(stage: Stage): Promise<Section> {
     below(`${CLIENTS} clients`, 180, 'MB', memory.spread('all')),
     below(`${CLIENTS} clients, right after a fetch`, 180, 'MB', memory.spread('afterFetch')),
     told(
-      `${CLIENTS} clients of ${PLATFORMS.length} archives, right after their fetches`,
+      `${CLIENTS} clients of ${PLATFORMS.length} archives, right after a fetch of each`,
       quantity(memory.spread('different'), 'MB'),
     ),
-    told(`each client from ${CLIENTS / 2} to ${CLIENTS}`, quantity(memory.spread('each'), 'MB')),
+    told(`each additional client from ${CLIENTS / 2} to ${CLIENTS}`, quantity(memory.spread('each'), 'MB')),
   ]
   return { title: 'Memory with many clients', method: METHOD, rows }
 }

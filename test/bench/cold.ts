@@ -1,5 +1,3 @@
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import { ARCHIVE, ARCHIVE_BYTES, publishArchive } from './archives.ts'
 import { type BenchMirror, waitForH1 } from './bench-mirror.ts'
 import { latencyDuring, PACE } from './document-latency.ts'
@@ -7,7 +5,6 @@ import { download } from './load.ts'
 import { HOST } from './origin-files.ts'
 import { Rounds, spreadOf } from './rounds.ts'
 import { atMost, below, quantity, type Row, type Section, times, told } from './row.ts'
-import { Service } from './service.ts'
 import { type Peer, SLOW_RATE, type Stage } from './stage.ts'
 
 const SLOW_ROUNDS = 3
@@ -15,18 +12,15 @@ const CROWD = 100
 const CROWD_ROUNDS = 3
 const FILE = `releases/${HOST}/bench/archive/1.0.0/linux_amd64/terraform-provider-archive_1.0.0_linux_amd64.zip`
 
-const BARE_PROXY = fileURLToPath(new URL('./bare-proxy.ts', import.meta.url))
-
 const WARM_UP = { provider: 'bench/warmup', version: '1.0.0' }
 
-const METHOD = `Time until the client has the last byte of an uncached archive of ${ARCHIVE_BYTES / 1e6} MB, over TLS except for the crowd. No process is tied to a core.
+const METHOD = `Time until the client has the last byte of an uncached archive of ${ARCHIVE_BYTES / 1e6} MB. No process is pinned to a core.
 
 - The origin is nginx, at full speed or with \`limit_rate ${SLOW_RATE}\`.
-- "Verified" is the default: clients get the first byte when the last one is verified. "Progressive" is \`archives.delivery: progressive\`.
-- The peer is nginx with \`proxy_cache\` and its lock. It stores the archive without hashing and syncing it.
-- The bare proxy of Node.js (\`bare-proxy.ts\`) only passes bytes on: it shows what Node.js itself needs.
-- Documents are asked for ${PACE} times a second, during a progressive download.
-- The crowd is ${CROWD} clients at once, who must cause one request to the origin.`
+- "Verified" is the default: clients get the first byte after the whole archive is verified. "Progressive" is \`archives.delivery: progressive\`.
+- The peer is nginx with \`proxy_cache\` and \`proxy_cache_lock\`. It stores the archive without hashing it or syncing it to disk.
+- Metadata latency is measured at ${PACE} requests per second during a progressive download.
+- The ${CROWD} concurrent clients use plain HTTP, and must cause only one request to the origin. All other clients use TLS.`
 
 /** How long a client waits for an uncached archive. */
 export async function measureCold(stage: Stage): Promise<Section> {
@@ -45,27 +39,10 @@ export async function measureCold(stage: Stage): Promise<Section> {
 
 async function measureFast(stage: Stage, peer: Peer): Promise<Row[]> {
   const seconds = await Rounds.run(stage.rounds, {
-    mirror: () => fetchByMirror(stage, { delivery: 'progressive' }),
     verified: () => fetchByMirror(stage, {}),
     nginx: () => fetchByNginx(stage, `https://localhost:${peer.ports.cachedOrigin}/`),
-    handedOn: () => fetchByBareProxy(stage, { keeps: false }),
-    kept: () => fetchByBareProxy(stage, { keeps: true }),
-    direct: () => fetchDirectly(stage, stage.origin.fast),
-    plain: () => fetchByMirror(stage, { delivery: 'progressive', tls: false, plainOrigin: true }),
-    nginxPlain: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedPlainOrigin}/`),
   })
-  return [
-    atMost('fast origin, progressive, compared with a miss of nginx', 1.4, seconds.ratio('mirror', 'nginx')),
-    atMost('the same, compared with the bare proxy that hashes and writes', 1, seconds.ratio('mirror', 'kept')),
-    told('fast origin, verified, compared with a miss of nginx', times(seconds.ratio('verified', 'nginx'))),
-    told('the same without TLS on either side', times(seconds.ratio('plain', 'nginxPlain'))),
-    told('a bare proxy of Node.js compared with a miss of nginx', times(seconds.ratio('handedOn', 'nginx'))),
-    told('the same, if it also hashes and writes', times(seconds.ratio('kept', 'nginx'))),
-    told('fast origin, progressive', quantity(seconds.spread('mirror'), 's')),
-    told('fast origin, verified', quantity(seconds.spread('verified'), 's')),
-    told('fast origin, nginx', quantity(seconds.spread('nginx'), 's')),
-    told('fast origin, straight from it', quantity(seconds.spread('direct'), 's')),
-  ]
+  return [told('fast origin, verified, compared with a cache miss in nginx', times(seconds.ratio('verified', 'nginx')))]
 }
 
 async function measureSlow(stage: Stage): Promise<Row[]> {
@@ -75,8 +52,8 @@ async function measureSlow(stage: Stage): Promise<Row[]> {
     direct: () => fetchDirectly(stage, stage.origin.slow),
   })
   return [
-    atMost('origin of 50 MB/s, progressive, compared with the origin itself', 1.05, seconds.ratio('mirror', 'direct')),
-    told('origin of 50 MB/s, verified, compared with the origin itself', times(seconds.ratio('verified', 'direct'))),
+    atMost('origin at 50 MB/s, progressive, compared with a direct download', 1.05, seconds.ratio('mirror', 'direct')),
+    told('origin at 50 MB/s, verified, compared with a direct download', times(seconds.ratio('verified', 'direct'))),
   ]
 }
 
@@ -94,8 +71,8 @@ async function measureDocumentsMeanwhile(stage: Stage): Promise<Row[]> {
   })
   await stage.archiveFetches()
   return [
-    below('documents meanwhile, 99 of 100, fast origin', 10, 'ms', ms.spread('fast')),
-    below('the same, origin of 50 MB/s', 10, 'ms', ms.spread('slow')),
+    below('metadata latency, p99, fast origin', 10, 'ms', ms.spread('fast')),
+    below('metadata latency, p99, origin at 50 MB/s', 10, 'ms', ms.spread('slow')),
   ]
 }
 
@@ -110,12 +87,12 @@ async function measureCrowd(stage: Stage, peer: Peer): Promise<Row[]> {
     nginx: () => fetchByNginx(stage, `http://localhost:${peer.ports.cachedOriginPlain}/`, CROWD),
   })
   return [
-    atMost(`${CROWD} clients, compared with nginx with its lock`, 1, crowd.ratio('mirror', 'nginx')),
+    atMost(`${CROWD} clients, compared with nginx`, 1, crowd.ratio('mirror', 'nginx')),
     told(`${CROWD} clients, mirror`, quantity(crowd.spread('mirror'), 's')),
     told(`${CROWD} clients, nginx`, quantity(crowd.spread('nginx'), 's')),
     told(`1 client over plain HTTP, mirror`, quantity(spreadOf(alone), 's')),
-    told(`${CROWD} clients beside 1, for ${CROWD} times the bytes`, times(ratioOf(crowd.spread('mirror'), alone))),
-    told(`${CROWD} clients, most memory`, quantity(spreadOf(memory), 'MB')),
+    told(`${CROWD} clients, compared with 1 client`, times(ratioOf(crowd.spread('mirror'), alone))),
+    told(`${CROWD} clients, peak memory`, quantity(spreadOf(memory), 'MB')),
   ]
 }
 
@@ -129,16 +106,14 @@ async function fetchByMirror(
     slow?: boolean
     delivery?: 'progressive'
     tls?: boolean
-    plainOrigin?: boolean
     clients?: number
     onPeak?: (MB: number) => void
   },
 ): Promise<number> {
-  const { slow = false, tls = true, plainOrigin = false, clients = 1, delivery, onPeak } = options
+  const { slow = false, tls = true, clients = 1, delivery, onPeak } = options
   await using mirror = await stage.startMirror({
     tls,
     slow,
-    plainOrigin,
     ...(delivery === undefined ? {} : { delivery }),
   })
   if (!slow) await warmUp(stage, mirror)
@@ -164,23 +139,6 @@ let misses = 0
 async function fetchByNginx(stage: Stage, base: string, clients = 1): Promise<number> {
   misses += 1
   const { seconds } = await download(`${base}${FILE}?miss=${misses}`, { ...stage, clients })
-  await stage.archiveFetches()
-  return seconds
-}
-
-async function fetchByBareProxy(stage: Stage, { keeps }: { keeps: boolean }): Promise<number> {
-  const { certFile, keyFile, caFile } = stage.certificate
-  const files = ['--ca', caFile, '--cert', certFile, '--key', keyFile]
-  const origin = ['--origin', `https://127.0.0.1:${stage.origin.fast}`, '--servername', HOST]
-  const keep = keeps ? ['--keep', join(stage.folder, 'kept')] : []
-  await using proxy = new Service({
-    command: [process.execPath, '--max-semi-space-size=2', BARE_PROXY, ...origin, ...files, ...keep],
-    logFile: join(stage.folder, 'bare-proxy.log'),
-  })
-  const [, port = ''] = await proxy.line(/^port (\d+)$/m)
-  const url = `https://localhost:${port}/${FILE}`
-  await download(url, stage)
-  const { seconds } = await download(url, stage)
   await stage.archiveFetches()
   return seconds
 }

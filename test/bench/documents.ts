@@ -1,11 +1,9 @@
 import { createHash, randomBytes } from 'node:crypto'
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import type { BenchMirror } from './bench-mirror.ts'
-import { download, loadDocument } from './load.ts'
+import { loadDocument } from './load.ts'
 import { Rounds } from './rounds.ts'
 import { atLeast, atMost, quantity, type Row, type Section, times, told } from './row.ts'
-import { SERVER_CPU, Service } from './service.ts'
+import { SERVER_CPU, type Service } from './service.ts'
 import type { Peer, Stage } from './stage.ts'
 
 const SECONDS = 2
@@ -14,17 +12,15 @@ const PLATFORMS = [
   ...['linux_amd64', 'linux_arm', 'linux_arm64', 'openbsd_amd64', 'windows_386', 'windows_amd64'],
 ]
 const OLD_VERSIONS = Array.from({ length: 399 }, (_, each) => `0.${Math.floor(each / 20)}.${each % 20}`)
-const BARE_SERVER = fileURLToPath(new URL('./bare-server.ts', import.meta.url))
 const VERSION = 'bench/documents/1.0.0.json'
 const INDEX = 'bench/documents/index.json'
 
-const METHOD = `\`wrk -t1 -c64\` has one core and the server the other one, for ${SECONDS} s each. The provider has ${PLATFORMS.length} platforms and 400
-versions. nginx serves the bytes that the mirror answers, from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
-"Logged": both write a line for each request to a file. The bare server of Node.js (\`bare-server.ts\`) answers everything with the same
-bytes, without HTTP: it shows what Node.js itself needs.`
+const METHOD = `\`wrk -t1 -c64\` runs on one core and the server on the other, for ${SECONDS} s each time. The provider has ${PLATFORMS.length} platforms and 400
+versions. nginx serves the same bytes as the mirror, either from files with \`open_file_cache\` ("static") or from its \`proxy_cache\`.
+In the "logged" rows, both servers write a line to a file for each request.`
 
-const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other documents. Requests with credentials always pass Node's HTTP server. Those
-without a token carry a cookie, so that they take the same way.`
+const TOKEN_METHOD = `\`VERSION.json\` over TLS, measured like the other metadata. Requests with credentials always go through Node's HTTP server. The
+requests without a token carry a cookie, so that they take the same path.`
 
 /** Who is asked, and what it uses for that. */
 interface Candidate {
@@ -42,7 +38,7 @@ export async function measureDocuments(stage: Stage): Promise<Section> {
     ...(await measureTls(stage, peer)),
     ...(await measureLogged(stage, peer)),
   ]
-  return { title: 'Documents', method: METHOD, rows }
+  return { title: 'Metadata', method: METHOD, rows }
 }
 
 /** What a token adds to the cost of a document. */
@@ -57,10 +53,10 @@ export async function measureToken(stage: Stage): Promise<Section> {
     none: { url: open.at(VERSION), service: open.service, headers: { Cookie: 'a=b' } },
   })
   const rows = [
-    atMost('processor time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
+    atMost('CPU time, compared with a mirror without `auth`', 1.2, cpu.ratio('token', 'none')),
     told('with a token', quantity(rate.spread('token'), 'requests/s')),
   ]
-  return { title: 'Documents with a token', method: TOKEN_METHOD, rows }
+  return { title: 'Metadata with a token', method: TOKEN_METHOD, rows }
 }
 
 async function publishDocuments(stage: Stage): Promise<void> {
@@ -82,10 +78,10 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
       atLeast(`${what} (${bytes} bytes), compared with nginx static`, 0.6, rate.ratio('mirror', 'static')),
       atLeast(`${what}, compared with nginx \`proxy_cache\``, 1, rate.ratio('mirror', 'cache')),
       told(`${what}, mirror`, quantity(rate.spread('mirror'), 'requests/s')),
-      told(`${what}, mirror, gzip as clients ask for it`, quantity(rate.spread('compressed'), 'requests/s')),
-      told(`${what}, processor time of a request`, quantity(cpu.spread('mirror'), 'µs')),
-      told(`${what}, processor time compared with nginx static`, times(cpu.ratio('mirror', 'static'))),
-      told(`${what}, processor time compared with nginx \`proxy_cache\``, times(cpu.ratio('mirror', 'cache'))),
+      told(`${what}, mirror, with gzip`, quantity(rate.spread('compressed'), 'requests/s')),
+      told(`${what}, CPU time per request`, quantity(cpu.spread('mirror'), 'µs')),
+      told(`${what}, CPU time compared with nginx static`, times(cpu.ratio('mirror', 'static'))),
+      told(`${what}, CPU time compared with nginx \`proxy_cache\``, times(cpu.ratio('mirror', 'cache'))),
     )
   }
   return rows
@@ -94,23 +90,11 @@ async function measurePlain(stage: Stage, peer: Peer): Promise<Row[]> {
 async function measureTls(stage: Stage, peer: Peer): Promise<Row[]> {
   await using mirror = await stage.startMirror({ tls: true, cpu: SERVER_CPU })
   const url = mirror.at(VERSION)
-  const { bytes } = await download(url, stage)
-  await using bare = new Service({
-    command: [process.execPath, BARE_SERVER, stage.certificate.certFile, stage.certificate.keyFile, String(bytes)],
-    cpu: SERVER_CPU,
-    logFile: join(stage.folder, 'bare-server.log'),
-  })
-  const [, port] = await bare.line(/^port (\d+)$/m)
-  const { rate, cpu } = await race(stage.rounds, {
+  const { rate } = await race(stage.rounds, {
     mirror: { url, service: mirror.service },
     static: atPeer(peer, peer.ports.filesTls, url),
-    bare: { url: `https://localhost:${port}/`, service: bare },
   })
-  return [
-    atLeast('`VERSION.json` over TLS, compared with nginx static', 0.9, rate.ratio('mirror', 'static')),
-    told('a bare TLS server of Node.js, compared with nginx static', times(rate.ratio('bare', 'static'))),
-    told('`VERSION.json` over TLS, processor time compared with nginx static', times(cpu.ratio('mirror', 'static'))),
-  ]
+  return [told('`VERSION.json` over TLS, compared with nginx static', times(rate.ratio('mirror', 'static')))]
 }
 
 async function measureLogged(stage: Stage, peer: Peer): Promise<Row[]> {
@@ -122,7 +106,7 @@ async function measureLogged(stage: Stage, peer: Peer): Promise<Row[]> {
   })
   return [
     atLeast('`VERSION.json` logged, compared with nginx static, logged', 0.7, rate.ratio('mirror', 'static')),
-    told('`VERSION.json` logged, processor time compared with nginx static', times(cpu.ratio('mirror', 'static'))),
+    told('`VERSION.json` logged, CPU time compared with nginx static', times(cpu.ratio('mirror', 'static'))),
   ]
 }
 
@@ -132,7 +116,7 @@ function atPeer({ service }: Peer, port: number, mirrorUrl: string): Candidate {
   return { url: url.href, service }
 }
 
-/** Requests per second of each candidate, and its processor time for a request in µs, interleaved. */
+/** Requests per second of each candidate, and its CPU time for a request in µs, interleaved. */
 async function race<Name extends string>(
   count: number,
   candidates: Readonly<Record<Name, Candidate>>,

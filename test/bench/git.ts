@@ -19,10 +19,12 @@ const IDLE = ['chrt', '--idle', '0']
 const NICE = ['nice', '-n', '19']
 const LOAD = { seconds: 3, connections: 8 }
 
-const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, all over TLS. Until the last clone has ended, a probe asks
-for \`VERSION.json\` ${PACE} times a second, without waiting for answers. The git clients run only on idle cores (\`chrt --idle\`), so that the
-wait for the server is measured. With \`nice\` they still take the cores from the mirror and the probe, even if they clone from the origin
-instead. The origin runs on the same cores, at normal priority. "Saturated": \`wrk -t1 -c8\` asks as fast as it can, which keeps both cores busy by itself; the worst three seconds count.`
+const METHOD = `${CLIENTS} clients clone an uncached repository of 1 MB at the same time, over TLS. Until the last clone ends, a probe requests
+\`VERSION.json\` ${PACE} times per second, without waiting for responses. The origin shares the cores, at normal priority.
+
+- The git clients run with \`chrt --idle\`, so that the latency is the server's. With only \`nice\`, they take CPU time from the mirror and the
+  probe, even when they clone from the origin.
+- In the "saturated" rows, \`wrk -t1 -c8\` sends requests as fast as it can, which keeps both cores busy. The worst three seconds are shown.`
 
 /** How a round of clones differs from the one that has a target. */
 interface Clones {
@@ -80,17 +82,17 @@ export async function measureGit(stage: Stage): Promise<Section> {
   }
   const spread = (key: keyof Round) => spreadOf(rounds.map((round) => round[key]))
   return {
-    title: 'Documents beside git clones',
+    title: 'Metadata during git clones',
     method: METHOD,
     rows: [
-      below(`\`VERSION.json\`, 99 of 100, beside ${CLIENTS} clones`, 10, 'ms', spread('idle')),
-      told('the same, clients with `nice`', quantity(spread('nice'), 'ms')),
-      told('the same, if they clone from the origin instead', quantity(spread('elsewhere'), 'ms')),
-      told(`beside ${CLIENTS} clones of ${LARGE_MB} MB`, quantity(spread('large'), 'ms')),
-      told(`beside clones of ${CLIENTS} different repositories`, quantity(spread('distinct'), 'ms')),
-      told(`saturated, beside ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),
-      told('saturated, alone', quantity(spread('alone'), 'ms')),
-      told('fetches at the origin for each repository', String(spread('fetches').max)),
+      below(`\`VERSION.json\`, p99, during ${CLIENTS} clones`, 10, 'ms', spread('idle')),
+      told('with clients that run with `nice`', quantity(spread('nice'), 'ms')),
+      told('with clients that run with `nice` and clone from the origin', quantity(spread('elsewhere'), 'ms')),
+      told(`during ${CLIENTS} clones of ${LARGE_MB} MB`, quantity(spread('large'), 'ms')),
+      told(`during clones of ${CLIENTS} different repositories`, quantity(spread('distinct'), 'ms')),
+      told(`saturated, during ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),
+      told('saturated, without clones', quantity(spread('alone'), 'ms')),
+      told('fetches from the origin per repository', String(spread('fetches').max)),
     ],
   }
 }

@@ -14,9 +14,8 @@ const POLL_MS = 100
 const LIMIT_MS = 60_000
 const LOOP_DELAY = new URL('./loop-delay.ts', import.meta.url).href
 
-const METHOD = `From the last byte of a download until \`VERSION.json\` has the archive's \`h1:\`, for a program of 700 MB in a zip of the size of
-hashicorp/aws, beside \`unzip -p\` piped into \`openssl dgst -sha256\`. The longest block of the event loop in that time is measured inside
-the process.`
+const METHOD = `Time from the last byte of a download until \`VERSION.json\` has the archive's \`h1:\` hash. The provider has 700 MB, like hashicorp/aws.
+The peer is \`unzip -p\` piped into \`openssl dgst -sha256\`. The mirror's process measures how long its event loop is blocked during that time.`
 
 /** How long the hash takes that only the mirror has to compute. */
 export async function measureH1(stage: Stage): Promise<Section> {
@@ -34,7 +33,7 @@ export async function measureH1(stage: Stage): Promise<Section> {
     title: 'h1: of a large provider',
     method: METHOD,
     rows: [
-      atMost('beside `unzip -p | openssl dgst -sha256`', 0.45, seconds.ratio('mirror', 'tools')),
+      atMost('compared with `unzip -p | openssl dgst -sha256`', 0.45, seconds.ratio('mirror', 'tools')),
       told('mirror', quantity(seconds.spread('mirror'), 's')),
       told('`unzip -p | openssl dgst -sha256`', quantity(seconds.spread('tools'), 's')),
       below('longest block of the event loop', 20, 'ms', spreadOf(blocks)),

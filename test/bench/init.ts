@@ -1,73 +1,137 @@
 import { readFileSync } from 'node:fs'
-import { createWorkspace, networkMirrorConfig, type Workspace } from '../e2e/terraform-cli.ts'
+import { mkdir, readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { stringify } from 'yaml'
+import { finish, Laptop, LOCK_FILE } from '../client/laptop.ts'
+import { hostConfig, networkMirrorConfig } from '../e2e/terraform-cli.ts'
 import { waitForH1 } from './bench-mirror.ts'
 import { BIG, publishBig } from './big-provider.ts'
-import { download, run } from './load.ts'
 import { HOST } from './origin-files.ts'
-import { Rounds } from './rounds.ts'
-import { atMost, quantity, type Section, told } from './row.ts'
+import { Rounds, spreadOf } from './rounds.ts'
+import { atLeast, below, quantity, type Section, told } from './row.ts'
 import type { Stage } from './stage.ts'
+import { pathOf } from './tools.ts'
 
-const ROUNDS = 5
+const TERRAMIRROR = [process.execPath, fileURLToPath(new URL('../../dist/terramirror.js', import.meta.url))]
+const INIT = ['terraform', 'init']
+const EXEC = [...TERRAMIRROR, 'exec', '--', ...INIT]
 
-const METHOD = `The real \`terraform init\` without a lock file, of a provider of 700 MB in a zip of the size of hashicorp/aws, from the mirror that has it
-cached, and from nginx with the same documents and archive as files.`
+const METHOD = `The real \`terraform init\` runs in a new directory with a complete lock file. The provider has 700 MB in a zip of about 150 MB, like
+hashicorp/aws.
+
+- The origin is nginx, limited to 50 MB/s.
+- The network mirror has the provider cached, and is reached over loopback. \`exec\` uses the same mirror unless nothing is cached.
+- With nothing cached, \`exec\` starts its built-in mirror, which downloads from the origin.
+- Terragrunt runs with \`--provider-cache\` and downloads from the origin.
+- "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can be faster than that.`
 
 /** What a user waits for. */
 export async function measureInit(stage: Stage): Promise<Section> {
-  const zip = await publishBig(stage)
-  await using peer = await stage.startPeer()
+  await publishBig(stage)
   await using mirror = await stage.startMirror({ tls: true })
-  const nginxUrl = `https://localhost:${peer.ports.filesTls}/providers/`
-  await warmUp(stage, mirror.at(BIG.provider), zip)
-  await using fromMirror = await workspaceAt(`${mirror.url}providers/`, stage)
-  await using fromNginx = await workspaceAt(nginxUrl, stage)
-  await Promise.all([init(fromMirror), init(fromNginx)])
-  const seconds = await Rounds.run(Math.min(stage.rounds, ROUNDS), {
-    mirror: () => init(fromMirror),
-    nginx: () => init(fromNginx),
+  await using laptop = await Laptop.create()
+  const { home, cache } = laptop
+  const { caFile, origin } = stage
+  await laptop.write({
+    'origin.tfrc': hostConfig(HOST, { 'providers.v1': `https://localhost:${origin.slow}/v1/providers/` }),
+    'mirror.tfrc': networkMirrorConfig(`${mirror.url}providers/`),
+    '.config/terramirror/config.yaml': stringify({
+      origins: { [HOST]: { address: `127.0.0.1:${origin.slow}`, caFile } },
+    }),
   })
-  return {
-    title: 'terraform init',
-    method: METHOD,
-    rows: [
-      atMost('compared with nginx static', 1.03, seconds.ratio('mirror', 'nginx')),
-      told('from the mirror', quantity(seconds.spread('mirror'), 's')),
-      told('from nginx', quantity(seconds.spread('nginx'), 's')),
-    ],
+  await mkdir(join(home, 'plugins'))
+  const using = (name: string) => ({ TF_CLI_CONFIG_FILE: join(home, `${name}.tfrc`), SSL_CERT_FILE: caFile })
+  const team = { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: caFile }
+  const files: Record<string, string> = {
+    'main.tf': `terraform {\n  required_providers {\n    big = { source = "${HOST}/${BIG.provider}" }\n  }\n}\n`,
+    'terragrunt.hcl': '',
   }
-}
+  const peaks: number[] = []
 
-/** The mirror holds the archive and all its hashes; the peer has what the mirror says, and the archive. */
-async function warmUp(stage: Stage, base: string, zip: string): Promise<void> {
-  const { version, provider } = BIG
-  await download(`${base}/${version}.json`, stage)
-  await download(`${base}/${version}/linux_amd64/archive.zip`, stage)
-  const document = await waitForH1(`${base}/${version}.json`, stage.caFile)
-  const { url } = (JSON.parse(document) as { archives: { linux_amd64: { url: string } } }).archives.linux_amd64
-  const path = `/providers/${HOST}/${provider}`
-  await stage.copyToPeer(`${path}/index.json`, Buffer.from(await text(`${base}/index.json`, stage)))
-  await stage.copyToPeer(`${path}/${version}.json`, Buffer.from(document))
-  await stage.copyToPeer(`${path}/${url}`, zip)
-}
+  /** Runs in a new directory, unless one is given. */
+  async function time(command: readonly string[], env: Record<string, string>, directory?: string): Promise<number> {
+    const cwd = directory ?? (await laptop.project(files))
+    const startedAt = performance.now()
+    const child = laptop.start(command, { cwd, env })
+    let peak = 0
+    const sampling = setInterval(() => (peak = Math.max(peak, readPeakMB(child.pid))), 100)
+    const { code, stdout, stderr } = await finish(child).finally(() => clearInterval(sampling))
+    const seconds = (performance.now() - startedAt) / 1_000
+    if (code !== 0 || (command === EXEC && !stderr.includes('1 provider prepared'))) throw new Error(stdout + stderr)
+    if (command === EXEC) peaks.push(peak)
+    files[LOCK_FILE] ??= await readFile(join(cwd, LOCK_FILE), 'utf8')
+    if (directory === undefined) await rm(cwd, { recursive: true })
+    return seconds
+  }
 
-function text(url: string, { caFile }: Stage): Promise<string> {
-  return run('curl', ['-sS', '--fail', '--cacert', caFile, url])
-}
+  /** Runs a candidate with a cache directory that is removed afterward. */
+  async function timeCold(directory: string, run: () => Promise<number>): Promise<number> {
+    const seconds = await run()
+    await laptop.terramirror(['local', 'stop'])
+    await rm(directory, { recursive: true })
+    return seconds
+  }
 
-async function workspaceAt(url: string, { caFile }: Stage): Promise<Workspace> {
-  const source = `${HOST}/${BIG.provider}`
-  return createWorkspace({
-    providers: { big: { source, version: BIG.version } },
-    cliConfig: networkMirrorConfig(url),
-    caPem: readFileSync(caFile, 'utf8'),
+  const terragrunt = (directory: string): Promise<number> => {
+    const flags = [
+      '--provider-cache',
+      `--provider-cache-dir=${join(home, directory)}`,
+      `--provider-cache-registry-names=${HOST}`,
+    ]
+    return time([pathOf('terragrunt'), 'run', '--tf-path=terraform', ...flags, '--', 'init'], using('origin'))
+  }
+  const installed = await laptop.project(files)
+  const warm = {
+    installed: () => time(INIT, using('origin'), installed),
+    pluginCache: () => time(INIT, { ...using('mirror'), TF_PLUGIN_CACHE_DIR: join(home, 'plugins') }),
+    terragruntWarm: () => terragrunt('warm'),
+    unpacked: () => time(EXEC, { ...team, TERRAMIRROR_CACHE_DIR: join(home, 'unpacked') }),
+    nothing: () => time([...TERRAMIRROR, 'exec', '--', 'true'], team),
+  }
+  // The first run also writes the lock file.
+  for (const run of Object.values(warm)) await run()
+  await waitForH1(mirror.at(`${BIG.provider}/${BIG.version}.json`), caFile)
+  const seconds = await Rounds.run(stage.rounds, {
+    ...warm,
+    origin: () => time(INIT, using('origin')),
+    mirror: () => time(INIT, using('mirror')),
+    terragruntCold: () => timeCold(join(home, 'cold'), () => terragrunt('cold')),
+    emptyRunner: () => timeCold(cache, () => time(EXEC, team)),
+    cold: () => timeCold(cache, () => time(EXEC, {})),
   })
+  const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
+    told(what, quantity(seconds.spread(name), 's'))
+  const rows = [
+    took('from the origin', 'origin'),
+    took('through the network mirror', 'mirror'),
+    took('with a warm `plugin_cache_dir`', 'pluginCache'),
+    took("Terragrunt's provider cache, empty", 'terragruntCold'),
+    took("Terragrunt's provider cache, warm", 'terragruntWarm'),
+    took('`exec`, nothing cached', 'cold'),
+    took('`exec`, empty runner', 'emptyRunner'),
+    took('`exec`, already unpacked', 'unpacked'),
+    took('already installed (the lower limit)', 'installed'),
+    atLeast('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
+    atLeast(
+      "speedup if already unpacked, over Terragrunt's warm cache",
+      1,
+      seconds.ratio('terragruntWarm', 'unpacked'),
+    ),
+    atLeast('speedup on an empty runner, over the network mirror', 2.5, seconds.ratio('mirror', 'emptyRunner')),
+    atLeast('speedup with nothing cached, over the origin', 2, seconds.ratio('origin', 'cold')),
+    atLeast("speedup with nothing cached, over Terragrunt's empty cache", 1.5, seconds.ratio('terragruntCold', 'cold')),
+    below('peak memory of `exec`', 200, 'MB', spreadOf([Math.max(...peaks)])),
+    below('time of `exec -- true`', 0.3, 's', seconds.spread('nothing')),
+  ]
+  return { title: 'terraform init', method: METHOD, rows }
 }
 
-async function init(workspace: Workspace): Promise<number> {
-  await workspace.reset()
-  const startedAt = performance.now()
-  const { code, output } = await workspace.run(['init'])
-  if (code !== 0) throw new Error(`terraform init failed: ${output}`)
-  return (performance.now() - startedAt) / 1_000
+/** 0 once the process has ended. */
+function readPeakMB(pid: number | undefined): number {
+  try {
+    return Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? 0) / 1024
+  } catch {
+    return 0
+  }
 }

@@ -10,8 +10,8 @@ const REST_MS = 3_000
 const DOWNLOADS = 32
 const ROUNDS = 3
 
-const METHOD = `Resident memory of the process, with the options of \`npm start\`: ${REST_MS / 1_000} s after its start; the most while ${DOWNLOADS} clients download; and the most
-while an archive of 150 MB is fetched, verified and hashed.`
+const METHOD = `Resident memory of the process, with the options of \`npm start\`. The idle figure is taken ${REST_MS / 1_000} s after startup. The other two are
+peaks: while ${DOWNLOADS} clients download, and while an archive of 150 MB is fetched, verified and hashed.`
 
 /** How much memory a mirror takes. */
 export async function measureMemory(stage: Stage): Promise<Section> {
@@ -30,7 +30,7 @@ export async function measureMemory(stage: Stage): Promise<Section> {
   }
   const rows: Row[] = [
     below('idle', 90, 'MB', spreadOf(idle)),
-    below(`${DOWNLOADS} downloads of a stored archive`, 120, 'MB', spreadOf(busy)),
+    below(`${DOWNLOADS} downloads of a cached archive`, 120, 'MB', spreadOf(busy)),
     below('fetching an archive', 140, 'MB', spreadOf(cold)),
   ]
   return { title: 'Memory', method: METHOD, rows }

@@ -16,10 +16,10 @@ const PROVIDERS = ARCHIVES_MB.map((_, index) => `bench/morning${index}`)
 /** Clients give up on a document after this time. */
 const DOCUMENT_SECONDS = 10
 
-const METHOD = `${INITS} \`init\`s start at once, over TLS. Each is a \`curl\` that replays the requests of Terraform for five providers of
-${ARCHIVES_MB.join(', ')} MB: the documents, and each archive on a new connection. Nothing is unpacked. The clients share one core, which can limit
-the rate, and the server has the other one. "Cold" is a new mirror with an empty cache. The origin is nginx on the same machine, without
-the delays and rate limits of a real one.`
+const METHOD = `${INITS} \`init\`s start at once, over TLS. Each is a \`curl\` process that replays Terraform's requests for five providers of
+${ARCHIVES_MB.join(', ')} MB, with a new connection for each archive. Nothing is unpacked. The clients share one core, which can limit
+the rate, and the server has the other core. "Cold" is a new mirror with an empty cache. The origin is nginx on the same machine, without
+the latency and rate limits of a real registry.`
 
 type Candidate = 'cached' | 'nginx' | 'cold' | 'origin'
 
@@ -37,15 +37,18 @@ export async function measureMorning(stage: Stage): Promise<Section> {
     origin: () => mornings.run('origin', toOrigin),
   })
   const rowsOf = (name: Candidate, other: Candidate, otherName: string) => [
-    told(`${name}, \`init\`s`, quantity(rate.spread(name), 'a minute')),
+    told(`${name}, \`init\`s`, quantity(rate.spread(name), 'per minute')),
     told(`${name}, rate compared with ${otherName}`, times(rate.ratio(name, other))),
     told(`${name}, the slowest \`init\``, quantity(mornings.slowest.spread(name), 's')),
     told(`${otherName}, the slowest \`init\``, quantity(mornings.slowest.spread(other), 's')),
-    below(`${name}, the slowest document`, DOCUMENT_SECONDS, 's', mornings.slowestDocument.spread(name)),
-    told(`${name}, processor time for an \`init\``, quantity(mornings.cpuMs.spread(name), 'ms')),
-    told(`${name}, most memory`, quantity(mornings.memory.spread(name), 'MB')),
+    below(`${name}, the slowest metadata request`, DOCUMENT_SECONDS, 's', mornings.slowestDocument.spread(name)),
+    told(`${name}, CPU time per \`init\``, quantity(mornings.cpuMs.spread(name), 'ms')),
+    told(`${name}, peak memory`, quantity(mornings.memory.spread(name), 'MB')),
   ]
-  const rows = [...rowsOf('cached', 'nginx', 'nginx static'), ...rowsOf('cold', 'origin', 'the origin alone')]
+  const rows = [
+    ...rowsOf('cached', 'nginx', 'nginx static'),
+    ...rowsOf('cold', 'origin', 'the origin without a mirror'),
+  ]
   return { title: 'A morning of CI', method: METHOD, rows: [told('archives of one `init`', `${INIT_MB} MB`), ...rows] }
 }
 

@@ -9,9 +9,6 @@ export interface OriginPorts {
   readonly fast: number
   /** https, `SLOW_RATE` for each connection. */
   readonly slow: number
-  /** The same two over http. */
-  readonly fastPlain: number
-  readonly slowPlain: number
   /** http, what the mirror serves, for a caching nginx to fetch. */
   readonly documents: number
 }

@@ -9,38 +9,47 @@ const SUMMARY = `# Performance
 
 <!-- Written by \`npm run bench -- --write\` from test/bench/report.ts: change that, not this page. -->
 
-What to expect, from one small machine with two cores. Clients, origin and mirror shared it, and spoke over loopback. Shown are the median,
-and in brackets the least and the greatest value. Speeds on shared machines differ by a factor of two from hour to hour, so compare
-the ratios: each candidate ran once in every round.
+These figures are from one machine with two cores, which the clients, the origin and the mirror shared over loopback. Each is a median, with the
+lowest and highest value in brackets. Speeds on shared machines vary by a factor of two from hour to hour, so rely on the ratios: each candidate
+ran once in every round.
+`
+
+const INIT = `## terraform init
+
+With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. A faster
+server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. What remains is the client's own hashing, which is several times
+faster on a CPU with SHA extensions.
 `
 
 /** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
 const EXPECTED: readonly (readonly [what: string, section: string, row: string])[] = [
-  ['documents answered by one core', 'Documents', '`VERSION.json`, mirror'],
-  ['the same, compared with nginx with files', 'Documents', '`VERSION.json` ('],
-  ['rate of cached archives over TLS, compared with nginx', 'Archives', '8 clients, compared with nginx'],
-  ['time of a first download at 50 MB/s, beside the origin', 'Uncached archives', 'origin of 50 MB/s, verified'],
+  ['metadata responses from one core', 'Metadata', '`VERSION.json`, mirror'],
+  ['metadata throughput, compared with nginx and static files', 'Metadata', '`VERSION.json` ('],
+  ['throughput of cached archives over TLS, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
+  [
+    'time of a first download at 50 MB/s, compared with a direct download',
+    'Uncached archives',
+    'origin at 50 MB/s, verified',
+  ],
   [
     'time of a first download from a fast origin, compared with nginx',
     'Uncached archives',
     'fast origin, verified, compared',
   ],
-  ['`terraform init` of a provider of 700 MB', 'terraform init', 'from the mirror'],
-  ['start with 100,000 cached packages', 'Start', '100,000 packages, files in memory'],
-  ['memory, idle', 'Memory', 'idle'],
-  ['memory while 32 clients download', 'Memory', '32 downloads'],
+  ['startup with 100,000 cached packages', 'Startup', '100,000 packages, warm'],
+  ['memory when idle', 'Memory', 'idle'],
   ['memory while an archive of 150 MB is fetched', 'Memory', 'fetching an archive'],
   ['memory while 200 clients download', 'Memory with many clients', '200 clients'],
-  ['the same, right after a fetch', 'Memory with many clients', '200 clients, right after'],
-  ['`init`s of five cached providers, 200 at once', 'A morning of CI', 'cached, `init`s'],
-  ['memory for those, if nothing is cached', 'A morning of CI', 'cold, most memory'],
+  ['memory while 200 clients download, right after a fetch', 'Memory with many clients', '200 clients, right after'],
+  ['throughput of 200 concurrent `init`s with five cached providers', 'A morning of CI', 'cached, `init`s'],
+  ['memory during 200 concurrent `init`s with an empty cache', 'A morning of CI', 'cold, peak memory'],
 ]
 
 const AFTER_SUMMARY = `Memory does not grow with the size of archives. Downloads [share their buffers](adr/0020-memory-of-downloads.md), but each connection needs
-some of its own. The figures are with [two settings](operations.md#as-a-service) that \`npm start\`, the image and the offline package make.
+some memory of its own. \`npm start\`, the container image and the offline package apply [two memory settings](operations.md#as-a-service), and
+these figures include them.
 
-[All figures](performance-figures.md), with targets, methods and the machine. \`npm run bench\` measures on yours. With [prefetching](warming.md#prefetching), clients
-seldom wait for a first download.
+[All figures](performance-figures.md) has the methods, the targets and the hardware. Run \`npm run bench\` to measure on your own machine.
 `
 
 const TABLE_HEAD = '| | target | measured | met |\n|---|---|---|---|'
@@ -49,8 +58,8 @@ const FIGURES = `# Performance figures
 
 <!-- Written by \`npm run bench -- --write\`: do not edit. -->
 
-All that [performance](performance.md) sums up. The mirror runs as \`npm start\` starts it; nginx is the origin, and again the peer with
-the same files, certificate and TLS 1.3. A ratio is taken round by round. Targets are for this machine.
+These are the measurements behind the [performance](performance.md) page. The mirror runs with the options of \`npm start\`. One nginx is the
+origin. A second nginx is the peer, with the same files, certificate and TLS 1.3 as the mirror. Each ratio is calculated within one round.
 `
 
 /** The page with what to expect, in Markdown. Leaves out sections that were never measured. @throws Error if one lacks a row */
@@ -59,8 +68,19 @@ export function formatSummary(sections: readonly Section[]): string {
   const rows = EXPECTED.flatMap(([what, title, start]) =>
     titled(title).map((section) => `| ${what} | ${findMeasured(section, start)} |`),
   )
-  const table = ['| | |', '|---|---|', ...rows, ''].join('\n')
-  return [SUMMARY, table, AFTER_SUMMARY, ...titled('A morning of CI').map(formatSizing)].join('\n')
+  const table = (lines: readonly string[]): string => ['| | |', '|---|---|', ...lines, ''].join('\n')
+  const init = titled('terraform init').flatMap((section) => [
+    INIT,
+    table(section.rows.map(({ what, measured }) => `| ${what} | ${measured} |`)),
+  ])
+  return [
+    SUMMARY,
+    ...init,
+    '## The server\n',
+    table(rows),
+    AFTER_SUMMARY,
+    ...titled('A morning of CI').map(formatSizing),
+  ].join('\n')
 }
 
 /** The page with all figures, in Markdown. */
@@ -111,6 +131,7 @@ export function describeMachine(rounds: number): string {
   const [load = ''] = readFileSync('/proc/loadavg', 'utf8').split(' ')
   const facts = [
     `${cpus().length} x ${cpus()[0]?.model.trim()}`,
+    `${/\b(?:sha_ni|sha2)\b/.test(readFileSync('/proc/cpuinfo', 'utf8')) ? 'with' : 'no'} SHA extensions`,
     `${Math.round(totalmem() / 2 ** 30)} GiB`,
     `Linux ${release()}`,
     `Node.js ${process.versions.node}`,
@@ -119,7 +140,7 @@ export function describeMachine(rounds: number): string {
     versionOf('terraform', ['version']),
   ]
   const date = new Date().toISOString().slice(0, 16).replace('T', ' ')
-  return `Run of ${date} UTC, \`--rounds ${rounds}\`; load average at its end ${load}.\n${facts.filter(Boolean).join(' · ')}`
+  return `Run of ${date} UTC, \`--rounds ${rounds}\`; load average at the end: ${load}.\n${facts.filter(Boolean).join(' · ')}`
 }
 
 /** First line of what a program says of itself. Some say it on stderr. */

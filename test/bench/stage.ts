@@ -26,8 +26,6 @@ export interface Peer extends AsyncDisposable {
     readonly cachedSlowOrigin: number
     /** http, the same. */
     readonly cachedOriginPlain: number
-    /** http, a cache in front of the origin over http. */
-    readonly cachedPlainOrigin: number
   }
 }
 
@@ -60,8 +58,8 @@ export async function openStage(rounds: number): Promise<Stage & AsyncDisposable
   const files = await OriginFiles.create(folder)
   const peerRoot = join(folder, 'peer-root')
   await mkdir(peerRoot)
-  const [fast = 0, slow = 0, fastPlain = 0, slowPlain = 0, documents = 0] = await freePorts(5)
-  const origin = { fast, slow, fastPlain, slowPlain, documents }
+  const [fast = 0, slow = 0, documents = 0] = await freePorts(3)
+  const origin = { fast, slow, documents }
   const originLog = join(folder, 'origin.log')
   opened.use(
     await startNginx({
@@ -117,14 +115,14 @@ async function makeCertificate(folder: string): Promise<CertificateFiles> {
 }
 
 function originServers(
-  { fast, slow, fastPlain, slowPlain, documents }: OriginPorts,
+  { fast, slow, documents }: OriginPorts,
   { root, peerRoot, log }: { root: string; peerRoot: string; log: string },
 ): string {
   return `
   log_format target '$request_method $request_uri';
-  server { listen 127.0.0.1:${fast} ssl; listen 127.0.0.1:${fastPlain}; root ${root}; access_log ${log} target;
+  server { listen 127.0.0.1:${fast} ssl; root ${root}; access_log ${log} target;
     default_type application/json; }
-  server { listen 127.0.0.1:${slow} ssl; listen 127.0.0.1:${slowPlain}; root ${root}; access_log ${log} target;
+  server { listen 127.0.0.1:${slow} ssl; root ${root}; access_log ${log} target;
     default_type application/json; location /releases/ { limit_rate ${SLOW_RATE}; output_buffers 2 512k; } }
   server { listen 127.0.0.1:${documents}; root ${peerRoot}; }`
 }
@@ -137,16 +135,8 @@ async function startPeer(options: {
   cpu: string | undefined
 }): Promise<Peer> {
   const { folder, peerRoot, certificate, origin, cpu } = options
-  const [
-    files = 0,
-    filesLogged = 0,
-    filesTls = 0,
-    cached = 0,
-    cachedOrigin = 0,
-    cachedSlowOrigin = 0,
-    plain = 0,
-    allPlain = 0,
-  ] = await freePorts(8)
+  const [files = 0, filesLogged = 0, filesTls = 0, cached = 0, cachedOrigin = 0, cachedSlowOrigin = 0, plain = 0] =
+    await freePorts(7)
   const ports = {
     files,
     filesLogged,
@@ -155,7 +145,6 @@ async function startPeer(options: {
     cachedOrigin,
     cachedSlowOrigin,
     cachedOriginPlain: plain,
-    cachedPlainOrigin: allPlain,
   }
   const cache = (target: string): string => `
     location / {
@@ -181,8 +170,7 @@ async function startPeer(options: {
   server { listen 127.0.0.1:${cached}; ${cache(`http://127.0.0.1:${origin.documents}`)} }
   server { listen 127.0.0.1:${cachedOrigin} ssl; ${cache(fast)} }
   server { listen 127.0.0.1:${cachedSlowOrigin} ssl; ${cache(`https://127.0.0.1:${origin.slow}`)} }
-  server { listen 127.0.0.1:${plain}; ${cache(fast)} }
-  server { listen 127.0.0.1:${allPlain}; ${cache(`http://127.0.0.1:${origin.fastPlain}`)} }`
+  server { listen 127.0.0.1:${plain}; ${cache(fast)} }`
   const port = files
   const service = await startNginx({ folder, certificate, http, port, ...(cpu === undefined ? {} : { cpu }) })
   return { service, ports, [Symbol.asyncDispose]: () => service[Symbol.asyncDispose]() }

@@ -13,8 +13,8 @@ const SIZES = [0, 10_000, 100_000]
 const STARTS = 7
 const COLD_STARTS = 3
 
-const METHOD = `From the start of the process to the line that says that it serves, ${STARTS} starts each. The peer is the same code compiled by \`tsc\` alone,
-without a compile cache. "Cold": nothing of Node.js or the data folder is in the page cache; ${COLD_STARTS} starts.`
+const METHOD = `Time from process start until the mirror prints that it is serving, with ${STARTS} starts for each row. The peer is the same code compiled by \`tsc\`,
+without bundling or a compile cache. The "cold" row has ${COLD_STARTS} starts, each after the page cache is dropped.`
 
 /** How long a start takes. */
 export async function measureStart(stage: Stage): Promise<Section> {
@@ -28,17 +28,17 @@ export async function measureStart(stage: Stage): Promise<Section> {
     const what = `${packages.toLocaleString('en')} packages`
     const times = await Rounds.run(STARTS, { mirror: () => start(), unbundled: () => start(unbundled) })
     if (packages === 0) {
-      rows.push(atMost(`${what}, beside no bundle and no compile cache`, 0.65, times.ratio('mirror', 'unbundled')))
-      rows.push(told(`${what}, no bundle and no compile cache`, quantity(times.spread('unbundled'), 'ms')))
+      rows.push(atMost(`${what}, compared with the unbundled code`, 0.65, times.ratio('mirror', 'unbundled')))
+      rows.push(told(`${what}, unbundled code`, quantity(times.spread('unbundled'), 'ms')))
     }
-    rows.push(told(`${what}, files in memory`, quantity(times.spread('mirror'), 'ms')))
+    rows.push(told(`${what}, warm page cache`, quantity(times.spread('mirror'), 'ms')))
     if (packages === SIZES.at(-1)) rows.push(await measureColdStart(what, start))
   }
-  return { title: 'Start', method: METHOD, rows }
+  return { title: 'Startup', method: METHOD, rows }
 }
 
 async function measureColdStart(what: string, start: () => Promise<number>): Promise<Row> {
-  if (!dropCaches()) return told(`${what}, cold`, 'not measured: only root may have the kernel forget its files')
+  if (!dropCaches()) return told(`${what}, cold`, 'not measured: only root can drop the page cache')
   const cold = await Rounds.run(COLD_STARTS, {
     mirror: () => {
       dropCaches()

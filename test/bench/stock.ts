@@ -25,9 +25,9 @@ const REST_MS = 30_000
 const LIMIT_MS = 300_000
 const STEP_MS = 20
 
-const METHOD = `A data folder with ${PACKAGES.toLocaleString('en')} packages in 20,000 versions. The inventory is complete when the page tells the number of packages; ${STARTS} starts.
-Memory is measured ${REST_MS / 1_000} s later. Pages of the list are made in the process of the benchmark, without HTTP, ${PAGES} times each, always from records that
-were not read before.`
+const METHOD = `The data directory has ${PACKAGES.toLocaleString('en')} packages in 20,000 versions, and the mirror is started ${STARTS} times. The inventory counts as complete when the
+setup page shows the number of packages. Memory is measured ${REST_MS / 1_000} s later. The benchmark's own process lists each kind of page ${PAGES} times, without
+HTTP, and always from records that it has not read before.`
 
 /** How the mirror copes with many packages. */
 export async function measureStock(stage: Stage): Promise<Section> {
@@ -44,9 +44,9 @@ export async function measureStock(stage: Stage): Promise<Section> {
     complete.push(completeMs / 1_000)
   }
   const rows: Row[] = [
-    below('start until the inventory is complete', 5, 's', spreadOf(complete)),
-    told('the same without a snapshot', quantity(spreadOf([rebuilt.completeMs / 1_000]), 's')),
-    below('memory, the most', 300, 'MB', spreadOf(resident)),
+    below('time until the inventory is complete', 5, 's', spreadOf(complete)),
+    told('time to rebuild the inventory without its snapshot', quantity(spreadOf([rebuilt.completeMs / 1_000]), 's')),
+    below('peak memory', 300, 'MB', spreadOf(resident)),
     ...(await measurePages(dataDir)),
   ]
   return { title: 'Many packages', method: METHOD, rows }
@@ -117,7 +117,7 @@ async function measurePages(dataDir: string): Promise<Row[]> {
   return [
     below('a page of 100', 100, 'ms', times.spread('page')),
     below('a page of 500', 100, 'ms', times.spread('large')),
-    below('a page of one type, whatever its namespace', 100, 'ms', times.spread('type')),
+    below('a page of one provider type in any namespace', 100, 'ms', times.spread('type')),
     below('a search', 100, 'ms', times.spread('search')),
     below('a search that finds nothing', 100, 'ms', times.spread('nothing')),
   ]

@@ -10,6 +10,7 @@ const SOURCES = {
   openssl: 'apt-get install openssl',
   unzip: 'apt-get install unzip',
   terraform: 'https://developer.hashicorp.com/terraform/install',
+  terragrunt: 'https://terragrunt.gruntwork.io/docs/getting-started/install/',
 } as const
 
 /** A program that the benchmark drives. */

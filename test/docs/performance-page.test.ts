@@ -12,18 +12,18 @@ test('both pages are what the benchmark writes from their figures', () => {
 })
 
 test('a section that is measured again replaces only itself', () => {
-  const start = { title: 'Start', method: 'Again.', rows: [told('a | b', '1 s')] }
+  const start = { title: 'Startup', method: 'Again.', rows: [told('a | b', '1 s')] }
   const written = parseFigures(formatFigures(replaceSections(sections, [start])))
-  expect(written).toEqual(sections.map((each) => (each.title === 'Start' ? start : each)))
+  expect(written).toEqual(sections.map((each) => (each.title === 'Startup' ? start : each)))
 })
 
 test('the size of a machine follows from a morning of CI', () => {
   const rows = [
     told('archives of one `init`', '50 MB'),
-    told('cached, `init`s', '500 a minute'),
-    told('cached, processor time for an `init`', '100 ms [90..110]'),
-    told('cached, most memory', '150 MB'),
-    told('cold, most memory', '200 MB'),
+    told('cached, `init`s', '500 per minute'),
+    told('cached, CPU time per `init`', '100 ms [90..110]'),
+    told('cached, peak memory', '150 MB'),
+    told('cold, peak memory', '200 MB'),
   ]
   const page = formatSummary(replaceSections(sections, [{ title: 'A morning of CI', method: '', rows }]))
   expect(page).toContain('| 13000 | 2600 | 25 Gbit/s | 7 | 7 x 256 MiB |')
