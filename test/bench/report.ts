@@ -17,8 +17,8 @@ ran once in every round.
 const INIT = `## terraform init
 
 With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. A faster
-server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. What remains is the client's own hashing, which is several times
-faster on a CPU with SHA extensions.
+server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. What remains is the client's own hashing of the unpacked
+provider. On a CPU without SHA extensions, that hashing is slow and limits the speedups. The [method](performance-figures.md#terraform-init) names the CPU.
 `
 
 /** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
