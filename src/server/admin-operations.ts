@@ -140,6 +140,7 @@ function createWarm(parts: OperationsParts): Warm {
     calls,
     defaultOrigin: config.defaultOrigin,
     view,
+    clientView: () => parts.access.views.get(undefined),
     findHiding: async (name, how) => config.policy && (await loadPolicyReview(parts)).findHiding(name, how),
     sources: parts.sources,
     log,

@@ -95,8 +95,24 @@ describe('terramirror policy', () => {
   })
 })
 
-test('warm fetches what the common policy hides, and says so', async () => {
+test('warm fetches what the global policy hides, and says so', async () => {
   await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: HOST })
   expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(/fetch .* it is hidden by policy.providers/)
   expect(await run('warm', 'blue/widget')).toMatch(/1.1.0 linux_amd64: fetched: it is hidden by policy.providers/)
+})
+
+test.each([
+  ['minimumAge', { minimumAge: '3d' }],
+  ['versions', { versions: { '*/red/*': '< 1.1' } }],
+])('warm chooses the version that clients get under policy.%s, unless only a hidden one matches', async (_, policy) => {
+  await mirror.reload({ policy, defaultOrigin: HOST })
+  const output = await run('warm', 'red/widget@~> 1.0')
+  expect(output).toContain('red/widget 1.0.0 linux_amd64')
+  expect(output).not.toContain('1.1.0')
+  expect(await run('warm', 'red/widget@>= 1.1', '--dry-run')).toMatch(/1.1.0 linux_amd64.* it is hidden by policy/)
+})
+
+test('warm chooses the module version that clients get', async () => {
+  await mirror.reload({ policy: { versions: { '*/red/net/aws': '< 1.1' } }, defaultOrigin: HOST })
+  expect(await run('warm', '--module', 'red/net/aws', '--dry-run')).toContain('red/net/aws 1.0.0')
 })

@@ -1,4 +1,5 @@
-import { MirrorError } from '../../errors.ts'
+import { isMirrorError, isNotFound, MirrorError } from '../../errors.ts'
+import type { Answer } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
 import { notCached, type Sources } from '../../mirror/upstreams.ts'
@@ -14,10 +15,18 @@ export interface VersionChoiceParts {
   readonly providers: Pick<Providers, 'listVersions'>
   readonly modules: Pick<Modules, 'listVersions'>
   readonly view: View
+  /** What clients see under the current global policy. */
+  readonly clientView?: () => View | undefined
   readonly sources: Sources
 }
 
-/** Chooses versions as a client of this mirror would, from the same lists. */
+/** Lists the versions that a view shows. */
+type ListVersions = (view: View) => Promise<Answer<readonly Version[]>>
+
+/**
+ * Chooses versions as a client of this mirror would, from the same lists. A version that the global policy hides is chosen
+ * only if no other one matches.
+ */
 export class VersionChoice {
   readonly #parts: VersionChoiceParts
 
@@ -30,26 +39,42 @@ export class VersionChoice {
    * @throws MirrorError `VERSION_NOT_FOUND`, whose message names the newest version; `NOT_CACHED` if sealed; as `Providers.listVersions`
    */
   async provider(address: ProviderAddress, wanted: WantedVersion, signal: AbortSignal): Promise<Version> {
-    const { providers, view } = this.#parts
-    const { value } = await providers.listVersions(view, address, originCall(signal))
-    return this.#newest(formatProviderAddress(address), value, wanted)
+    const list: ListVersions = (view) => this.#parts.providers.listVersions(view, address, originCall(signal))
+    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching)
   }
 
   /** The same for a module. @throws MirrorError likewise; as `Modules.listVersions` */
   async module(address: ModuleAddress, wanted: WantedVersion, signal: AbortSignal): Promise<Version> {
-    const { modules, view } = this.#parts
-    const { value } = await modules.listVersions(view, address, originCall(signal))
-    return this.#newest(formatModuleAddress(address), value, wanted, newestMatchingModule)
+    const list: ListVersions = (view) => this.#parts.modules.listVersions(view, address, originCall(signal))
+    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule)
   }
 
-  #newest(name: string, versions: readonly Version[], wanted: WantedVersion, choose = newestMatching): Version {
+  async #choose(
+    name: string,
+    list: ListVersions,
+    wanted: WantedVersion,
+    choose: typeof newestMatching,
+  ): Promise<Version> {
+    const { value: versions } = await list(this.#parts.view)
     const chosen = choose(versions, wanted.constraint)
-    if (chosen !== undefined) return chosen
+    if (chosen !== undefined) return choose(await this.#listForClients(list), wanted.constraint) ?? chosen
     // Only the origin knows whether such a version exists.
     if (this.#parts.sources.isSealed(name.slice(0, name.indexOf('/')))) throw notCached(`${name} ${wanted.text}`)
     const newest = choose(versions, ANY_VERSION) ?? versions.at(-1)
     const condition = wanted.text === LATEST.text ? 'that is not a pre-release' : `that matches ${wanted.text}`
     const message = `${name} has no version ${condition}${newest === undefined ? '' : `; the newest is ${newest}`}`
     throw new MirrorError('VERSION_NOT_FOUND', message, { address: name, version: wanted.text })
+  }
+
+  /** Empty if no policy is enforced, or if it hides everything. */
+  async #listForClients(list: ListVersions): Promise<readonly Version[]> {
+    const view = this.#parts.clientView?.()
+    if (!view?.filter?.isEnforced) return []
+    try {
+      return (await list(view)).value
+    } catch (error) {
+      if (isNotFound(error) || (isMirrorError(error) && error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED'))) return []
+      throw error
+    }
   }
 }

@@ -35,6 +35,8 @@ export interface WarmParts {
   readonly inventory: Pick<Inventory, 'has' | 'whenComplete'>
   /** Items that it hides are not warmed. */
   readonly view: View
+  /** What clients see under the current global policy. */
+  readonly clientView?: () => View | undefined
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
   readonly sources: Sources
