@@ -19,7 +19,7 @@ export function gitHost() {
       .min(1, { error: 'expected at least one repository, such as acme/*' })
       .meta({
         description:
-          'The repositories that are served. `*` matches any text without a slash, and `**` matches any text. The token in `hosts` makes them readable by every client whose policy allows them.',
+          'The repositories that are served. `*` matches any text without a slash, and `**` matches any text. The mirror fetches with the credentials in `hosts`, so any client can read a matching private repository unless a policy denies it.',
         example: ['acme/*', 'platform/**'],
       }),
     url: z

@@ -10,8 +10,8 @@ const SUMMARY = `# Performance
 <!-- Written by \`npm run bench -- --write\` from test/bench/report.ts: change that, not this page. -->
 
 These figures are from one machine with two cores, which the clients, the origin and the mirror shared over loopback. Each is a median, with the
-lowest and highest value in brackets. Speeds on shared machines vary by a factor of two from hour to hour, so rely on the ratios: each candidate
-ran once in every round.
+lowest and highest value in brackets. Speeds on shared machines vary by a factor of two from hour to hour, so rely on the ratios.
+Each ratio compares two setups that ran in the same round of the benchmark.
 `
 
 const INIT = `## terraform init
