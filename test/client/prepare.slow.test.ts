@@ -272,6 +272,18 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(globSync(join(volume, '*/*/*/*/*/terraform-provider-*'))).toHaveLength(2)
   })
 
+  test.each(['cd link && terraform', 'terraform -chdir=link'])(
+    'installs into a TF_DATA_DIR above a linked directory: %s',
+    async (start) => {
+      await using laptop = await openLaptop()
+      const cwd = await laptop.project({ 'real/root/main.tf': MAIN, [`real/root/${LOCK_FILE}`]: both() })
+      await symlink('real/root', join(cwd, 'link'))
+      const script = `${start.replace('terraform', init[0] ?? '')} init`
+      expect((await laptop.exec(['sh', '-c', script], { cwd, env: { TF_DATA_DIR: '../data' } })).code).toBe(0)
+      expect(globSync(join(cwd, 'real/data/providers/*/*/*/*/*/terraform-provider-*'))).toHaveLength(2)
+    },
+  )
+
   test('uses a cache that was restored from an archive with times in whole seconds', async () => {
     await using laptop = await openLaptop()
     const run = async () => laptop.exec(init, { cwd: await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() }) })

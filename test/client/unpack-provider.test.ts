@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { globSync } from 'node:fs'
-import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { PassThrough, Readable } from 'node:stream'
@@ -29,7 +29,8 @@ afterAll(() => rm(root, { recursive: true, force: true }))
 function zip(entries: readonly Entry[]): Promise<Buffer> {
   const file = new ZipFile()
   for (const { name, content, isStreamed, compress = true, mode = 0o100755 } of entries) {
-    if (isStreamed) file.addReadStream(Readable.from([content]), name, { compress, mode })
+    if (name.endsWith('/')) file.addEmptyDirectory(name)
+    else if (isStreamed) file.addReadStream(Readable.from([content]), name, { compress, mode })
     else file.addBuffer(content, name, { compress, mode })
   }
   file.end()
@@ -85,7 +86,16 @@ describe('unpacking a provider while it arrives', () => {
   const file = { name: 'a/program', content: Buffer.alloc(1_000, 'x') }
   const patch = (bytes: Buffer, from: string, to: string) =>
     Buffer.from(bytes.toString('latin1').replaceAll(from, to), 'latin1')
+
+  test('ignores Unix modes in a zip from another system, as clients do', async () => {
+    const { work, manifest } = await unpack(patch(await zip([file]), 'PK\x01\x02\x3f\x03', 'PK\x01\x02\x3f\x00'))
+    await manifest
+    expect((await stat(join(work, 'files', file.name))).mode & 0o111).toBe(0)
+  })
+
   test.each([
+    ['has an empty directory', async () => unpack(await zip([file, { ...file, name: 'b/' }])), 'empty directory'],
+    ['has an unreadable file', async () => unpack(await zip([{ ...file, mode: 0o100000 }])), 'read permission'],
     ['has another checksum', async () => unpack(await zip([file]), { digest: '0'.repeat(64) }), 'does not match'],
     [
       'leaves its directory',

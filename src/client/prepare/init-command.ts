@@ -1,4 +1,5 @@
-import { basename, resolve } from 'node:path'
+import { realpathSync } from 'node:fs'
+import { basename, normalize, resolve } from 'node:path'
 import type { Client } from '../../protocol/client-configuration.ts'
 
 /** A call of `terraform init` or `tofu init`. */
@@ -6,10 +7,12 @@ export interface InitCommand {
   /** The program and all its arguments. */
   readonly words: readonly string[]
   readonly client: Client
-  /** The root module, after `-chdir`. Absolute. */
+  /** The root module, after `-chdir`. Absolute, and without symbolic links. */
   readonly directory: string
   /** `.terraform`, or what `TF_DATA_DIR` names. Absolute. */
   readonly dataDirectory: string
+  /** True if `TF_DATA_DIR` starts with `..` and `PWD` has a symbolic link. Clients then resolve it in two different ways. */
+  readonly isDataDirectoryAmbiguous: boolean
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
   /** False with an option that changes where providers come from, or that is not known here. */
@@ -37,14 +40,26 @@ export function parseInitCommand(words: readonly string[], env = process.env): I
     const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(word) ?? []
     if (name !== undefined) options.set(name, value ?? (name === 'lockfile' ? (all[index + 1] ?? '') : 'true'))
   }
-  const directory = resolve(chdir ?? '.')
+  const directory = resolveLinks(chdir ?? '.')
+  const data = normalize(env.TF_DATA_DIR || '.terraform')
+  const shellDirectory = resolve(env.PWD ?? '.')
   return {
     words,
     client,
     directory,
-    dataDirectory: resolve(directory, env.TF_DATA_DIR || '.terraform'),
+    dataDirectory: resolve(directory, data),
+    isDataDirectoryAmbiguous: data.startsWith('..') && resolveLinks(shellDirectory) !== shellDirectory,
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),
+  }
+}
+
+function resolveLinks(path: string): string {
+  try {
+    return realpathSync.native(path)
+  } catch {
+    // The client reports a directory that is missing.
+    return resolve(path)
   }
 }

@@ -26,6 +26,7 @@ export class ProviderSources {
   findObstacle(env: NodeJS.ProcessEnv): string | undefined {
     const { pluginCache, installations, faults } = this.#settings
     if (!this.#init.isOrdinary) return 'init has an option that may change where providers come from'
+    if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
     if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
     if (faults.length > 0 || installations.length > 1) return 'the CLI configuration has errors'
     if (installations.some(({ overrides }) => overrides.size > 0)) return 'the CLI configuration has dev_overrides'

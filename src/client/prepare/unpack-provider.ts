@@ -10,6 +10,8 @@ import type { Manifest } from './provider-store.ts'
 const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
 /** The store notices damage by a changed time. This one survives the archives of CI caches, which drop fractions of a second. */
 const MODIFIED = new Date('2000-01-01T00:00:00Z')
+/** Unix and macOS. Clients ignore the modes in a zip that was made on another system. */
+const SYSTEMS_WITH_MODES = [3, 19]
 
 /**
  * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` as read-only files.
@@ -27,13 +29,17 @@ export async function unpackProvider(
   const zip = await openPromise(path, { decodeStrings: false })
   const files: Manifest['files'] = []
   const contents = new Map<string, { sha256: string }>()
-  let hasDirectoryEntries = false
+  const directories: string[] = []
   try {
     for await (const entry of zip.eachEntry()) {
       const name = entry.fileNameRaw.toString('latin1')
       if (!PLAIN_NAME.test(name.replace(/\/$/, ''))) throw new Error(`it has a file named ${JSON.stringify(name)}`)
-      hasDirectoryEntries ||= name.endsWith('/')
-      if (name.endsWith('/')) continue
+      if (name.endsWith('/')) {
+        directories.push(name)
+        continue
+      }
+      const mode = SYSTEMS_WITH_MODES.includes(entry.versionMadeBy >>> 8) ? entry.externalFileAttributes >>> 16 : 0o666
+      if ((mode & 0o400) === 0) throw new Error(`${name} has no read permission`)
       const found = await arriving.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
       const isAsListed =
         found.method === entry.compressionMethod &&
@@ -46,7 +52,7 @@ export async function unpackProvider(
       // On a file system that ignores case, two names can be one file.
       if (await stat(target).catch(() => undefined)) throw new Error(`${name} is in it twice`)
       await rename(found.file, target)
-      await chmod(target, 0o444 | ((entry.externalFileAttributes >>> 16) & 0o111))
+      await chmod(target, 0o444 | (mode & 0o111))
       await utimes(target, MODIFIED, MODIFIED)
       files.push({ name, size: found.size, sha256: found.sha256, mtimeMs: (await stat(target)).mtimeMs })
       contents.set(name, found)
@@ -54,5 +60,7 @@ export async function unpackProvider(
   } finally {
     zip.close()
   }
-  return { h1: hash1([...contents.keys()], contents), hasDirectoryEntries, files }
+  const empty = directories.find((directory) => !files.some(({ name }) => name.startsWith(directory)))
+  if (empty !== undefined) throw new Error(`it has the empty directory ${empty}`)
+  return { h1: hash1([...contents.keys()], contents), hasDirectoryEntries: directories.length > 0, files }
 }
