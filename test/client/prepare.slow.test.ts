@@ -316,6 +316,24 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).toBe(changed)
   })
 
+  test('two runs in one directory take turns at adding hashes to the lock file', async () => {
+    await using laptop = await openLaptop()
+    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both(foreign) })
+    const client = join(laptop.home, init[0] ?? '')
+    // Both have read the lock file when they ask for the version. A client that overlaps with the other one fails.
+    const script = `#!/bin/sh
+      if [ "$1" = version ]; then
+        touch ready.$$
+        until [ "$(ls ready.* | wc -l)" -eq 2 ]; do sleep 0.05; done
+        exec "${first?.program}" "$@"
+      fi
+      mkdir running && "${first?.program}" "$@" && rmdir running`
+    await writeFile(client, script, { mode: 0o755 })
+    const runs = await Promise.all([1, 2].map(() => laptop.exec([client, 'init'], { cwd })))
+    expect(runs.map(({ code }) => code)).toEqual([0, 0])
+    expect((await readFile(join(cwd, LOCK_FILE), 'utf8')).match(/"h1:/g)).toHaveLength(4)
+  })
+
   test('prepares once below another exec, and with a relative TMPDIR', async () => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })

@@ -1,6 +1,19 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { constants, createReadStream } from 'node:fs'
-import { chmod, copyFile, link, mkdir, readdir, readFile, rename, rm, stat, utimes, writeFile } from 'node:fs/promises'
+import {
+  chmod,
+  copyFile,
+  link,
+  mkdir,
+  readdir,
+  readFile,
+  rename,
+  rm,
+  rmdir,
+  stat,
+  utimes,
+  writeFile,
+} from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { unlessMissing } from '../../store/disk/storage-error.ts'
@@ -23,6 +36,7 @@ export type Manifest = z.infer<typeof Manifest>
  *     providers/DIGEST/files/         read-only files
  *     providers/DIGEST/manifest.json  its modification time is the last use
  *     work/DIGEST/                    a download, with its lock
+ *     work/root-HASH/                 the lock of a root module
  */
 export class ProviderStore {
   readonly #cache: string
@@ -70,6 +84,12 @@ export class ProviderStore {
     } finally {
       await rm(work, { recursive: true, force: true })
     }
+  }
+
+  /** Waits until no other process has the lock of this root module, and takes it. The caller disposes of the result. */
+  async lockRootModule(directory: string, signal: AbortSignal): Promise<AsyncDisposable> {
+    const work = join(this.#cache, 'work', `root-${createHash('sha256').update(directory).digest('hex')}`)
+    return await lockDirectory(work, signal)
   }
 
   /** Gives `target` its own names for the files, so that they outlive the entry: clones, else hard links, else copies. */
@@ -140,6 +160,7 @@ export class ProviderStore {
     for (const name of await unlessMissing(readdir(join(this.#cache, 'work')), [])) {
       const work = join(this.#cache, 'work', name)
       if (name.startsWith('removed-')) await rm(work, { recursive: true, force: true })
+      else if (name.startsWith('root-')) await rmdir(work).catch(() => undefined)
       else if (await unlessMissing(stat(join(work, 'unpacking')), undefined)) {
         await using lock = await lockDirectory(work, AbortSignal.abort()).catch(() => undefined)
         if (lock !== undefined) await rm(join(work, 'unpacking'), { recursive: true, force: true })

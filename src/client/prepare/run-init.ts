@@ -123,6 +123,13 @@ async function createOffer(init: InitCommand, parts: InitParts, skipped: string[
   const offered = providers.filter(({ isInstalled }) => !isInstalled)
 
   await using undo = new AsyncDisposableStack()
+  const incomplete = offered.filter(({ missingHashes }) => missingHashes.length > 0)
+  if (incomplete.length > 0) {
+    // If another `init` installed the providers first, our client would not adopt the hashes, and we would take them back.
+    undo.use(await store.lockRootModule(init.directory, common.signal))
+    const additions = new Map(incomplete.map(({ entry, missingHashes }) => [entry, missingHashes]))
+    undo.use(await offerHashes({ file, text }, additions))
+  }
   const config = join(session.directory, `${randomUUID()}.tfrc`)
   if (offered.length > 0) {
     undo.defer(() => settleStaging(init.dataDirectory))
@@ -133,9 +140,6 @@ async function createOffer(init: InitCommand, parts: InitParts, skipped: string[
       const outdated = findInstalled(entry)
       if (outdated !== undefined) await rm(outdated.path, { recursive: true })
     }
-    const incomplete = offered.filter(({ missingHashes }) => missingHashes.length > 0)
-    const additions = new Map(incomplete.map(({ entry, missingHashes }) => [entry, missingHashes]))
-    if (additions.size > 0) undo.use(await offerHashes({ file, text }, additions))
   }
   const opened = undo.move()
   const offerEnv = offered.length > 0 ? { ...withoutAutomaticCache(env), TF_CLI_CONFIG_FILE: config } : env
