@@ -55,13 +55,10 @@ function login() {
       .array(z.string().min(1))
       .prefault(['openid', 'profile', 'email', 'offline_access'])
       .describe('The scopes that clients request.'),
-    parameters: z
-      .record(z.string(), z.string())
-      .prefault({})
-      .meta({
-        kind: 'map of text',
-        description: 'Additional parameters of the authorization request, such as `audience`, `resource` or `prompt`.',
-      }),
+    parameters: z.record(z.string(), z.string()).prefault({}).meta({
+      kind: 'map of text',
+      description: 'Additional parameters of the authorization request, such as `audience`, `resource` or `prompt`.',
+    }),
     ports: z
       .tuple([port, port])
       .refine(([first, last]) => first <= last, { error: 'expected [FIRST, LAST], the lower port first' })
