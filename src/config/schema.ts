@@ -235,7 +235,7 @@ export function createSections(folder: string) {
     policies: entry(z.record(tokenName(), entry(policyRules())))
       .prefault({})
       .describe(
-        'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both policies allow it. A named policy denies by default: add `providers: {}`, `modules: {}` or `git: {}` to allow that type.',
+        'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}` or `git: {}` to allow that type.',
       ),
     admin: admin(path),
     verify: section({

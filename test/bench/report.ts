@@ -17,7 +17,7 @@ Each ratio compares two setups that ran in the same round of the benchmark.
 const INIT = `## terraform init
 
 With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. A faster
-server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. What remains is the client's own hashing of the unpacked
+server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. Even with \`exec\`, the client still hashes the unpacked
 provider. On a CPU without SHA extensions, that hashing is slow and limits the speedups. The [method](performance-figures.md#terraform-init) names the CPU.
 `
 
