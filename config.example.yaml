@@ -98,7 +98,7 @@ upstream:
   idleTimeout: 60s # how long to wait for a response, or for more of its data
   minRate: 1kB # a download slower than this, per second, is aborted and resumed; 0B for no limit
   retries: 3 # how many times a failed request is retried
-  concurrency: 32 # concurrent requests per origin
+  concurrency: 32 # connections to each host of an origin, counted separately for metadata and archives
   #proxy: http://user:password@proxy.example:3128 # or off; default: the variables HTTPS_PROXY, HTTP_PROXY and NO_PROXY
   #noProxy: localhost,.acme.example,10.0.0.0/8 # hosts, domains and networks that bypass the proxy
   #caFile: ./corporate-ca.pem # trusted in addition to the public roots, for all origins (TLS-inspecting proxies)

@@ -46,11 +46,18 @@ export function auth(path: Path) {
 function login() {
   const port = wholeNumber(1024, 65_534)
   return z.strictObject({
-    identity: tokenName().meta({ description: 'The entry of `identities` that accepts the tokens.', example: 'staff' }),
+    identity: tokenName().meta({
+      description: 'The name of the entry in `auth.identities` that verifies the tokens of people who sign in.',
+      example: 'staff',
+    }),
     clientId: z
       .string({ error: 'expected the ID of a public client at the provider, in quotes' })
       .min(1)
-      .meta({ description: 'The ID of a public client at the provider.', example: 'terramirror' }),
+      .meta({
+        description:
+          'The client ID that you registered with your OIDC provider. It must be a public client, which has no secret.',
+        example: 'terramirror',
+      }),
     scopes: z
       .array(z.string().min(1))
       .prefault(['openid', 'profile', 'email', 'offline_access'])

@@ -132,7 +132,7 @@ export function createSections(folder: string) {
         .prefault([])
         .meta({
           description:
-            'Reverse proxies whose `X-Forwarded-For` and `X-Forwarded-Host`, or else `Forwarded`, are trusted.',
+            'The addresses of your reverse proxies. The mirror trusts their `X-Forwarded-For` and `X-Forwarded-Host` headers. If either header is missing, it reads `Forwarded` instead.',
           example: ['10.0.0.0/8'],
         }),
     }).describe('Where clients connect.'),
@@ -329,7 +329,9 @@ function upstream(path: Path) {
       ),
     concurrency: wholeNumber(1, 10_000)
       .prefault(32)
-      .describe('The maximum number of concurrent requests to one origin.'),
+      .describe(
+        'The maximum number of connections to each host of an origin. The limit applies separately to metadata and to archives.',
+      ),
     proxy: proxy().exactOptional().meta({
       description:
         'An http, https or socks5 proxy, or `off`. Default: the environment variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.',
