@@ -39,7 +39,8 @@ mode: online # online, or sealed for air-gapped networks: fetches nothing; serve
 # otherwise registry.terraform.io.
 #defaultOrigin: registry.acme.example
 
-# The registries whose providers are served, by host[:port] as clients write it, or *.domain for every host below it.
+# The registries that the mirror serves. Write each as host[:port], as it appears in source addresses.
+# *.domain matches all subdomains.
 # Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the
 # public ones that you want to keep. In-house origins do not replace the default.
 origins:

@@ -283,7 +283,7 @@ function originsSchema(path: Path) {
     })
     .prefault({ [DEFAULT_ORIGIN]: {}, [OPENTOFU_REGISTRY]: {} })
     .describe(
-      'The registries that are served, by `host[:port]` as clients write it, or `*.domain` for every host below it. Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the public ones that you want to keep. If you list only in-house origins, both public registries stay available.',
+      'The registries that the mirror serves. Write each as `host[:port]`, as it appears in source addresses. `*.domain` matches all subdomains. Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the public ones that you want to keep. If you list only in-house origins, both public registries stay available.',
     )
 }
 

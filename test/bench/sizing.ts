@@ -22,7 +22,8 @@ export function formatSizing(morning: Section): string {
   return `## Sizing
 
 This table is calculated from the CPU time and memory of [a morning of CI](performance-figures.md#a-morning-of-ci), with the network and the cores
-${LOAD * 100}% busy. Each runner downloads ${initMB} MB every ${MINUTES_PER_JOB} minutes. With larger providers, such as hashicorp/aws with 150 MB, reduce the runners in proportion.
+${LOAD * 100}% busy. Each runner downloads ${initMB} MB every ${MINUTES_PER_JOB} minutes. If your runners download twice as much, the same machine serves half as many runners.
+For comparison, hashicorp/aws alone is 150 MB.
 
 | runners | \`init\`s per minute | network | cores | memory |
 |---|---|---|---|---|
@@ -30,6 +31,7 @@ ${rows.join('\n')}
 
 One process can use only one core for TLS. To use more cores, add [replicas](fleet.md) or a reverse proxy that terminates TLS. The memory is for
 200 concurrent \`init\`s in each process. Add room for the kernel's socket buffers, and for the most used archives in the page cache.
+To handle peaks of git and admin requests too, [allow 1 GiB](limits.md#memory) for each process.
 
 **A sidecar** for one runner needs about ${Math.round(figure('cached, CPU time'))} ms of CPU time for each cached \`init\`, so a request of 100m and 256 MiB is enough. The manifests
 set the limit at 1 GiB, because git and module unpacking need more memory for large repositories. See also [disk](operations.md#disk).
