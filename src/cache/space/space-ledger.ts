@@ -210,6 +210,7 @@ export class SpaceLedger implements ReservationLedger {
   #grant(request: SpaceRequest): void {
     this.#progressAt = performance.now()
     this.#queue.remove(request)
+    this.#queue.forgetFreed()
     request.reservation.add(request.bytes)
     request.resolve()
   }

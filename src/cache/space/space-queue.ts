@@ -38,6 +38,11 @@ export class SpaceQueue {
     if (place !== -1) this.#requests.splice(place, 1)
   }
 
+  /** Call this when another request gets space, because it may take the bytes that were evicted for these. */
+  forgetFreed(): void {
+    for (const request of this.#requests) request.freed = 0
+  }
+
   /** Removes and rejects all requests that match. Calls `onRefused` for each. */
   refuse(reason: unknown, matches: (request: SpaceRequest) => boolean = () => true, onRefused?: () => void): void {
     for (const request of this.#requests.filter(matches)) {

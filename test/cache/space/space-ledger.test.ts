@@ -1,6 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Eviction } from '../../../src/cache/space/eviction-sources.ts'
 import { SpaceLedger } from '../../../src/cache/space/space-ledger.ts'
+import { archiveLimits } from '../../../src/cache/space/space-limits.ts'
 import type { SpaceReservation } from '../../../src/cache/space/space-reservation.ts'
 import { MirrorError } from '../../../src/errors.ts'
 import { failureOf, settle } from '../../mirror/parts-fixture.ts'
@@ -399,5 +400,30 @@ describe('minFree', () => {
       onFailure: () => undefined,
     })
     expect(await failureOf(broken.reserve())).toMatchObject({ code: 'STORAGE_FAILED' })
+  })
+})
+
+describe('space that was evicted for a request', () => {
+  it('is not granted to it if an older reservation has taken that space meanwhile', async () => {
+    const step = MB / 4
+    const disk = new FakeDisk({ maxSize: 4 * MB })
+    const older = [await disk.ledger.reserve(), await disk.ledger.reserve()]
+    const { maxSize: limit = 0 } = archiveLimits(disk.ledger.limits)
+    disk.store(limit - 2 * step)
+    await settle()
+    const eviction = Promise.withResolvers<void>()
+    disk.ledger.evictBy(async ({ urgent }) => {
+      if (!urgent || disk.used < limit - 2 * step) return NOTHING
+      await eviction.promise
+      disk.store(-step)
+      return { ...NOTHING, freed: step }
+    })
+    const young = watched(disk.ledger.reserve())
+    await settle()
+    // One takes the evicted space, and the other becomes the one reservation that may exceed the limit.
+    const growing = older.map((reservation) => watched(reservation.cover(2 * step)))
+    eviction.resolve()
+    await settle()
+    expect([...growing, young].map(({ state }) => state)).toEqual(['granted', 'granted', 'waits'])
   })
 })
