@@ -31,7 +31,6 @@ const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 const LONG = [
   'test/fleet/seaweedfs.test.ts',
   'test/fleet/minio.test.ts',
-  'test/fleet/memory.test.ts',
   'test/chaos/chaos.test.ts',
   'test/registry-data/providers.test.ts',
   'test/packaging/install.test.ts',

@@ -1,3 +1,5 @@
+import { describe } from 'vitest'
 import { describeFleet } from './fleet.suite.ts'
 
-describeFleet('memory')
+// CI runs the same suite on two real servers, and has no time for a third run.
+describe.runIf(process.env.HEAVY !== undefined)('in npm run test:large', () => describeFleet('memory'))
