@@ -50,14 +50,11 @@ function login() {
       description: 'The name of the entry in `auth.identities` that verifies the tokens of people who sign in.',
       example: 'staff',
     }),
-    clientId: z
-      .string({ error: 'expected the ID of a public client at the provider, in quotes' })
-      .min(1)
-      .meta({
-        description:
-          'The client ID that you registered with your OIDC provider. It must be a public client, which has no secret.',
-        example: 'terramirror',
-      }),
+    clientId: z.string({ error: 'expected the ID of a public client at the provider, in quotes' }).min(1).meta({
+      description:
+        'The client ID that you registered with your OIDC provider. It must be a public client, which has no secret.',
+      example: 'terramirror',
+    }),
     scopes: z
       .array(z.string().min(1))
       .prefault(['openid', 'profile', 'email', 'offline_access'])
