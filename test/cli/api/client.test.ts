@@ -91,7 +91,8 @@ describe('the certificate', () => {
   })
 
   test('of nobody that is trusted is refused, with what to do', async () => {
-    const { code, stderr } = await run(open())
+    // Not the default, where `npm start` leaves a CA in the clone.
+    const { code, stderr } = await run([...open(), '--set', 'stateDir=/nonexistent'])
     expect(code).toBe(1)
     expect(stderr).toMatch(
       /certificate of https:\/\/localhost:\d+\/ is not trusted \(.*\); trusted CAs: the public roots/,
