@@ -22,7 +22,8 @@ import { checkRecords, type RecordTrouble } from './record-check.ts'
 import type { Restoration } from './restoration.ts'
 
 /** Names of the steps that a verification of everything has besides the items. */
-const ORPHANS = 'files without a record'
+// Scripts and the journals of running jobs identify this job item by its name.
+const ORPHANS = 'files that no record names'
 const RECORDS = 'records'
 /** A younger file without a record may be about to get one, or an operator may be copying files. */
 const ORPHAN_AGE_MS = 3_600_000

@@ -104,7 +104,7 @@ describe('verifying', () => {
   it('hashes everything that is cached, evidence included, and reports nothing if all is intact', async () => {
     const { run, observed, digests: _, ...maintenance } = { digests: 0, ...(await filled()) }
     expect(await run(everythingAtAll)).toEqual({
-      ...{ [WIDGET]: done, [NET]: done, records: done, 'files without a record': done },
+      ...{ [WIDGET]: done, [NET]: done, records: done, 'files that no record names': done },
     })
     const stored = await Array.fromAsync(folder.blobs.list())
     expect(observed).toEqual([...stored.map(() => 'good'), 'ended 0 0'])
@@ -203,7 +203,7 @@ describe('verifying', () => {
     expect([upstream.asked, await readdir(join(dataDir, 'quarantine'))]).toEqual([[], [first]])
     expect(await folder.blobs.stat(digest)).toBeDefined()
     expect(await folder.records.get(['hashes', digest])).toBeDefined()
-    expect(result['files without a record']).toMatchObject({ reason: '1 files (6 bytes) had no record' })
+    expect(result['files that no record names']).toMatchObject({ reason: '1 files (6 bytes) had no record' })
   })
 
   it('removes files without a record, unless they are young or in use', async () => {
@@ -216,7 +216,7 @@ describe('verifying', () => {
     using _lease = await leases.lease(read)
     using _claim = await inventory.pending.keep([claimed])
     const result = await run(everythingAtAll)
-    expect(result['files without a record']).toEqual({
+    expect(result['files that no record names']).toEqual({
       ...{ outcome: 'done', reason: '1 files (3 bytes) had no record and were removed' },
     })
     const left = await Promise.all([old, young, read, claimed].map((digest) => folder.blobs.stat(digest)))
