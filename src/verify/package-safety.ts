@@ -76,8 +76,11 @@ function findUnsafeEntry(entry: Entry, name: string): string | undefined {
   return undefined
 }
 
-/** The upper half of the external attributes is the Unix mode, where Unix or macOS made the entry. */
-function isSpecialFile({ versionMadeBy, externalFileAttributes }: Entry): boolean {
-  const type = (externalFileAttributes >>> 16) & FILE_TYPE
-  return MADE_ON_UNIX.includes(versionMadeBy >> 8) && ![0, REGULAR, DIRECTORY].includes(type)
+function isSpecialFile(entry: Entry): boolean {
+  return ![0, REGULAR, DIRECTORY].includes((findUnixMode(entry) ?? 0) & FILE_TYPE)
+}
+
+/** Undefined unless Unix or macOS made the entry. Clients ignore the modes of other systems. */
+export function findUnixMode({ versionMadeBy, externalFileAttributes }: Entry): number | undefined {
+  return MADE_ON_UNIX.includes(versionMadeBy >> 8) ? externalFileAttributes >>> 16 : undefined
 }

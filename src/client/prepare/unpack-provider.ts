@@ -2,7 +2,7 @@ import { chmod, mkdir, rename, stat, utimes } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { openPromise } from 'yauzl'
 import { hash1 } from '../../verify/package-h1.ts'
-import { findUnsafety } from '../../verify/package-safety.ts'
+import { findUnixMode, findUnsafety } from '../../verify/package-safety.ts'
 import { ArrivingZip } from './arriving-zip.ts'
 import type { Manifest } from './provider-store.ts'
 
@@ -10,8 +10,6 @@ import type { Manifest } from './provider-store.ts'
 const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
 /** The store notices damage by a changed time. This one survives the archives of CI caches, which drop fractions of a second. */
 const MODIFIED = new Date('2000-01-01T00:00:00Z')
-/** Unix and macOS. Clients ignore the modes in a zip that was made on another system. */
-const SYSTEMS_WITH_MODES = [3, 19]
 
 /**
  * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` as read-only files.
@@ -38,7 +36,7 @@ export async function unpackProvider(
         directories.push(name)
         continue
       }
-      const mode = SYSTEMS_WITH_MODES.includes(entry.versionMadeBy >>> 8) ? entry.externalFileAttributes >>> 16 : 0o666
+      const mode = findUnixMode(entry) ?? 0o666
       if ((mode & 0o400) === 0) throw new Error(`${name} has no read permission`)
       const found = await arriving.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
       const isAsListed =
