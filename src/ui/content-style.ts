@@ -76,12 +76,12 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .contents { columns: 16rem }
 
 /* Things to do, steps, plots */
-.todo { list-style: none; margin: 0 0 2.25rem; padding: 0 1.25rem; border: 1px solid var(--line); border-radius: 10px; background: var(--raised) }
-.todo li { display: flex; flex-wrap: wrap; align-items: center; gap: .75rem 0; padding: 1rem 0 }
-.todo li + li { border-top: 1px solid var(--line) }
-.todo .square { align-self: start }
-.todo div { flex: 1 1 14rem; min-width: 0; margin-right: 1rem; overflow-wrap: anywhere }
-.todo p { margin: 0; color: var(--soft) }
+.concerns { list-style: none; margin: 0 0 2.25rem; padding: 0 1.25rem; border: 1px solid var(--line); border-radius: 10px; background: var(--raised) }
+.concerns li { display: flex; flex-wrap: wrap; align-items: center; gap: .75rem 0; padding: 1rem 0 }
+.concerns li + li { border-top: 1px solid var(--line) }
+.concerns .square { align-self: start }
+.concerns div { flex: 1 1 14rem; min-width: 0; margin-right: 1rem; overflow-wrap: anywhere }
+.concerns p { margin: 0; color: var(--soft) }
 .steps { list-style: none; margin: 0; padding: 0 }
 .steps li { display: flex; gap: 1rem; position: relative; padding-bottom: 1.5rem }
 .steps li:not(:last-child)::before { content: ""; position: absolute; left: calc(.75rem - .5px); top: 1.9rem; bottom: .4rem; border-left: 1px solid var(--line) }

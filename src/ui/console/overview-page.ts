@@ -71,7 +71,7 @@ function tooSlow(part: string): MirrorError {
 
 function concernList(concerns: readonly Concern[]): Markup {
   const more = concerns.length - MAX_CONCERNS
-  return html`<ul class="todo">${concerns
+  return html`<ul class="concerns">${concerns
     .slice(0, MAX_CONCERNS)
     .map(
       ({ severity, title, text, link }) =>
