@@ -21,8 +21,7 @@ import { HashingPace } from './hashing-pace.ts'
 import { checkRecords, type RecordTrouble } from './record-check.ts'
 import type { Restoration } from './restoration.ts'
 
-/** Names of the steps that a verification of everything has besides the items. */
-// Scripts and the journals of running jobs identify this job item by its name.
+/** The extra items of a full verification. Scripts and job journals identify them by these names, so they must not change. */
 const ORPHANS = 'files that no record names'
 const RECORDS = 'records'
 /** A younger file without a record may be about to get one, or an operator may be copying files. */
