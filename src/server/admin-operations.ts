@@ -27,7 +27,10 @@ export interface RunningOperations extends Operations {
   readonly activity: Activity
   /** Finishes replacements that a crash interrupted. Call it before anything is served. @throws MirrorError `STORAGE_FAILED` */
   recover(): Promise<void>
-  /** Resumes the jobs of the previous process, then verifies at regular intervals. Call it when clients are served. Never rejects. */
+  /**
+   * Resumes the jobs of the previous process, and starts to verify at regular intervals. Resolves when `jobs` knows those jobs.
+   * Call it when clients are served. Never rejects.
+   */
   resume(): Promise<void>
   hasJobs(): boolean
   /** Interrupts running jobs; the next start resumes them. */
@@ -107,7 +110,7 @@ export function createOperations(parts: OperationsParts): RunningOperations {
       } catch (error) {
         log.error({ err: error }, 'could not resume jobs from the previous run')
       }
-      await keepVerifying(() => jobs.start(verify, { prefix: '', repair: true }), parts)
+      void keepVerifying(() => jobs.start(verify, { prefix: '', repair: true }), parts)
     },
     hasJobs: () => jobs instanceof Jobs && jobs.list({ limit: 100 }).items.some(({ state }) => !isFinal(state)),
     close: () => jobs.close(),

@@ -27,6 +27,8 @@ export interface AdminServerParts extends Pick<ConsoleParts, 'catalog' | 'sessio
   readonly stateDir: string
   readonly state: StateStore
   readonly operations: Operations
+  /** Requests wait for this, so that no job of the previous process is reported as unknown. Must not reject. */
+  readonly ready: Promise<void>
   /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
   readonly onHandshakeFailure: ListenerOptions['onHandshakeFailure']
@@ -64,7 +66,7 @@ export async function openAdminServer(parts: AdminServerParts): Promise<AdminSer
   opened.defer(() => audit.idle())
   const stopping = new AbortController()
   const observer = metrics.admin
-  const app = openLater({ ...operations, audit, observer, version, stopping: stopping.signal })
+  const app = openLater({ ...operations, audit, observer, version, stopping: stopping.signal }, parts.ready)
   const api = createAdminRequestListener(withMetrics(app, metrics), { operators, audit, observer, log })
   const isSocket = 'socket' in config.listen
   const listener = await openListener({
@@ -116,10 +118,11 @@ function withMetrics(app: Pick<Hono<AdminEnv>, 'fetch'>, metrics: Metrics): Pick
 }
 
 /** Loads the app with the first authenticated request: most mirrors get few of them, and start faster without it. */
-function openLater(parts: AdminAppParts): Pick<Hono<AdminEnv>, 'fetch'> {
+function openLater(parts: AdminAppParts, ready: Promise<void>): Pick<Hono<AdminEnv>, 'fetch'> {
   let app: Promise<Hono<AdminEnv>> | undefined
   return {
     async fetch(...request) {
+      await ready
       app ??= import('../admin/admin-app.ts').then(({ createAdminApp }) => createAdminApp(parts))
       return (await app).fetch(...request)
     },

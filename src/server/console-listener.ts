@@ -10,9 +10,13 @@ import type { ConsoleParts } from '../ui/console/console-app.ts'
  * Serves the console beside the admin API. They are separate apps, so a session never opens the API. The console's code loads
  * with its first request.
  */
-export function withConsole(api: RequestListener, parts: ConsoleParts & { readonly log: Log }): RequestListener {
+export function withConsole(
+  api: RequestListener,
+  parts: ConsoleParts & { readonly log: Log; readonly ready: Promise<void> },
+): RequestListener {
   let app: Promise<Pick<Hono<AdminEnv>, 'fetch'>> | undefined
   const fetch: Hono<AdminEnv>['fetch'] = async (...request) => {
+    await parts.ready
     app ??= import('../ui/console/console-app.ts').then(({ createConsoleApp }) => createConsoleApp(parts))
     return (await app).fetch(...request)
   }

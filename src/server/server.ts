@@ -3,9 +3,9 @@ import type { Lifecycle } from '../http/health-routes.ts'
 import { showLiveValues } from '../metrics/live-values.ts'
 import { isProgramPresent } from '../runtime/program-files.ts'
 import { openTlsIdentity, type TlsIdentity } from '../tls/tls-identity.ts'
-import { type AdminServer, openAdminServer } from './admin-server.ts'
+import { type AdminServer, type AdminServerParts, openAdminServer } from './admin-server.ts'
 import { createHandshakeLog } from './handshake-log.ts'
-import { type ListenerOptions, urlOf } from './listener.ts'
+import { urlOf } from './listener.ts'
 import { type OpenMirror, openMirror } from './open-mirror.ts'
 import { openPublicServer } from './public-server.ts'
 import { createReload, type Reload, type ReloadResult } from './reload.ts'
@@ -53,7 +53,13 @@ export async function startServer(parts: ServerParts): Promise<RunningServer> {
   const onResult = (result: ReloadResult): void => {
     lastReload = result
   }
-  const admin = await openAdmin(parts, mirror, { identity, onHandshakeFailure }, () => lastReload)
+  const resumed = Promise.withResolvers<void>()
+  const admin = await openAdmin(
+    parts,
+    mirror,
+    { identity, onHandshakeFailure, ready: resumed.promise },
+    () => lastReload,
+  )
   if (admin !== undefined) opened.defer(() => admin.close(0))
   const listener = await openPublicServer({
     config,
@@ -67,7 +73,7 @@ export async function startServer(parts: ServerParts): Promise<RunningServer> {
   lifecycle = 'ready'
   void mirror.useCases.takeStock()
   void mirror.storage.space.watch()
-  void mirror.operations.resume()
+  resumed.resolve(mirror.operations.resume())
   const resources = opened.move()
   let closing: Promise<void> | undefined
   return {
@@ -122,7 +128,7 @@ function showState(
 async function openAdmin(
   { config: { admin, stateDir, defaultOrigin }, version, now = Date.now, log }: ServerParts,
   { storage: { state }, operations, metrics, useCases, catalog }: OpenMirror,
-  tls: { identity: TlsIdentity | undefined; onHandshakeFailure: ListenerOptions['onHandshakeFailure'] },
+  listening: Pick<AdminServerParts, 'identity' | 'onHandshakeFailure' | 'ready'>,
   lastReload: () => ReloadResult | undefined,
 ): Promise<AdminServer | undefined> {
   if (admin === 'off') return undefined
@@ -137,7 +143,7 @@ async function openAdmin(
     defaultOrigin,
     sessionKey: useCases.fleet?.sessionKey,
     onAudit: useCases.fleet?.audit,
-    ...tls,
+    ...listening,
     version,
     now,
     log,

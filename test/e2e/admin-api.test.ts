@@ -268,6 +268,19 @@ describe('where it listens', () => {
   })
 })
 
+test('the first response after a restart already knows every job', async () => {
+  await using other = await startMirror({ origin, config: { admin: { listen: { socket: './admin.sock' } } } })
+  // The jobs are read oldest first, so many of them leave time to ask for the newest.
+  let newest = ''
+  for (let count = 0; count < 100; count++) {
+    newest = (await askAdmin(other, '/verify', { method: 'POST', body: {} })).json.id
+  }
+  await other.restart()
+  const [job, list] = await Promise.all([askAdmin(other, `/jobs/${newest}`), askAdmin(other, '/jobs?limit=200')])
+  expect(job.status, job.text).toBe(200)
+  expect(list.json.items).toHaveLength(100)
+})
+
 test('SIGTERM ends streams of events in good order, and the process right after', async () => {
   await using other = await spawnMirror({ origin })
   origin.fault({ kind: 'archive' }, { trickle: 20_000 })

@@ -116,12 +116,14 @@ describe('warm', () => {
     const words = ['warm', `${WIDGET}@2.0.0`, '--platform', 'linux_amd64', '--json']
     const running = runProcess(...words, ...here(other))
     await expect.poll(() => fault.struck).toBeGreaterThan(0)
+    // The job can reach the origin before the command has learned its id.
+    await expect.poll(() => other.logLines).toContainEqual(expect.objectContaining({ method: 'POST', status: 202 }))
     await other.kill()
     fault.clear()
     await other.start()
     const { code, stdout, stderr } = await running
-    expect(JSON.parse(stdout)).toMatchObject({ state: 'done', outcomes: { done: 1 } })
     expect(code, stderr).toBe(0)
+    expect(JSON.parse(stdout)).toMatchObject({ state: 'done', outcomes: { done: 1 } })
   })
 })
 
