@@ -1,32 +1,20 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../protocol/hostname.ts'
-import { certificateName, host, hostRecord, listenHost, mirrorUrl, network, proxy } from './address-kinds.ts'
+import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'
 import { auth } from './auth-schema.ts'
 import { checkGitHosts, gitHost } from './git-schema.ts'
 import { readHost, readRegistryHost, readRegistryHostPattern } from './host-key.ts'
+import { listen } from './listen-schema.ts'
 import { expiredKeys, hostCredentials, origin, signatures } from './origin-schema.ts'
 import { policyRules } from './policy-schema.ts'
 import { prefetch } from './prefetch-schema.ts'
 import { shared } from './shared-schema.ts'
 import { tokenName } from './token-schema.ts'
-import {
-  choice,
-  entry,
-  file,
-  filled,
-  flag,
-  orFalse,
-  type Path,
-  section,
-  size,
-  text,
-  time,
-  timeOrOff,
-  wholeNumber,
-} from './value-kinds.ts'
+import { upstream } from './upstream-schema.ts'
+import { choice, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
 
 const HOUR = 3_600_000
 const DAY = 86_400_000
@@ -100,42 +88,7 @@ export function covers(pattern: string, hostname: string): boolean {
 export function createSections(folder: string) {
   const path = file(folder)
   return z.strictObject({
-    listen: section({
-      host: listenHost()
-        .prefault('127.0.0.1')
-        .describe(
-          'Address or name to listen on. `"::"` means all addresses, and `0.0.0.0` all IPv4 addresses. The default accepts only local connections.',
-        ),
-      port: wholeNumber(0, 65_535).prefault(8443).describe('Port to listen on; `0` picks a free port.'),
-      tls: listenTls(path)
-        .prefault('auto')
-        .describe(
-          '`auto` creates a private certificate authority (CA) in `stateDir/tls`, which clients must trust. `off` serves plain http, for a reverse proxy that terminates TLS. Or use one of the two forms below.',
-        ),
-      dualStack: flag().exactOptional().meta({
-        description:
-          'Where `listen.host` or `admin.listen.host` is `0.0.0.0`, accept IPv6 connections too. Default: `false`.',
-        example: true,
-      }),
-      behindTlsProxy: flag().exactOptional().meta({
-        description:
-          "Set this if a reverse proxy presents its own certificate to clients and connects to the mirror with TLS. The mirror's certificate then does not need the host of `publicUrl`. Default: `false`.",
-        example: true,
-      }),
-      maxConnections: wholeNumber(16, 1_000_000)
-        .prefault(4_096)
-        .describe(
-          'The maximum number of open client connections. Half of them can have a request in progress; further requests get 503.',
-        ),
-      trustedProxies: z
-        .array(network())
-        .prefault([])
-        .meta({
-          description:
-            'The addresses of your reverse proxies. The mirror trusts their `X-Forwarded-For` and `X-Forwarded-Host` headers. If either header is missing, it reads `Forwarded` instead.',
-          example: ['10.0.0.0/8'],
-        }),
-    }).describe('Where clients connect.'),
+    listen: listen(path).describe('Where clients connect.'),
     publicUrl: mirrorUrl().exactOptional().meta({
       description:
         'The URL that clients use. It determines the names in the certificate and the URLs in printed client configurations.',
@@ -285,79 +238,4 @@ function originsSchema(path: Path) {
     .describe(
       'The registries that the mirror serves. Write each as `host[:port]`, as it appears in source addresses. `*.domain` matches all subdomains. Default: registry.terraform.io and registry.opentofu.org. If you list any remote registry, also list the public ones that you want to keep. If you list only in-house origins, both public registries stay available.',
     )
-}
-
-function listenTls(path: Path) {
-  const automatic = z.strictObject({
-    auto: z.literal(true).meta({ description: 'The long form of `auto`.', example: true }),
-    names: z.array(certificateName()).prefault([]).describe('Additional names and addresses that clients use.'),
-  })
-  const files = z.strictObject({
-    certFile: path.meta({
-      description: 'Your own certificate chain, with the server certificate first (PEM). Reloaded when it changes.',
-      example: '/etc/terramirror/tls.crt',
-    }),
-    keyFile: path.meta({
-      description: 'Its private key, without a password (PEM).',
-      example: '/etc/terramirror/tls.key',
-    }),
-    clientCaFile: path.exactOptional().meta({
-      description:
-        'Requires a client certificate from this CA (mutual TLS). Terraform cannot present one, so this is for a reverse proxy.',
-      example: '/etc/terramirror/client-ca.pem',
-    }),
-  })
-  const error = 'expected auto, off, { auto: true, names: [NAME] } or { certFile: FILE, keyFile: FILE }'
-  return orFalse(z.union([choice(['auto', 'off']), automatic, files], { error }))
-    .transform((tls) => (tls === 'auto' ? { auto: true as const, names: [] } : tls))
-    .meta({ kind: '`auto`, `off`, `{ auto, names }` or `{ certFile, keyFile }`' })
-}
-
-function upstream(path: Path) {
-  return section({
-    connectTimeout: time(1, DAY)
-      .prefault('5s')
-      .describe('The time limit for the DNS lookup, the connection and the TLS handshake.'),
-    idleTimeout: time(1, DAY).prefault('60s').describe('How long to wait for a response, or for more of its data.'),
-    minRate: size(0)
-      .prefault('1kB')
-      .describe('A download that is slower than this, per second, is aborted and resumed. `0B` means no limit.'),
-    retries: wholeNumber(0, 20)
-      .prefault(3)
-      .describe(
-        'How many times a failed request is retried. The mirror also tries to resume an interrupted download for up to 30 s. `0` disables retrying and resuming.',
-      ),
-    concurrency: wholeNumber(1, 10_000)
-      .prefault(32)
-      .describe(
-        'The maximum number of connections to each host of an origin. The limit applies separately to metadata and to archives.',
-      ),
-    proxy: proxy().exactOptional().meta({
-      description:
-        'An http, https or socks5 proxy, or `off`. Default: the environment variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.',
-      example: 'http://user:password@proxy.example:3128',
-    }),
-    noProxy: text().exactOptional().meta({
-      description: 'Hosts, domains and networks that bypass the proxy.',
-      example: 'localhost,.acme.example,10.0.0.0/8',
-    }),
-    caFile: path.exactOptional().meta({
-      description:
-        'CA certificates to trust in addition to the public roots, for all origins (TLS-inspecting proxies).',
-      example: './corporate-ca.pem',
-    }),
-    allowLegacyTls: flag()
-      .prefault(false)
-      .describe(
-        'Connect to servers and TLS-inspecting firewalls that lack secure renegotiation (RFC 5746). Renegotiation itself is then disabled.',
-      ),
-    userAgent: z
-      .string()
-      .regex(/^[\x21-\x7e][\x20-\x7e]*$/, { error: 'expected printable ASCII' })
-      .exactOptional()
-      .meta({
-        description: 'The `User-Agent` header sent to origins. Default: `Terramirror/VERSION`.',
-        example: 'Terramirror (ops@acme.example)',
-      }),
-  })
 }

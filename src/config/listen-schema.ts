@@ -1,0 +1,69 @@
+import { z } from 'zod'
+import { certificateName, listenHost, network } from './address-kinds.ts'
+import { choice, flag, orFalse, type Path, section, wholeNumber } from './value-kinds.ts'
+
+/** Where clients connect, and with which certificate. */
+export function listen(path: Path) {
+  return section({
+    host: listenHost()
+      .prefault('127.0.0.1')
+      .describe(
+        'Address or name to listen on. `"::"` means all addresses, and `0.0.0.0` all IPv4 addresses. The default accepts only local connections.',
+      ),
+    port: wholeNumber(0, 65_535).prefault(8443).describe('Port to listen on; `0` picks a free port.'),
+    tls: listenTls(path)
+      .prefault('auto')
+      .describe(
+        '`auto` creates a private certificate authority (CA) in `stateDir/tls`, which clients must trust. `off` serves plain http, for a reverse proxy that terminates TLS. Or use one of the two forms below.',
+      ),
+    dualStack: flag().exactOptional().meta({
+      description:
+        'Where `listen.host` or `admin.listen.host` is `0.0.0.0`, accept IPv6 connections too. Default: `false`.',
+      example: true,
+    }),
+    behindTlsProxy: flag().exactOptional().meta({
+      description:
+        "Set this if a reverse proxy presents its own certificate to clients and connects to the mirror with TLS. The mirror's certificate then does not need the host of `publicUrl`. Default: `false`.",
+      example: true,
+    }),
+    maxConnections: wholeNumber(16, 1_000_000)
+      .prefault(4_096)
+      .describe(
+        'The maximum number of open client connections. Half of them can have a request in progress; further requests get 503.',
+      ),
+    trustedProxies: z
+      .array(network())
+      .prefault([])
+      .meta({
+        description:
+          'The addresses of your reverse proxies. The mirror trusts their `X-Forwarded-For` and `X-Forwarded-Host` headers. If either header is missing, it reads `Forwarded` instead.',
+        example: ['10.0.0.0/8'],
+      }),
+  })
+}
+
+function listenTls(path: Path) {
+  const automatic = z.strictObject({
+    auto: z.literal(true).meta({ description: 'The long form of `auto`.', example: true }),
+    names: z.array(certificateName()).prefault([]).describe('Additional names and addresses that clients use.'),
+  })
+  const files = z.strictObject({
+    certFile: path.meta({
+      description: 'Your own certificate chain, with the server certificate first (PEM). Reloaded when it changes.',
+      example: '/etc/terramirror/tls.crt',
+    }),
+    keyFile: path.meta({
+      description: 'Its private key, without a password (PEM).',
+      example: '/etc/terramirror/tls.key',
+    }),
+    clientCaFile: path.exactOptional().meta({
+      description:
+        'Requires a client certificate from this CA (mutual TLS). Terraform cannot present one, so this is for a reverse proxy.',
+      example: '/etc/terramirror/client-ca.pem',
+    }),
+  })
+  const error = 'expected auto, off, { auto: true, names: [NAME] } or { certFile: FILE, keyFile: FILE }'
+  return orFalse(z.union([choice(['auto', 'off']), automatic, files], { error }))
+    .transform((tls) => (tls === 'auto' ? { auto: true as const, names: [] } : tls))
+    .meta({ kind: '`auto`, `off`, `{ auto, names }` or `{ certFile, keyFile }`' })
+}

@@ -1,0 +1,55 @@
+import { z } from 'zod'
+import { proxy } from './address-kinds.ts'
+import { flag, type Path, section, size, text, time, wholeNumber } from './value-kinds.ts'
+
+const DAY = 86_400_000
+
+/** How the mirror connects to origins. */
+export function upstream(path: Path) {
+  return section({
+    connectTimeout: time(1, DAY)
+      .prefault('5s')
+      .describe('The time limit for the DNS lookup, the connection and the TLS handshake.'),
+    idleTimeout: time(1, DAY).prefault('60s').describe('How long to wait for a response, or for more of its data.'),
+    minRate: size(0)
+      .prefault('1kB')
+      .describe('A download that is slower than this, per second, is aborted and resumed. `0B` means no limit.'),
+    retries: wholeNumber(0, 20)
+      .prefault(3)
+      .describe(
+        'How many times a failed request is retried. The mirror also tries to resume an interrupted download for up to 30 s. `0` disables retrying and resuming.',
+      ),
+    concurrency: wholeNumber(1, 10_000)
+      .prefault(32)
+      .describe(
+        'The maximum number of connections to each host of an origin. The limit applies separately to metadata and to archives.',
+      ),
+    proxy: proxy().exactOptional().meta({
+      description:
+        'An http, https or socks5 proxy, or `off`. Default: the environment variables `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.',
+      example: 'http://user:password@proxy.example:3128',
+    }),
+    noProxy: text().exactOptional().meta({
+      description: 'Hosts, domains and networks that bypass the proxy.',
+      example: 'localhost,.acme.example,10.0.0.0/8',
+    }),
+    caFile: path.exactOptional().meta({
+      description:
+        'CA certificates to trust in addition to the public roots, for all origins (TLS-inspecting proxies).',
+      example: './corporate-ca.pem',
+    }),
+    allowLegacyTls: flag()
+      .prefault(false)
+      .describe(
+        'Connect to servers and TLS-inspecting firewalls that lack secure renegotiation (RFC 5746). Renegotiation itself is then disabled.',
+      ),
+    userAgent: z
+      .string()
+      .regex(/^[\x21-\x7e][\x20-\x7e]*$/, { error: 'expected printable ASCII' })
+      .exactOptional()
+      .meta({
+        description: 'The `User-Agent` header sent to origins. Default: `Terramirror/VERSION`.',
+        example: 'Terramirror (ops@acme.example)',
+      }),
+  })
+}
