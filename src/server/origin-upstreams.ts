@@ -3,30 +3,30 @@ import { LRUCache } from 'lru-cache'
 import { readCaFiles } from '../config/ca-files.ts'
 import type { Config, OriginConfig } from '../config/schema.ts'
 import { MirrorError } from '../errors.ts'
-import type { Log } from '../log.ts'
 import { findOriginKey } from '../policy/origin-key.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { Discovery } from '../upstream/discovery.ts'
 import type { DiscoveryStore } from '../upstream/discovery-memory.ts'
-import type { GitCredentials } from '../upstream/git/git-credentials.ts'
 import type { GitRepositories } from '../upstream/git/git-repositories.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { ModuleSources } from '../upstream/module-source/module-sources.ts'
 import { createOriginRepositories } from '../upstream/module-source/origin-repositories.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { ModuleLimits, ModuleUpstream } from '../upstream/module-upstream.ts'
-import type { UpstreamObserver } from '../upstream/observer.ts'
 import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
-import type { ProxySettings } from '../upstream/proxy.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
 import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
 import { networkMirrorProviders, noModules } from './network-mirror-origin.ts'
+import {
+  type ConnectionParts,
+  type ConnectionSettings,
+  gitCredentials,
+  originClientOptions,
+} from './origin-connections.ts'
 
-/** Always the same version: some registries vary their answers by it. */
-const TERRAFORM_VERSION = '1.11.4'
 /** How long a request waits for a new discovery document before it uses the expired one. */
 const DISCOVERY_GRACE_MS = 1_500
 /** Clients can invent hosts below a pattern such as `*.corp.example`, so the number of connected ones has a limit. */
@@ -48,24 +48,12 @@ export function moduleLimits({ archives: { maxArchiveSize: bytes } }: Config): M
 }
 
 /** What all origins share. */
-export interface OriginUpstreamsParts {
-  readonly config: Config
+export interface OriginUpstreamsParts extends ConnectionParts {
   readonly memory: DiscoveryStore
   readonly workspaces: Workspaces
-  readonly observer: UpstreamObserver
   /** Records the health of each origin. */
   readonly states: OriginStates
-  readonly instanceId: string
-  /** Applies without `upstream.userAgent`. */
-  readonly userAgent: string
-  readonly now: () => number
-  readonly log: Log
 }
-
-type ConnectionSettings = Pick<
-  OriginConfig,
-  'token' | 'address' | 'allowedHosts' | 'allowHttp' | 'allowPrivateAddresses' | 'caFile'
->
 
 interface Origin {
   readonly upstream: ProviderUpstream
@@ -175,13 +163,8 @@ export class OriginUpstreams implements AsyncDisposable {
   #sources(options: OriginClientOptions, client: OriginClient): ModuleSources {
     const { config, workspaces } = this.#parts
     const limits = moduleLimits(config)
-    const git = createOriginRepositories(options, { credentials: this.#gitCredentials(options), workspaces, limits })
+    const git = createOriginRepositories(options, { credentials: gitCredentials(options, config), workspaces, limits })
     return new ModuleSources({ client, git, workspaces, limits })
-  }
-
-  #gitCredentials({ hosts }: OriginClientOptions): ReadonlyMap<string, GitCredentials> {
-    const keys = this.#parts.config.hosts
-    return new Map([...hosts].map(([host, known]) => [host, { ...known, ...sshFiles(keys[host]) }]))
   }
 
   /** Git for the repositories of a host that the section `git` names. It connects only to this host, or to its `url`. */
@@ -194,7 +177,7 @@ export class OriginUpstreams implements AsyncDisposable {
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
     const options = this.#clientOptions(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
-    const credentials = this.#gitCredentials(options)
+    const credentials = gitCredentials(options, config)
     const repositories = createOriginRepositories(options, { credentials, workspaces, limits: moduleLimits(config) })
     this.#repositories.set(host, repositories)
     return repositories
@@ -222,70 +205,6 @@ export class OriginUpstreams implements AsyncDisposable {
   }
 
   #clientOptions(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
-    const { config, observer, instanceId, userAgent, now, log } = this.#parts
-    const { upstream } = config
-    const proxy = proxySettings(upstream)
-    const { token, address, allowedHosts } = settings
-    return {
-      hostname,
-      ...(token === undefined ? {} : { token }),
-      ...(address === undefined ? {} : { address: splitAddress(address) }),
-      ...(allowedHosts === undefined ? {} : { allowedHosts }),
-      ...(proxy === undefined ? {} : { proxy }),
-      allowHttp: settings.allowHttp,
-      allowPrivateAddresses: settings.allowPrivateAddresses,
-      ca: [settings.caFile, upstream.caFile].flatMap((file) => this.#pemOf(file)),
-      hosts: this.#hostCredentials(),
-      allowLegacyTls: upstream.allowLegacyTls,
-      userAgent: upstream.userAgent ?? userAgent,
-      terraformVersion: TERRAFORM_VERSION,
-      instanceId,
-      connectTimeoutMs: upstream.connectTimeout,
-      idleTimeoutMs: upstream.idleTimeout,
-      minBytesPerSecond: upstream.minRate,
-      retries: upstream.retries,
-      concurrency: upstream.concurrency,
-      observer,
-      now,
-      log,
-    }
+    return originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
   }
-
-  #hostCredentials(): OriginClientOptions['hosts'] {
-    const { hosts } = this.#parts.config
-    return new Map(
-      Object.entries(hosts).map(([host, { token, basic, caFile }]) => {
-        const [ca] = this.#pemOf(caFile)
-        return [
-          host,
-          {
-            ...(token === undefined ? {} : { token }),
-            ...(basic === undefined ? {} : { basic }),
-            ...(ca === undefined ? {} : { ca }),
-          },
-        ]
-      }),
-    )
-  }
-
-  #pemOf(file: string | undefined): string[] {
-    const pem = file === undefined ? undefined : this.#pem.get(file)
-    return pem === undefined ? [] : [pem]
-  }
-}
-
-function sshFiles(host: Config['hosts'][string] | undefined): { sshKeyFile?: string; knownHostsFile?: string } {
-  return {
-    ...(host?.sshKeyFile === undefined ? {} : { sshKeyFile: host.sshKeyFile }),
-    ...(host?.knownHostsFile === undefined ? {} : { knownHostsFile: host.knownHostsFile }),
-  }
-}
-
-function proxySettings({ proxy, noProxy = '' }: Config['upstream']): ProxySettings | undefined {
-  return proxy === undefined || proxy === 'off' ? undefined : { httpsProxy: proxy, httpProxy: proxy, noProxy }
-}
-
-function splitAddress(address: string): { host: string; port: number } {
-  const colon = address.lastIndexOf(':')
-  return { host: address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(address.slice(colon + 1)) }
 }
