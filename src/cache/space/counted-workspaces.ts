@@ -1,9 +1,7 @@
-import { lstat, readdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { measureDiskUsage } from '../../runtime/disk-usage.ts'
 import type { SpaceLedger } from './space-ledger.ts'
 import type { SpaceReservation } from './space-reservation.ts'
 
-const STAT_BLOCK_BYTES = 512
 const MEASURE_EVERY_MS = 500
 
 /** A temporary folder. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
@@ -71,18 +69,7 @@ class CountedWorkspace implements Workspace {
   async #measure(): Promise<void> {
     if (this.#measuring) return
     this.#measuring = true
-    this.#reservation.set(await diskBytesOf(this.path))
+    this.#reservation.set(await measureDiskUsage(this.path))
     this.#measuring = false
   }
-}
-
-/** Files that change meanwhile may or may not count. */
-async function diskBytesOf(folder: string): Promise<number> {
-  let sum = 0
-  for (const entry of await readdir(folder, { withFileTypes: true }).catch(() => [])) {
-    const path = join(folder, entry.name)
-    if (entry.isDirectory()) sum += await diskBytesOf(path)
-    else sum += ((await lstat(path).catch(() => undefined))?.blocks ?? 0) * STAT_BLOCK_BYTES
-  }
-  return sum
 }

@@ -3,6 +3,7 @@ import { type FileHandle, open, readdir, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../errors.ts'
+import { STAT_BLOCK_BYTES } from '../../runtime/disk-usage.ts'
 import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../blob-store.ts'
 import { isDigest, sha256 } from '../digest.ts'
 import { moveDurably } from './atomic-write.ts'
@@ -12,8 +13,6 @@ import type { GrowingFile } from './growing-file.ts'
 import { pruneQuarantine } from './quarantine.ts'
 import { errnoOf, storageError, unlessMissing, withStorageErrors } from './storage-error.ts'
 
-/** The unit of `st_blocks`, on every file system. */
-const STAT_BLOCK_BYTES = 512
 /** On a busy machine, this lists blobs five times as fast as one after another. */
 const STATS_AT_ONCE = 8
 

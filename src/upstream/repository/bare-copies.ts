@@ -1,8 +1,9 @@
-import { lstat, readdir, rm, stat, utimes } from 'node:fs/promises'
+import { readdir, rm, stat, utimes } from 'node:fs/promises'
 import { join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../errors.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../protocol/repository-address.ts'
+import { measureDiskUsage } from '../../runtime/disk-usage.ts'
 import type { Reloadable } from '../../runtime/reloadable.ts'
 import { placeOf } from '../failure.ts'
 import { GitFailed } from '../git/git-command.ts'
@@ -48,7 +49,6 @@ export interface BareCopiesParts {
 }
 
 const MANY_PACKS = 20
-const BLOCK_BYTES = 512
 /** How often the packs of a copy in use are checked for damage. */
 const CHECK_MS = 60 * 60_000
 /** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
@@ -245,7 +245,7 @@ export class BareCopies implements RepositoryCopies {
     const copy = this.#folderOf(address)
     const { mtimeMs } = await stat(join(copy, 'HEAD'))
     const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
-    return { address, bytes: await diskBytesOf(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
+    return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
   }
 
   /** Drops a damaged copy, unless it was cloned again meanwhile. Without its HEAD, a copy is not complete. */
@@ -281,12 +281,4 @@ async function findRepositories(folder: string, below = ''): Promise<string[]> {
 
 async function inodeOf(folder: string): Promise<number | undefined> {
   return (await stat(folder).catch(() => undefined))?.ino
-}
-
-/** What comes and goes meanwhile counts or does not. */
-async function diskBytesOf(folder: string): Promise<number> {
-  let sum = 0
-  for (const name of await readdir(folder, { recursive: true }).catch(() => []))
-    sum += ((await lstat(join(folder, name)).catch(() => undefined))?.blocks ?? 0) * BLOCK_BYTES
-  return sum
 }
