@@ -19,7 +19,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: Terramirror is running but not ready
-          description: "{{ $labels.instance }} has been starting or draining for 10 minutes."
+          description: "{{ $labels.instance }} has been starting, draining or missing its program files for 10 minutes."
           runbook: docs/monitoring.md#terramirrornotready
 
       - alert: TerramirrorServerErrors

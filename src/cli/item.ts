@@ -30,7 +30,7 @@ export const DEFAULT_HOST = parseHostname('registry.terraform.io')
  */
 export function parseItem(words: readonly string[]): Item {
   const [address = '', version, platform, ...rest] = words.join(' ').replace('@', ' ').split(/\s+/)
-  if (rest.length > 0) throw wrongUse(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length} extra arguments`)
+  if (rest.length > 0) throw wrongUse(`expected ADDRESS [VERSION [PLATFORM]], but got ${rest.length + 3} arguments`)
   const item = { ...parseAddress(address), ...(version === undefined ? {} : { version }) }
   if (platform === undefined) return item
   if (!SYNTAX[item.kind].hasPlatforms)

@@ -29,7 +29,7 @@ describe('what names an item', () => {
     [['hashicorp/a.b'], "a provider's type"],
     [['1.2.3.4/hashicorp/aws'], 'not a host name'],
     [['terraform-aws-modules/vpc/aws', '5.1.0', 'linux_amd64'], 'modules have no platforms'],
-    [['hashicorp/aws', '1.0.0', 'linux_amd64', 'more'], 'got 1 extra'],
+    [['hashicorp/aws', '1.0.0', 'linux_amd64', 'more'], 'got 4 arguments'],
   ])('%j is wrong use', (words, reason) => {
     expect(() => parseItem(words)).toThrow(
       expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) }),

@@ -62,7 +62,8 @@ function findReason(code: string, { endpoint }: FailureContext): string | undefi
     }
     return `${name} responds, but not with TLS (${code})`
   }
-  if (!isSecure && (code.startsWith('HPE_') || code === 'ECONNRESET')) {
+  // A TLS server resets a plain request. The mirror's socket never uses TLS, so there a reset means that it stopped.
+  if (!isSecure && (code.startsWith('HPE_') || (code === 'ECONNRESET' && !isSocket))) {
     return `${name} does not speak plain http${isSocket ? '' : '; try https'} (${code})`
   }
   if (code === 'ECONNRESET' || code === 'EPIPE') return `${name} closed the connection (${code})`

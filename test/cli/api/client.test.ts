@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { chmod, copyFile, mkdir, writeFile } from 'node:fs/promises'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -174,6 +175,15 @@ describe('the connection', () => {
     await using broken = await listen(createServer((request) => request.socket.destroy()))
     const { code, stderr } = await run(['--server', `http://localhost:${broken.port}/`, '--token', TOKEN])
     expect([code, stderr]).toEqual([1, expect.stringContaining(`http://localhost:${broken.port}/`)])
+  })
+
+  test('to a socket whose mirror stops during the request does not blame the protocol', async () => {
+    await using folder = await makeTempFolder()
+    const socket = join(folder.path, 'admin.sock')
+    await using broken = createServer((request) => request.socket.destroy()).listen(socket)
+    await once(broken, 'listening')
+    const { stderr } = await run(['--server', `unix:${socket}`, '--token', TOKEN])
+    expect(stderr).toContain('closed the connection')
   })
 })
 
