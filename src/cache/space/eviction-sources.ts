@@ -4,6 +4,8 @@ export interface Eviction {
   readonly freed: number
   /** True if something may be evicted later: it is in use now, or not loaded yet. */
   readonly mayFreeMore: boolean
+  /** Set while it is not known yet which archives were used least recently. */
+  readonly isLoading?: boolean
   /** What sets of pins protect. */
   readonly pinned: number
 }
@@ -31,6 +33,6 @@ export class EvictionSources {
     const first = await others.first()
     if (first > 0) return { freed: first, mayFreeMore: true, pinned: 0 }
     const eviction = await this.archives(options)
-    return eviction.freed > 0 ? eviction : { ...eviction, freed: await others.last() }
+    return eviction.freed > 0 || eviction.isLoading ? eviction : { ...eviction, freed: await others.last() }
   }
 }

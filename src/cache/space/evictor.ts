@@ -66,9 +66,11 @@ export class Evictor {
    */
   async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<Eviction> {
     const swept = urgent ? 0 : await this.#sweep()
+    // Without all times of use, this might evict what was used last.
+    if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
     const freed = swept > 0 ? swept : await this.#turn.run(() => this.#evictNext(bytes))
-    if (urgent && freed === 0 && this.#isReady) this.#dropSlowClients()
-    return { freed, mayFreeMore: this.#mayFreeMore(), pinned: this.#survey.pinned }
+    if (urgent && freed === 0) this.#dropSlowClients()
+    return { freed, mayFreeMore: this.#survey.isBusy, pinned: this.#survey.pinned }
   }
 
   /** Makes one more blob evictable. The end of its leases causes the next eviction. */
@@ -93,19 +95,12 @@ export class Evictor {
     }
   }
 
-  /** Items in use may be evicted later, and so may items that are not loaded yet. */
-  #mayFreeMore(): boolean {
-    return this.#survey.isBusy || !this.#isReady
-  }
-
   get #isReady(): boolean {
     const { inventory, usage } = this.#parts
     return inventory.isComplete && usage.isLoaded
   }
 
   async #evictNext(bytes: number): Promise<number> {
-    // Without all times of use, this might evict what was used last.
-    if (!this.#isReady) return 0
     const freed = await this.#evictFirst(bytes)
     if (freed > 0 || performance.now() < this.#restUntil) return freed
     await this.#look()

@@ -273,10 +273,10 @@ describe('eviction', () => {
 
   it('takes nothing until all items and their last uses are loaded', async () => {
     await hold(A)
-    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0 })
+    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
     await start()
     usageLoaded = false
-    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0 })
+    expect(await urgently()).toEqual({ freed: 0, mayFreeMore: true, pinned: 0, isLoading: true })
     usageLoaded = true
     expect(await urgently()).toMatchObject({ freed: A.length })
   })
