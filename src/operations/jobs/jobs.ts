@@ -160,11 +160,13 @@ export class Jobs {
 
   /**
    * Cancels a job for good. When this resolves, all its work has stopped, except downloads that clients wait for too. An
-   * ended job stays as it is. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_*`
+   * ended job stays as it is. @throws MirrorError `ITEM_NOT_FOUND`, `SHUTTING_DOWN`, `STORAGE_*`
    */
   async cancel(id: string): Promise<Job> {
     const live = this.#live.get(id)
-    if (live !== undefined) await this.#queue.cancel(live)
+    if (live === undefined) return this.get(id)
+    this.#closing.signal.throwIfAborted()
+    await this.#queue.cancel(live)
     return this.get(id)
   }
 

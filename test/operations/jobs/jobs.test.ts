@@ -264,6 +264,14 @@ describe('a cancelled job', () => {
     expect(jobs.get('left')).toMatchObject({ state: 'cancelled', progress: { done: 0 } })
   })
 
+  it('is not reported as cancelled once the process is stopping, because the next one resumes it', async () => {
+    const kind = namesKind(gated().work)
+    const { jobs } = createJobs([kind])
+    const { id } = await jobs.start(kind, { items: ['a'] })
+    await jobs.close()
+    expect(await failureOf(jobs.cancel(id))).toMatchObject({ code: 'SHUTTING_DOWN' })
+  })
+
   it('stays as it is if it had ended; an unknown one is not found', async () => {
     const kind = namesKind(done)
     const { jobs } = createJobs([kind])
