@@ -4,6 +4,7 @@ import type { Fixed } from '../admin/schema/common.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { parsePinnedItem } from '../cache/pins/pinned-item.ts'
 import type { PinnedSet, PinnedSets } from '../cache/pins/pinned-sets.ts'
+import { settledWithin } from '../concurrency/deadline.ts'
 import { MirrorError } from '../errors.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { namesHost } from '../protocol/item-address.ts'
@@ -14,12 +15,14 @@ import type { RepositoryOperations } from './repositories/repository-operations.
 
 /** Requests get a turn after this many items. */
 const ITEMS_AT_ONCE = 5_000
+/** How long a request waits for the inventory to load. After that, the counts can be too low. */
+const INVENTORY_MS = 30_000
 
 export interface PinsParts {
   readonly sets: PinnedSets
   /** With other replicas, sets are changed here, and `catchUp` brings `sets` up to date. */
   readonly fleet?: (Pick<PinnedSets, 'put' | 'delete'> & { catchUp(): Promise<void> }) | undefined
-  readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>> }
+  readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>>; whenComplete(): Promise<void> }
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
   readonly jobs: { itemsOf(id: string): Promise<readonly string[]> }
@@ -100,6 +103,7 @@ export class Pins {
     const counts = new Map(sets.map(({ name }) => [name, { held: 0, bytes: 0 }]))
     let looked = 0
     const { inventory, repositories } = this.#parts
+    await settledWithin(inventory.whenComplete(), INVENTORY_MS)
     const copies = (await repositories?.all())?.map(({ name, bytes }) => ({ name, size: bytes })) ?? []
     for (const { name, size } of [...inventory.all(), ...copies]) {
       if (++looked % ITEMS_AT_ONCE === 0) await yieldToOthers()

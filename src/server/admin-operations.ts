@@ -139,7 +139,7 @@ function createWarm(parts: OperationsParts): Warm {
     modules,
     repositories,
     // In a fleet, an item that is not in this folder is still in the bucket.
-    inventory: useCases.fleet === undefined ? inventory : { has: () => true, whenComplete: async () => undefined },
+    inventory: useCases.fleet === undefined ? inventory : { has: () => true, whenReconciled: async () => undefined },
     calls,
     defaultOrigin: config.defaultOrigin,
     view,

@@ -90,6 +90,9 @@ export interface TestMirror extends AsyncDisposable {
 export interface LocalMirror extends TestMirror {
   /** Writes the configuration with these keys instead of `options.config`, and reloads it as SIGHUP does. */
   reload(config: NonNullable<MirrorOptions['config']>): Promise<void>
+  /** The two halves of `restart`. */
+  stop(): Promise<void>
+  start(): Promise<void>
 }
 
 /** The process behind a mirror of its own. */
@@ -257,8 +260,12 @@ class InProcessMirror extends MirrorClient implements LocalMirror {
     return loadConfig({ file: join(this.folder, 'config.yaml'), set: [], cwd: this.folder, env: {} })
   }
 
-  async restart(): Promise<void> {
+  async stop(): Promise<void> {
     await this.#server?.close(5_000)
+  }
+
+  async restart(): Promise<void> {
+    await this.stop()
     await this.start()
   }
 

@@ -2,6 +2,7 @@ import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { asPackage, parseItemName } from '../../cache/item-name.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
+import { settledWithin } from '../../concurrency/deadline.ts'
 import { MirrorError } from '../../errors.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
@@ -17,6 +18,9 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
 import { toMirrorFolder } from './mirror-folder-export.ts'
+
+/** Enough for 100,000 items. An unreadable record must not prevent the export of all others. */
+const RECONCILE_MS = 120_000
 
 /** Which cached items to export. All given conditions must match. */
 export interface ExportSelection {
@@ -88,6 +92,8 @@ export class Export {
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, blobs, restoration, pack, hashes } = this.#parts
     const isMirror = selection.layout === 'mirror'
+    // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
+    await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS)
     await inventory.whenComplete(signal)
     const shared = selection.scope === 'replica' ? undefined : await fleet?.contents(signal)
     const items = this.#select(selection, shared?.items).filter(({ id }) => !isMirror || asPackage(id))

@@ -31,7 +31,7 @@ export interface FetchingParts {
   readonly modules: Pick<Modules, 'get' | 'find'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
-  readonly inventory: Pick<Inventory, 'has' | 'whenComplete'>
+  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
   readonly view: View
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
@@ -120,11 +120,12 @@ export class Fetching implements WarmWork {
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
   async checkAll(): Promise<void> {
     const { inventory, repositories } = this.#parts
-    // An inventory that is still incomplete has unreadable records, and cannot tell what is missing.
-    if (!(await settledWithin(inventory.whenComplete(this.signal), INVENTORY_MS)) || this.signal.aborted) return
     const copies = new Set((await repositories?.all())?.map(({ name }) => name))
-    for (const name of this.#cached) {
-      if (inventory.has(name) || copies.has(name)) continue
+    const listMissing = (): string[] => [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(name))
+    if (listMissing().length === 0) return
+    // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
+    if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
+    for (const name of listMissing()) {
       this.#job.lose(name, EVICTED)
       this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
     }

@@ -32,7 +32,7 @@ export interface WarmParts {
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** The origin of addresses without a host, except in files and if the request names the client. */
   readonly defaultOrigin: Hostname
-  readonly inventory: Pick<Inventory, 'has' | 'whenComplete'>
+  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
   readonly view: View
   /** What clients see under the current global policy. */

@@ -8,9 +8,11 @@ import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 const WIDGET = 'registry.example.test/acme/widget 1.0.0 linux_amd64'
 
 async function openPins(): Promise<Pins> {
+  // As right after a start: the items appear only for a caller that waits.
+  const items: { name: string; size: number }[] = []
   return new Pins({
     sets: await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: silentLog() }),
-    inventory: { all: () => [{ name: WIDGET, size: 1_000 }] },
+    inventory: { all: () => items, whenComplete: async () => void items.splice(0, 1, { name: WIDGET, size: 1_000 }) },
     jobs: { itemsOf: async () => [] },
     readLockFile: async () => [],
     defaultHost: parseHostname('registry.example.test'),

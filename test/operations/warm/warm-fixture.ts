@@ -177,7 +177,7 @@ export function createWarm(options: WarmOptions = {}) {
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {
       has: (name) => options.isGone?.(name) !== true,
-      whenComplete: async () => undefined,
+      whenReconciled: async () => undefined,
     },
     calls,
     defaultOrigin: parseHostname(HOST),
