@@ -86,8 +86,8 @@ export async function measureGit(stage: Stage): Promise<Section> {
     method: METHOD,
     rows: [
       below(`\`VERSION.json\`, p99, during ${CLIENTS} clones`, 10, 'ms', spread('idle')),
-      told('with clients that run with `nice`', quantity(spread('nice'), 'ms')),
-      told('with clients that run with `nice` and clone from the origin', quantity(spread('elsewhere'), 'ms')),
+      told('the same, if the cloning clients run at low priority', quantity(spread('nice'), 'ms')),
+      told('the same, if low-priority clients clone from the origin instead', quantity(spread('elsewhere'), 'ms')),
       told(`during ${CLIENTS} clones of ${LARGE_MB} MB`, quantity(spread('large'), 'ms')),
       told(`during clones of ${CLIENTS} different repositories`, quantity(spread('distinct'), 'ms')),
       told(`saturated, during ${CLIENTS} clones`, quantity(spread('saturated'), 'ms')),

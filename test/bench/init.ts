@@ -24,7 +24,7 @@ hashicorp/aws.
 - The network mirror has the provider cached, and is reached over loopback. \`exec\` uses the same mirror unless nothing is cached.
 - With nothing cached, \`exec\` starts its built-in mirror, which downloads from the origin.
 - Terragrunt runs with \`--provider-cache\` and downloads from the origin.
-- "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can be faster than that.`
+- "Already installed" is a second \`init\` in the same directory. The client only hashes the provider, so no cache can do less. Smaller times in other rows are noise.`
 
 /** What a user waits for. */
 export async function measureInit(stage: Stage): Promise<Section> {
