@@ -99,20 +99,21 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    *   cached
    */
   get(address: Address, call: Call): Promise<Answer<List>> {
-    return this.#get(address, call, 0)
+    return this.#get(address, call, { fromMs: 0, isEnough: () => true })
   }
 
   /**
-   * The entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * The entry for one version. If the cached list does not have it, the origin is asked once more and has until the deadline.
    * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; what `get` throws; the reason of the outage
    *   if there is only a stale list without it
    */
   async getVersion(address: Address, version: Version, call: Call): Promise<List['versions'][number]> {
     const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
-    let answer = await this.get(address, call)
+    const isEnough = (list: List): boolean => list.versions.some(isWanted)
+    let answer = await this.#get(address, call, { fromMs: 0, isEnough })
     let listed = answer.value.versions.find(isWanted)
     if (listed === undefined && answer.outcome === 'hit') {
-      answer = await this.#get(address, call, this.#oldestWithoutVersion(address))
+      answer = await this.#get(address, call, { fromMs: this.#oldestWithoutVersion(address), isEnough })
       listed = answer.value.versions.find(isWanted)
     }
     if (listed !== undefined) return listed
@@ -147,8 +148,15 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     return this.#refreshes.idle()
   }
 
-  /** `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. */
-  async #get(address: Address, call: Call, fromMs: number): Promise<Answer<List>> {
+  /**
+   * `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. `isEnough` decides whether
+   * an old list is better than waiting for a slow origin.
+   */
+  async #get(
+    address: Address,
+    call: Call,
+    { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
+  ): Promise<Answer<List>> {
     const { now } = this.#parts
     const freshness = () => this.#parts.freshness(address.hostname)
     const key = this.#key(address)
@@ -172,7 +180,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     }
 
     const { done, joined, ageMs } = this.#refresh(address, call)
-    if (old !== undefined && !(await settledWithin(done, freshness().graceMs - ageMs))) {
+    if (old !== undefined && isEnough(old) && !(await settledWithin(done, freshness().graceMs - ageMs))) {
       return stale(old, slowOrigin(this.#awaited(address)))
     }
     try {

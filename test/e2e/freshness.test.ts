@@ -112,6 +112,19 @@ describe('a new version is seen without a restart', () => {
     expect(origin.count('versions')).toBe(2)
   })
 
+  test.each([
+    ['a fresh', 0],
+    ['an expired', 10 * MINUTE],
+  ])('from a slow origin too, although %s list without it is cached', async (_, age) => {
+    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    await mirror.index('acme/widget')
+    await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
+    clock.advance(age)
+    // Longer than a request waits before it settles for an old list.
+    origin.fault({ kind: 'versions' }, { delayMs: 2 * SECOND })
+    expect(await platformsIn('1.1.0')).toHaveLength(4)
+  })
+
   test('asking for a hundred versions that do not exist does not refresh a list a hundred times', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await mirror.index('acme/widget')
