@@ -75,9 +75,12 @@ export class FleetSource implements RepositorySource {
     return (await this.#shared.read(address).catch(skipInvalid)) !== UNKNOWN
   }
 
-  async listShared(host: string): Promise<string[]> {
+  async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
+    const { waits } = this.#parts.store
+    const list = (): Promise<string[]> => this.#shared.list(host)
+    if (isRequired) return await waits.patiently(list)
     try {
-      return await this.#parts.store.waits.within(BRIEF_MS, () => this.#shared.list(host))
+      return await waits.within(BRIEF_MS, list)
     } catch (error) {
       if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
       throw error

@@ -71,10 +71,15 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect(await late).toBe('# moved')
   })
 
-  test('a replica that is asked for another spelling serves the first copy of the fleet', async () => {
+  test.each([
+    { bucket: 'healthy', failures: 0 },
+    { bucket: 'failing at first', failures: 6 },
+  ])('another spelling gets the first copy of the fleet, with a bucket that is $bucket', async ({ failures }) => {
     const [first, second] = await Promise.all([start(), start()])
     await clone(first)
     await moveRelease(repository)
+    let failed = 0
+    second.link.fault = (request) => (request.startsWith(`LIST git/${HOST}`) && failed++ < failures ? 503 : undefined)
     stage.origin.serveGit('acme/Net', repository)
     expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
     expect(await fleet.objects('git/')).toEqual([RECORD])

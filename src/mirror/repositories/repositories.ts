@@ -49,7 +49,7 @@ export class Repositories {
 
   /**
    * The address under which a repository is stored, which the other methods take.
-   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `STORAGE_FAILED`
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `STORAGE_FAILED`, `BUCKET_*`
    */
   async find(view: View, requested: RepositoryAddress): Promise<RepositoryAddress> {
     assertRepositoryVisible(view, requested)

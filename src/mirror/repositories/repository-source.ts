@@ -29,8 +29,11 @@ export interface RepositorySource {
   publish?(address: RepositoryAddress, signal: AbortSignal): Promise<void>
   /** True if other replicas may have a copy. */
   isShared?(address: RepositoryAddress): Promise<boolean>
-  /** The paths of the repositories of a host that any replica has stored. Empty during an outage of the bucket. */
-  listShared?(host: string): Promise<string[]>
+  /**
+   * The paths of the repositories of a host that any replica has stored. Empty during an outage of the bucket, unless `isRequired`.
+   * @throws MirrorError `BUCKET_*`
+   */
+  listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
   fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy>
   import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy>
   /** Deletes the copy, and with `forget` its frozen tags. Returns the freed bytes. */

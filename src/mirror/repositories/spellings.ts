@@ -26,8 +26,11 @@ export class Spellings {
     this.#parts = parts
   }
 
-  /** A spelling that is stored itself stays as it is. @throws MirrorError `STORAGE_FAILED` */
-  async resolve(address: RepositoryAddress): Promise<RepositoryAddress> {
+  /**
+   * A spelling that is stored itself stays as it is. `isLookup` is for callers that store nothing, and so need not wait for the
+   * bucket. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
+   */
+  async resolve(address: RepositoryAddress, { isLookup = false } = {}): Promise<RepositoryAddress> {
     const { space, isAllowed, isCaseSensitive } = this.#parts
     const { host } = address
     if (isPublicGitHost(host) || isCaseSensitive(host)) return address
@@ -35,18 +38,20 @@ export class Spellings {
     const name = formatRepositoryAddress(address)
     const recent = this.#recent.get(name)
     if (recent !== undefined) return { host, path: recent }
-    const [first, ...others] = await this.#findStored(address)
+    const [first, ...others] = await this.#findStored(address, isLookup)
     if (first === undefined || [first, ...others].includes(address.path)) return address
     this.#recent.set(name, first)
     return { host, path: first }
   }
 
-  async #findStored(address: RepositoryAddress): Promise<string[]> {
+  async #findStored(address: RepositoryAddress, isLookup: boolean): Promise<string[]> {
     const { space, tags, source } = this.#parts
     const copies = await space.list(`git::https://${address.host}/`)
-    const shared = (await source.listShared?.(address.host)) ?? []
-    const paths = [...copies.map((copy) => copy.address.path), ...(await tags.spellings(address)), ...shared]
     const wanted = comparablePath(address.path)
-    return paths.filter((path) => comparablePath(path) === wanted)
+    const isSame = (path: string): boolean => comparablePath(path) === wanted
+    const local = [...copies.map((copy) => copy.address.path), ...(await tags.spellings(address))].filter(isSame)
+    // A spelling that is wrongly taken for a new repository gets a second set of release tags.
+    const shared = (await source.listShared?.(address.host, { isRequired: local.length === 0 && !isLookup })) ?? []
+    return [...local, ...shared.filter(isSame)]
   }
 }

@@ -21,17 +21,18 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
   const anySpelling =
     <Rest extends unknown[], Result>(
       run: (of: typeof parts, address: RepositoryAddress, ...rest: Rest) => Promise<Result>,
+      options?: { isLookup: boolean },
     ) =>
     async (address: RepositoryAddress, ...rest: Rest): Promise<Result> =>
-      await run(parts, await spellings.resolve(address), ...rest)
+      await run(parts, await spellings.resolve(address, options), ...rest)
   return {
     isAllowed: parts.isAllowed,
     hosts: parts.hosts,
     all: (prefix?: string) => parts.space.list(prefix),
-    find: anySpelling(({ space }, address) => space.find(address)),
+    find: anySpelling(({ space }, address) => space.find(address), { isLookup: true }),
     releaseTags: (address: RepositoryAddress) => parts.tags.read(address),
     list: listRepositories.bind(undefined, parts),
-    explain: anySpelling(explainRepository),
+    explain: anySpelling(explainRepository, { isLookup: true }),
     refresh: refreshRepository.bind(undefined, parts),
     purge: anySpelling(purgeRepository),
     verify: verifyRepository.bind(undefined, parts),

@@ -20,7 +20,8 @@ export async function listRepositories(
   query: RepositoryQuery,
 ): Promise<ListPage<CachedRepository>> {
   const address =
-    query.address && formatRepositoryAddress(await parts.spellings.resolve(parseRepositoryName(query.address)))
+    query.address &&
+    formatRepositoryAddress(await parts.spellings.resolve(parseRepositoryName(query.address), { isLookup: true }))
   const page = pageOfRepositories(await parts.space.list(), { ...query, address })
   const items: CachedRepository[] = []
   for (const copy of page.items) items.push(await toRow(parts, copy))
