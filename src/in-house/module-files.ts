@@ -88,12 +88,14 @@ async function isComplete(entry: Entry, directory: Directory, limits: ModuleLimi
 
 /** Waits if the last change is recent. @throws MirrorError `MODULE_INVALID` if the directory is still changing */
 async function listSettled(path: string, limits: ModuleLimits): Promise<ModuleListing> {
+  // Listing can be slow, and says nothing about the time after it began.
+  const listedAt = Date.now()
   const listing = await listModuleDirectory(path, limits)
   if (!listing.entries.some((entry) => isConfigurationFile(entry.path))) {
     throw invalidModule('it has no .tf or .tofu file')
   }
   // The clock of a file server may be ahead.
-  const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - Date.now())
+  const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - listedAt)
   if (waitMs <= 0) return listing
   await sleep(waitMs)
   const again = await listModuleDirectory(path, limits)
