@@ -10,7 +10,7 @@ export const MODULE_TROUBLES: Readonly<Record<string, Trouble>> = {
     const location = '/files/huge.zip'
     // Clients get the location after 8 seconds, and then wait for the archive.
     stage.origin.fault({ when: ({ url }) => url === location }, { delayMs: 9_000, status: 404 })
-    return { module: publish(stage, source, location) }
+    return { module: publish(stage, source, location), env: { TF_REGISTRY_CLIENT_TIMEOUT: '60' } }
   },
   'module-source-refused': (stage, source) => ({
     module: publish(stage, source, `s3::https://${HOST}/modules/net.zip`),

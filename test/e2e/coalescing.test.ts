@@ -132,9 +132,9 @@ test.each(failures)(
 
 test('a client that is cut while it waits costs nothing: the fetch goes on, and the retry joins it or comes from cache', async () => {
   const release = await origin.publish({ provider: 'acme/slow', version: '5.9.1', archiveBytes: 1_500_000 })
-  // The whole takes three times the limit of silence: only silence counts.
-  await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '1s' } } })
-  origin.fault({ kind: 'archive' }, { trickle: 500_000 })
+  // The whole takes twice the limit of silence: only silence counts.
+  await using mirror = await startMirror({ origin, config: { upstream: { idleTimeout: '3s' } } })
+  origin.fault({ kind: 'archive' }, { trickle: 250_000 })
   const ask = (signal?: AbortSignal) =>
     mirror.archive('acme/slow', '5.9.1', 'linux_amd64', signal === undefined ? {} : { signal })
 

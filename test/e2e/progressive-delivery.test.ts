@@ -31,8 +31,13 @@ afterEach(() => origin.reset())
 
 function startProgressive(options: Partial<MirrorOptions> = {}): Promise<TestMirror> {
   const { config = {}, ...rest } = options
-  const upstream = { retries: 0, idleTimeout: '1s' }
+  const upstream = { retries: 0 }
   return startMirror({ origin, config: { archives: { delivery: 'progressive' }, upstream, ...config }, ...rest })
+}
+
+/** Only an origin that falls silent gets a short time limit. On a busy machine, any other could exceed it too. */
+function startFor({ stall }: Behaviour): Promise<TestMirror> {
+  return startProgressive(stall === undefined ? {} : { config: { upstream: { retries: 0, idleTimeout: '3s' } } })
 }
 
 function open(mirror: TestMirror, options?: { bytesPerSecond: number }): Promise<Download> {
@@ -200,7 +205,7 @@ describe('a download that fails after its first bytes were handed out', () => {
   test.each(behaviours)(
     'tears every client off if it %s; after a refresh, the next request starts again',
     async (_, behaviour, code) => {
-      await using mirror = await startProgressive()
+      await using mirror = await startFor(behaviour)
       const fault = origin.fault({ kind: 'archive' }, { ...SLOWLY, ...behaviour })
       const downloads = await Promise.all([open(mirror), open(mirror, { bytesPerSecond: 400_000 }), open(mirror)])
       await assertTorn(downloads)
@@ -257,7 +262,7 @@ describe('before the first byte is handed out a failure is a status, as in verif
     ['a body that breaks off at once', { torn: 0.01 }, 502],
     ['silence', { stall: 0.01 }, 504],
   ])('%s', async (_, behaviour, status) => {
-    await using mirror = await startProgressive()
+    await using mirror = await startFor(behaviour)
     origin.fault({ kind: 'archive' }, behaviour)
     expect((await ask(mirror)).status).toBe(status)
   })

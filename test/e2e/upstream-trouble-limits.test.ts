@@ -32,7 +32,7 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     await using mirror = await startMirror({ origin, now: clock.now, config: INFO })
     await warm(mirror)
     clock.advance(10 * MINUTE)
-    const limit = origin.fault({}, { status: 429, headers: { 'retry-after': '30' } })
+    const limit = origin.fault({}, { status: 429, headers: { 'retry-after': '60' } })
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('stale')
     expect(limit.struck).toBe(1)
 
@@ -59,7 +59,7 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect(mirror.logText).toContain('upstream 429')
 
     limit.clear()
-    clock.advance(10_000)
+    clock.advance(40_000)
     expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('miss')
     expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(200)
   })
