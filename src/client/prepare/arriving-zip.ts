@@ -115,11 +115,16 @@ export class ArrivingZip implements AsyncDisposable {
       }
     }.bind(this)
     const inflate = method === DEFLATED ? createInflateRaw({ chunkSize: CHUNK_BYTES }) : undefined
-    const raw = this.#read(start, start + length)
+    // The reader can be ahead of the inflater, waiting for data that this entry does not need.
+    const ended = new AbortController()
+    const raw = this.#read(start, start + length, ended.signal)
     const output = createWriteStream(file, { highWaterMark: 4 * CHUNK_BYTES })
     // Not part of the pipeline: the compressed data ends where the inflater says so, in the middle of the zip.
     const feeding = inflate && pipeline(raw, inflate).catch(() => undefined)
-    await pipeline(inflate ?? raw, measure, output, { signal }).finally(() => inflate?.destroy())
+    await pipeline(inflate ?? raw, measure, output, { signal }).finally(() => {
+      ended.abort()
+      inflate?.destroy()
+    })
     await feeding
     const compressedSize = inflate?.bytesWritten ?? totals.size
     const extracted = {
@@ -152,9 +157,9 @@ export class ArrivingZip implements AsyncDisposable {
     return Buffer.concat(await Array.fromAsync(this.#read(start, start + length)))
   }
 
-  async *#read(start: number, end: number): AsyncGenerator<Buffer> {
+  async *#read(start: number, end: number, signal?: AbortSignal): AsyncGenerator<Buffer> {
     for (let position = start; position < end; ) {
-      while (position >= this.#size && !this.#isComplete) await once(this.#progress, 'change')
+      while (position >= this.#size && !this.#isComplete) await once(this.#progress, 'change', { signal })
       const length = Math.min(CHUNK_BYTES, end - position, this.#size - position)
       if (length <= 0) return
       const { buffer, bytesRead } = await this.#file.read(Buffer.allocUnsafe(length), 0, length, position)
