@@ -69,7 +69,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
     const advice = `$NAME is not expanded; for an environment variable write ${placeholder}`
     options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${advice}`)
   }
-  const parsed = createSchema(source.folder).safeParse(withSingleValuesListed(filled, sections))
+  const parsed = createSchema(sections).safeParse(withSingleValuesListed(filled, sections))
   if (!parsed.success) {
     assertNoProblems(listProblems(sections, parsed.error.issues), placeOf)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})

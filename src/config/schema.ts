@@ -32,13 +32,13 @@ export type Config = z.output<ReturnType<typeof createSchema>>
 /** What one origin is allowed and how it is reached. */
 export type OriginConfig = Config['origins'][string]
 
-/** The schema of the configuration. Relative paths in it are resolved against `folder`. */
-export function createSchema(folder: string) {
-  return createSections(folder).transform((config, context) => {
+/** The schema of the configuration: `sections`, plus the defaults and rules that involve several of them. */
+export function createSchema(sections: ReturnType<typeof createSections>) {
+  return sections.transform((config, context) => {
     const { defaultOrigin } = config
     const registries = Object.keys(config.origins).filter((host) => config.origins[host]?.filesystem === undefined)
     // In-house origins add to the default registries. Only other registries replace them.
-    const defaults = registries.length === 0 ? originsSchema(file(folder)).parse(undefined) : {}
+    const defaults = registries.length === 0 ? sections.shape.origins.parse(undefined) : {}
     const configured = { ...defaults, ...config.origins }
     for (const [host, { filesystem }] of Object.entries(configured)) {
       if (filesystem === undefined || /^[^*]+\./.test(host)) continue
@@ -82,8 +82,8 @@ export function covers(pattern: string, hostname: string): boolean {
 }
 
 /**
- * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Descriptions and examples are the source of
- * docs/configuration.md (`npm run docs`).
+ * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `folder`.
+ * Descriptions and examples are the source of docs/configuration.md (`npm run docs`).
  */
 export function createSections(folder: string) {
   const path = file(folder)
