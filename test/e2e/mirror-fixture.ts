@@ -6,6 +6,7 @@ import { request as httpRequest, type IncomingHttpHeaders } from 'node:http'
 import { request as httpsRequest } from 'node:https'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { createSecureContext, type SecureContext } from 'node:tls'
 import { stringify } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { createLog } from '../../src/log.ts'
@@ -148,6 +149,7 @@ abstract class MirrorClient {
   url = ''
   adminUrl = ''
   caPem = ''
+  #trusted: { ca: string; context: SecureContext } | undefined
 
   constructor(options: MirrorOptions<MirroredOrigin>, folder: string) {
     this.options = options
@@ -184,7 +186,7 @@ abstract class MirrorClient {
           port,
           path,
           method,
-          ca: this.caPem,
+          ...this.#trust(),
           agent: false,
           signal,
           headers: { host: `localhost:${port}`, ...headers },
@@ -224,6 +226,13 @@ abstract class MirrorClient {
 
   async metrics(): Promise<string> {
     return (await this.ask('/metrics')).body.toString()
+  }
+
+  /** Creating a context costs as much as the handshake. */
+  #trust(): { secureContext: SecureContext } {
+    if (this.#trusted?.ca !== this.caPem)
+      this.#trusted = { ca: this.caPem, context: createSecureContext({ ca: this.caPem }) }
+    return { secureContext: this.#trusted.context }
   }
 
   #full(provider: string): string {

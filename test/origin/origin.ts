@@ -28,7 +28,7 @@ export interface OriginOptions {
   readonly hosts?: readonly string[]
   /** Fixed port; default any free one. */
   readonly port?: number
-  /** Issues the certificate; default a new authority. Share one to trust several servers by one CA. */
+  /** Issues the certificate; default an authority that all origins in this process share. */
   readonly authority?: TestAuthority
   /** Hosts whose `versions` and `download` require this bearer token (401 without). */
   readonly tokens?: Readonly<Record<string, string>>
@@ -38,13 +38,16 @@ export interface OriginOptions {
 
 export const DEFAULT_HOSTS = ['registry.example.test', 'other.example.test', 'cdn.example.test'] as const
 
+/** A mirror parses all public roots again for each CA that it has not seen before. */
+const sharedAuthority = createTestAuthority()
+
 /**
  * Starts an origin registry for tests: a real HTTPS server on 127.0.0.1 that plays several hosts, publishes signed
  * providers, records what it is asked, and misbehaves on demand. Dispose of it (`await using`) to free everything.
  */
 export async function startOrigin(options: OriginOptions = {}): Promise<TestOrigin> {
   const hosts = options.hosts ?? DEFAULT_HOSTS
-  const authority = options.authority ?? (await createTestAuthority())
+  const authority = options.authority ?? (await sharedAuthority)
   const names = hosts.map((host) => host.replace(/:\d+$/, ''))
   const certificate = await authority.issue([...new Set([...names, 'localhost', '127.0.0.1'])])
   const key = await createOriginKey()
