@@ -23,8 +23,8 @@ export function describeFleet(engine: Engine): void {
   describe.runIf(hasEngine(engine))(`a fleet on ${engine}`, () => {
     const openFleet = useEngine(engine)
     describeStore(openFleet)
-    // The long race takes half a minute, so the other servers get it only from `npm run test:large`.
-    const isLong = engine === 'weed' || process.env.HEAVY !== undefined
+    // The long race takes a minute on each server, so only `npm run test:large` runs it.
+    const isLong = process.env.HEAVY !== undefined
     describeFetching(openFleet, isLong ? { providers: 100, modules: 30 } : { providers: 16, modules: 4 })
     describeOutages(openFleet)
     describeTampering(openFleet)

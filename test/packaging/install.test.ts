@@ -66,9 +66,8 @@ describe.each(NODES)('with $name on the PATH', ({ name, program }) => {
 
   requires(name, program !== undefined)
   const sources = { 'the packed file': packFile, 'the git URL': async () => `git+file://${clone}` }
-  // Each installation takes more than a minute: both with each Node.js only in `npm run test:large`.
-  const isTried = (source: string): boolean =>
-    process.env.HEAVY !== undefined || (source === 'the packed file') === (name === 'Node.js 20')
+  // Installing from git also installs all build tools, which takes minutes, so only `npm run test:large` does it.
+  const isTried = (source: string): boolean => process.env.HEAVY !== undefined || source === 'the packed file'
   test.runIf(program !== undefined).each(Object.entries(sources).filter(([source]) => isTried(source)))(
     '%s installs a command that tells its commit, serves, and stops',
     async (source, prepare) => {
