@@ -72,6 +72,8 @@ export interface ListKind<Address, List> {
 const PREFIXES = { provider: 'versions', module: 'module-versions' }
 /** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
 const FORCED_INTERVAL_MS = 5_000
+/** How long a slow origin gets if the old list cannot answer. The rest of a request's 8 seconds is left for a fleet's bucket. */
+const MISSING_VERSION_MS = 5_000
 
 /**
  * The lists of versions that origins give. A fresh list is served from the cache. An old one is refreshed, and served
@@ -103,7 +105,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /**
-   * The entry for one version. If the cached list does not have it, the origin is asked once more and has until the deadline.
+   * The entry for one version. If the cached list does not have it, the origin is asked once more.
    * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; what `get` throws; the reason of the outage
    *   if there is only a stale list without it
    */
@@ -149,8 +151,8 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /**
-   * `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. `isEnough` decides whether
-   * an old list is better than waiting for a slow origin.
+   * `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. Unless an old list
+   * `isEnough`, a slow origin gets more time.
    */
   async #get(
     address: Address,
@@ -180,7 +182,8 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     }
 
     const { done, joined, ageMs } = this.#refresh(address, call)
-    if (old !== undefined && isEnough(old) && !(await settledWithin(done, freshness().graceMs - ageMs))) {
+    const graceMs = old === undefined || isEnough(old) ? freshness().graceMs : MISSING_VERSION_MS
+    if (old !== undefined && !(await settledWithin(done, graceMs - ageMs))) {
       return stale(old, slowOrigin(this.#awaited(address)))
     }
     try {

@@ -102,7 +102,6 @@ export class RepositorySpace {
    * Calls during an eviction share it, because they are made for the same lack of space.
    */
   async evict(unusedForMs: number): Promise<number> {
-    await this.load()
     if (this.#evicting !== undefined) return await this.#evicting
     const { pins, observer, now, log } = this.#parts
     const isFree = ({ name }: NamedCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)

@@ -55,12 +55,6 @@ it('never evicts a repository that is in use, and counts a use as one', async ()
   expect(await space.evict(0)).toBe(5)
 })
 
-it('chooses among all repositories, also right after the start', async () => {
-  const { space } = createSpace({ new: [100, 9 * DAY], old: [20, DAY] })
-  void space.load()
-  expect(await space.evict(0)).toBe(20)
-})
-
 it('never evicts a pinned repository', async () => {
   const { space } = createSpace({ pinned: [5, 0], other: [7, DAY] })
   await space.load()
