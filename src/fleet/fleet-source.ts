@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { isMirrorError } from '../errors.ts'
 import type { FetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
 import type { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
 import { notCached } from '../mirror/upstreams.ts'
 import { formatRepositoryAddress, parseRepositoryName, type RepositoryAddress } from '../protocol/repository-address.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
@@ -37,6 +38,7 @@ export class FleetSource implements RepositorySource {
   readonly #parts: FleetSourceParts
   readonly #shared: SharedTags
   readonly #bundles: SharedBundles
+  readonly #listings = new SingleFlight<string[]>()
 
   constructor(parts: FleetSourceParts) {
     this.#parts = parts
@@ -78,7 +80,7 @@ export class FleetSource implements RepositorySource {
   async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
     const { waits } = this.#parts.store
     const list = (): Promise<string[]> => this.#shared.list(host)
-    if (isRequired) return await waits.patiently(list)
+    if (isRequired) return await this.#listings.run(host, () => waits.patiently(list)).done
     try {
       return await waits.within(BRIEF_MS, list)
     } catch (error) {

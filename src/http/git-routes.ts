@@ -41,8 +41,9 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
           method: context.req.query('service') ?? 'a plain file',
         },
       )
-    const address = await repositories.find(viewOf(context), addressOf(context))
-    exchange.outcome = await waitInSilence(context.env.incoming, () => repositories.refresh(address))
+    const { incoming } = context.env
+    const address = await waitInSilence(incoming, () => repositories.find(viewOf(context), addressOf(context)))
+    exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address))
     // All clients that waited for one fetch continue at the same moment.
     await nextTurn()
     return await answer(context, repositories, { address, body: undefined, maxStallMs })

@@ -83,6 +83,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     stage.origin.serveGit('acme/Net', repository)
     expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
     expect(await fleet.objects('git/')).toEqual([RECORD])
+    expect(failed).toBeGreaterThan(failures)
   })
 
   test('a sealed replica learns of a rename from the bucket', async () => {
