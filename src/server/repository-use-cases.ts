@@ -41,7 +41,11 @@ export async function createRepositories(parts: RepositoryUseCaseParts): Promise
   const copies = createCopies(parts)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
   const space = new RepositorySpace({ copies, pins, usage, observer: metrics.storage, onChange, now, log })
-  ledger.alsoEvictBy({ first: () => space.evict(LONG_UNUSED_MS), last: () => space.evict(0) })
+  ledger.alsoEvictBy({
+    first: () => space.evict(LONG_UNUSED_MS),
+    // Which copy was used least recently is known only when all are loaded.
+    last: () => space.load().then(() => space.evict(0)),
+  })
   void space.load()
   const stored = { copies, space, tags: new FrozenTags(records, log), renames: new Renames(records, log), sources, log }
   const fleet = store && new (await import('../fleet/fleet-source.ts')).FleetSource({ ...stored, store, records })
