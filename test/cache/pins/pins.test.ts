@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { PinnedSets } from '../../../src/cache/pins/pinned-sets.ts'
 import { silentLog } from '../../../src/log.ts'
@@ -12,7 +13,10 @@ async function openPins(): Promise<Pins> {
   const items: { name: string; size: number }[] = []
   return new Pins({
     sets: await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: silentLog() }),
-    inventory: { all: () => items, whenComplete: async () => void items.splice(0, 1, { name: WIDGET, size: 1_000 }) },
+    inventory: {
+      all: () => items,
+      whenComplete: () => setImmediate().then(() => void items.splice(0, 1, { name: WIDGET, size: 1_000 })),
+    },
     jobs: { itemsOf: async () => [] },
     readLockFile: async () => [],
     defaultHost: parseHostname('registry.example.test'),
