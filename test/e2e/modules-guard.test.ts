@@ -4,6 +4,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { gitHttpBackend } from '../origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../origin/origin.ts'
 import { SshHost, sshServer } from '../origin/ssh-host.ts'
+import { createTestAuthority } from '../tls-fixture.ts'
 import { SourceFolder } from '../upstream/module-source/archive-fixture.ts'
 import { GitRepository } from '../upstream/module-source/git-source-fixture.ts'
 import { startProxy } from '../upstream/proxy-fixture.ts'
@@ -238,7 +239,7 @@ describe.skipIf(!ready)('git trusts the hosts, keys and certificates of the conf
   })
 
   test('refuses a certificate from an unknown authority, unless caFile of the host names it', async () => {
-    await using foreign = await startOrigin()
+    await using foreign = await startOrigin({ authority: await createTestAuthority() })
     foreign.serveGit('acme/net', { path: net.path })
     const location = `git::${foreign.url()}git/acme/net.git?ref=v1.0.0`
     {
