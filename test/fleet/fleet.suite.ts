@@ -26,6 +26,8 @@ export function describeFleet(engine: Engine): void {
     // The long race takes a minute on each server, so only `npm run test:large` runs it.
     const isLong = process.env.HEAVY !== undefined
     describeFetching(openFleet, isLong ? { providers: 100, modules: 30 } : { providers: 16, modules: 4 })
+    // The rest tests the mirror's logic more than the server's, so one server is enough for CI.
+    if (engine !== 'minio' && !isLong) return
     describeOutages(openFleet)
     describeTampering(openFleet)
     describeJobs(openFleet)
