@@ -9,7 +9,7 @@ const SUMMARY = `# Performance
 
 <!-- Written by \`npm run bench -- --write\` from test/bench/report.ts: change that, not this page. -->
 
-These figures are from one machine with two cores, which the clients, the origin and the mirror shared over loopback. Each is a median, with the
+These figures are from machines with two cores, which the clients, the origin and the mirror shared over loopback. Each is a median, with the
 lowest and highest value in brackets. Speeds on shared machines vary by a factor of two from hour to hour, so rely on the ratios.
 Each ratio compares two setups that ran in the same round of the benchmark.
 `
@@ -18,7 +18,8 @@ const INIT = `## terraform init
 
 With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. A faster
 server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. Even with \`exec\`, the client still hashes the unpacked
-provider. On a CPU without SHA extensions, that hashing is slow and limits the speedups. The [method](performance-figures.md#terraform-init) names the CPU.
+provider. On a CPU without SHA extensions, that hashing takes about four times as long, and an unpacked provider gets less than half the speedup
+shown here. The [method](performance-figures.md#terraform-init) names the CPU.
 `
 
 /** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
