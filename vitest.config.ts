@@ -77,6 +77,7 @@ const ofEachTest = {
     ...(process.env.PACKAGING === undefined ? ['test/packaging/**/*.long.test.ts'] : []),
     ...(tier === 'quick' ? SLOW : []),
   ],
+  setupFiles: ['test/property-seed.ts'],
   testTimeout: 120_000,
   hookTimeout: 120_000,
   // Waiting for what comes by itself is no measure of time: a busy machine may need long.

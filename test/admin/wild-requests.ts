@@ -105,7 +105,9 @@ function queryOf(
   const known = fc.tuple(
     ...parameters.map(({ name, schema }) =>
       fc.option(
-        fromSchema(schema, document).map((value) => [name, String(value)] as const),
+        fromSchema(schema, document).map(
+          (value) => [name, typeof value === 'string' ? value : JSON.stringify(value)] as const,
+        ),
         { nil: undefined },
       ),
     ),
