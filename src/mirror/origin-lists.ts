@@ -182,9 +182,9 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     }
 
     const { done, joined, ageMs } = this.#refresh(address, call)
-    const graceMs = old === undefined || isEnough(old) ? freshness().graceMs : MISSING_VERSION_MS
-    if (old !== undefined && !(await settledWithin(done, graceMs - ageMs))) {
-      return stale(old, slowOrigin(this.#awaited(address)))
+    if (old !== undefined) {
+      const graceMs = isEnough(old) ? freshness().graceMs : MISSING_VERSION_MS
+      if (!(await settledWithin(done, graceMs - ageMs))) return stale(old, slowOrigin(this.#awaited(address)))
     }
     try {
       const { found } = await waitFor(done, call.deadline.signal, this.#awaited(address))
