@@ -10,7 +10,7 @@ import type { OperationsParts } from './operations-parts.ts'
 
 /** An export is a tar file with the layout of a data folder. */
 export function createExport(
-  { access, useCases, repositories, pins, blobs }: OperationsParts,
+  { access, useCases, repositories, pins, blobs, log }: OperationsParts,
   restoration: Restoration,
 ): Export {
   const { kinds, inventory, hashes } = useCases
@@ -25,6 +25,7 @@ export function createExport(
     hashes,
     findReleaseDate: (id) => access.findReleaseDate(id),
     pack: packFolder,
+    log,
   })
 }
 

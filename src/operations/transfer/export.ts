@@ -4,6 +4,7 @@ import { asPackage, parseItemName } from '../../cache/item-name.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import { settledWithin } from '../../concurrency/deadline.ts'
 import { MirrorError } from '../../errors.ts'
+import type { Log } from '../../log.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
 import { forAddress, formatItemName, type ItemVersion } from '../../protocol/item-address.ts'
@@ -19,7 +20,7 @@ import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
 import { toMirrorFolder } from './mirror-folder-export.ts'
 
-/** Enough for 100,000 items. An unreadable record must not prevent the export of all others. */
+/** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
 
 /** Which cached items to export. All given conditions must match. */
@@ -72,6 +73,7 @@ export interface ExportParts {
   /** Packs the entries into one file. */
   readonly pack: (entries: AsyncIterable<FolderEntry>) => AsyncIterable<Uint8Array>
   readonly hashes: Pick<PackageHashes, 'get'>
+  readonly log: Log
 }
 
 /** Writes cached items, with their evidence, for another mirror. */
@@ -90,10 +92,12 @@ export class Export {
    *   `signal`
    */
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
-    const { inventory, fleet, blobs, restoration, pack, hashes } = this.#parts
+    const { inventory, fleet, blobs, restoration, pack, hashes, log } = this.#parts
     const isMirror = selection.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
-    await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS)
+    if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
+      log.warn('an export may lack items, because the inventory is still being checked; export again later')
+    }
     await inventory.whenComplete(signal)
     const shared = selection.scope === 'replica' ? undefined : await fleet?.contents(signal)
     const items = this.#select(selection, shared?.items).filter(({ id }) => !isMirror || asPackage(id))
