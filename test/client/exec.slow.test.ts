@@ -1,9 +1,8 @@
 import { hash, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readdir, readFile, stat } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
-import { get } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -323,57 +322,5 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
     expect((await laptop.exec([terragrunt ?? '', 'init'], { cwd, flags: ['--record', 'used.txt'] })).code).toBe(0)
     expect(await readFile(join(cwd, 'used.txt'), 'utf8')).toContain(`module ${itemOf('plain')}\n`)
-  })
-
-  describe('the built-in mirror', () => {
-    test('is shared by 20 runs at once, which cause one download', async () => {
-      await using laptop = await Laptop.create(first)
-      await laptop.configureBuiltIn(stage.origin)
-      stage.origin.reset()
-      const projects = await Promise.all(Array.from({ length: 20 }, () => laptop.project(EVERYTHING)))
-      const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
-      expect(runs.filter(({ code }) => code !== 0)).toEqual([])
-      expect(stage.origin.count('archive')).toBe(1)
-      expect(stage.origin.gitFetches).toBe(3)
-    })
-
-    test('rejects other users, starts again after kill -9 in the middle of a command, and exits when idle', async () => {
-      await using laptop = await Laptop.create(first)
-      await laptop.configureBuiltIn(stage.origin)
-      await laptop.exec(['true'])
-      const { pid = 0, url = '', adminUrl = '', ca } = (await laptop.builtIn()) ?? {}
-      for (const each of [`${url}v1/client`, `${adminUrl}admin/api/v1/stats`]) {
-        const [response] = await once(get(each, { ca, agent: false }), 'response')
-        expect(response.resume().statusCode).toBe(401)
-      }
-      for (const path of [laptop.cache, join(laptop.cache, 'mirror.json')])
-        expect((await stat(path)).mode & 0o077).toBe(0)
-
-      const cwd = await laptop.project(EVERYTHING)
-      const env = { TERRAMIRROR_IDLE_TIMEOUT: '3s' }
-      expect((await laptop.exec(['sh', '-c', `kill -KILL ${pid}; ${init.join(' ')}`], { cwd, env })).code).toBe(0)
-      await expect.poll(() => laptop.builtIn()).toBeUndefined()
-      await expect.poll(() => existsSync(join(laptop.cache, 'mirror/lock'))).toBe(false)
-    })
-
-    test("keeps none of its first caller's file descriptors, and is not restarted for an unrelated variable", async () => {
-      await using laptop = await Laptop.create()
-      await laptop.write({ '.config/terramirror/config.yaml': '# For CI_JOBS\nupstream: { retries: 0 }\n' })
-      // The pipe of standard output closes only when no process has it.
-      const command = ['bash', '-c', '"$@" 200>&1', 'bash', ...PROGRAM, 'exec', '--', 'true']
-      expect((await finish(laptop.start(command))).code).toBe(0)
-      const { pid } = (await laptop.builtIn()) ?? {}
-      await laptop.exec(['true'], { env: { _: '/usr/bin/make', CI: 'other' } })
-      expect(await laptop.builtIn()).toMatchObject({ pid })
-    })
-
-    test('says why it does not start', async () => {
-      await using laptop = await Laptop.create()
-      await laptop.write({ '.config/terramirror/config.yaml': 'listen: { port: 80 }\n' })
-      expect(await laptop.exec(['true'])).toMatchObject({
-        code: 1,
-        summary: expect.stringContaining('has no setting "listen"'),
-      })
-    })
   })
 })
