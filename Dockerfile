@@ -19,13 +19,13 @@ RUN node packaging/application.ts /app
 FROM ${BASE}
 # git, openssh-client: for modules from git. ca-certificates: the public roots that clients get together with our own.
 # tini: the first process of a container has to wait for those whose parent has ended, such as the helpers of a stopped git.
-# /usr/local/bin/terramirror: the command for `docker exec` and `kubectl exec`.
+# /usr/local/bin/terramirror: the command for `docker exec` and CI jobs. It is no shell script, because sh drops some variables.
 RUN apt-get update \
  && apt-get install --yes --no-install-recommends ca-certificates git openssh-client tini \
  && rm -rf /var/lib/apt/lists/* \
  && echo 'terramirror:x:65532:0:Terramirror:/data:/usr/sbin/nologin' >> /etc/passwd \
- && echo '#!/bin/sh' > /usr/local/bin/terramirror \
- && echo 'exec node --max-semi-space-size=2 /app/dist/terramirror.js "$@"' >> /usr/local/bin/terramirror \
+ && echo '#!/usr/bin/env -S node --max-semi-space-size=2' > /usr/local/bin/terramirror \
+ && echo 'import("/app/dist/terramirror.js")' >> /usr/local/bin/terramirror \
  && chmod 0755 /usr/local/bin/terramirror \
  && install --directory --owner=65532 --group=0 --mode=0775 /data
 COPY packaging/files/image-config.yaml /etc/terramirror/config.yaml

@@ -19,7 +19,11 @@ export const UNBUNDLED = ['openpgp', 'eckey-utils'] as const
 const COMMIT_FILE = 'commit.txt'
 
 /** Started by other programs, so no import leads to them. */
-const PROGRAMS = ['src/upstream/git/ssh-connect.ts', 'src/upstream/git/launcher/git-launcher.ts']
+const PROGRAMS = [
+  'src/client/exec/route-git.ts',
+  'src/upstream/git/ssh-connect.ts',
+  'src/upstream/git/launcher/git-launcher.ts',
+]
 
 /** What a bundle was made from. */
 export interface Bundle {

@@ -179,15 +179,19 @@ async function stop(server: RunningServer, log: Log): Promise<void> {
   log.info('stopped')
 }
 
-/** Wrong use is 2, a failure is 1; our own errors say all in their message. */
+/** Wrong use is 2, and a failure is 1. */
+function exitCodeOf(error: unknown): number {
+  // To the caller of `exec`, 0 and 2 are results of the command, as of `plan -detailed-exitcode`.
+  if (args[0] === 'exec') return args.length === 2 && /^(?:-h|--help)$/.test(args[1] ?? '') ? 0 : 1
+  if (error instanceof CommanderError) return error.exitCode === 0 ? 0 : 2
+  return error instanceof CommandError ? error.exitCode : 1
+}
+
+/** Our own errors say all in their message. */
 function report(error: unknown): void {
-  if (error instanceof CommanderError) {
-    process.exitCode = error.exitCode === 0 ? 0 : 2
-    return
-  }
-  process.exitCode = error instanceof CommandError ? error.exitCode : 1
-  // The reader of the output is gone.
-  if (process.exitCode === 0) return
+  process.exitCode = exitCodeOf(error)
+  // Commander has printed its message, or the reader of the output is gone.
+  if (error instanceof CommanderError || process.exitCode === 0) return
   const isOurs = isMirrorError(error) || error instanceof CommandError
   const text = isOurs
     ? error.message

@@ -3,6 +3,7 @@ import { lstatSync, mkdirSync } from 'node:fs'
 import nodeModule from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { listInheritedDescriptors } from './runtime/inheritance.ts'
 
 /*
  * What a user starts. It only prepares Node.js for the rest: its version, the number of its threads,
@@ -15,6 +16,8 @@ const OLDEST_NODE = 24
  * of them. The number counts when the first thread starts, so it is set before anything else is loaded.
  */
 const THREADS = '32'
+/** These commands pass the environment and the descriptors on to another program, so nothing is added to them. */
+const IS_WRAPPER = process.argv[2]?.startsWith('exec') ?? false
 
 /**
  * Where Node.js may keep compiled code of this user, unless NODE_COMPILE_CACHE names a place. Anybody who can write there
@@ -34,8 +37,9 @@ function findCacheFolder(): string | undefined {
 }
 
 async function start(): Promise<void> {
+  if (IS_WRAPPER) listInheritedDescriptors()
+  else process.env.UV_THREADPOOL_SIZE ??= THREADS
   if (process.connected) (await import('./runtime/packed-node.ts')).followLauncher()
-  process.env.UV_THREADPOOL_SIZE ??= THREADS
   if (process.env.NODE_COMPILE_CACHE === undefined) {
     const folder = findCacheFolder()
     if (folder !== undefined) nodeModule.enableCompileCache(folder)
@@ -45,8 +49,9 @@ async function start(): Promise<void> {
 
 /** @returns false if there is no other Node.js */
 async function restart(): Promise<boolean> {
-  const { restartWithPackedNode } = await import('./runtime/packed-node.ts')
-  return restartWithPackedNode()
+  listInheritedDescriptors()
+  const { restartWithPackedNode, VARIABLES } = await import('./runtime/packed-node.ts')
+  return restartWithPackedNode(IS_WRAPPER ? {} : VARIABLES)
 }
 
 if (Number.parseInt(process.versions.node, 10) >= OLDEST_NODE) await start()

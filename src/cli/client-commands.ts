@@ -14,7 +14,7 @@ const COMMANDS: readonly ClientCommand[] = [
     description: 'run terraform, tofu or any other command through a mirror, with no setup',
     load: async () => (await import('./exec.ts')).defineExec,
   },
-  { name: 'exec-init', load: async () => (await import('./exec.ts')).defineExecInit },
+  { name: 'exec-client', load: async () => (await import('./exec.ts')).defineExecClient },
   {
     name: 'lock',
     description: 'complete lock files for several platforms, without downloading providers',

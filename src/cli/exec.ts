@@ -1,11 +1,12 @@
-import { writeFile } from 'node:fs/promises'
+import { isUtf8 } from 'node:buffer'
+import { readFile, writeFile } from 'node:fs/promises'
 import { constants } from 'node:os'
-import type { Command } from 'commander'
+import { type Command, Option } from 'commander'
 import { CommandRunner, type Ending } from '../client/exec/child-process.ts'
 import { execute } from '../client/exec/exec.ts'
-import { Session } from '../client/exec/session.ts'
-import { parseInitCommand } from '../client/prepare/init-command.ts'
-import { runInit } from '../client/prepare/run-init.ts'
+import { identifyClient, runClient } from '../client/exec/run-client.ts'
+import { LINK_MODES, Session, type SessionSettings } from '../client/exec/session.ts'
+import { NODE_OPTIONS_VARIABLE } from '../client/exec/shims.ts'
 import { parseHostname } from '../protocol/hostname.ts'
 import { CommandError } from './command-error.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
@@ -22,12 +23,13 @@ Credentials, in order of precedence:
   --token-file, TERRAMIRROR_TOKEN, "terramirror login", the OIDC token of a GitHub Actions job
 
 Exit codes:
-  the command's own   1 the mirror cannot be used   2 usage error   126 the command cannot be run   127 it was not found
+  the command's own   1 usage error, or the mirror cannot be used   126 the command cannot be run   127 it was not found
 `
 
 interface Options {
   readonly origin: readonly string[]
   readonly prepare: boolean
+  readonly linkMode?: string
   readonly record?: string
   readonly quiet?: boolean
 }
@@ -44,22 +46,24 @@ export function defineExec(command: Command): void {
       [],
     )
     .option('--no-prepare', 'do not unpack the locked providers before an init')
+    .addOption(
+      new Option('--link-mode <mode>', 'how prepared providers get into .terraform: link (the default) or copy').env(
+        'TERRAMIRROR_LINK_MODE',
+      ),
+    )
     .option('--record <file>', 'write what the command used, for "warm --from-file"')
     .option('-q, --quiet', 'print the summary only if the command fails')
     .showHelpAfterError('(put -- before the command: terramirror exec -- terraform init -upgrade)')
     .addHelpText('after', HELP)
-    .action(async (words: string[], { origin, prepare, record, quiet }: Options) => {
+    .action(async (words: string[], { origin, prepare, record, quiet, ...options }: Options) => {
+      const linkMode = parseLinkMode(options.linkMode)
       const origins = origin.map((host) => parseHostname(host))
       // Before the command, which may take long and change things.
       if (record !== undefined) await writeRecord(record, '', 'a')
       await endLike(words, async () => {
         using mirror = await openMirrorFor(command)
-        const { ending, traffic } = await execute(words, mirror, {
-          origins,
-          prepare,
-          isRecording: record !== undefined,
-          warn: note,
-        })
+        const { name } = mirror
+        const { ending, traffic } = await execute(words, mirror, { name, origins, prepare, linkMode, warn: note })
         const hasFailed = ending !== 0
         if (hasFailed || !quiet) note(traffic.summarize({ hasFailed }))
         if (record !== undefined) await writeRecord(record, formatRecord(traffic.listUsed(), hasFailed), 'w')
@@ -68,23 +72,36 @@ export function defineExec(command: Command): void {
     })
 }
 
-/** `terramirror exec-init -- CLIENT init…`, which the shims of an `exec` call. */
-export function defineExecInit(command: Command): void {
-  command.argument('<command...>').action(async (words: string[]) => {
+/** `terramirror exec-client SESSION -- CLIENT ARGUMENTS…`, which a shim calls if the client will download something. */
+export function defineExecClient(command: Command): void {
+  command.arguments('<session> <command...>').action(async (directory: string, words: string[]) => {
     await endLike(words, async () => {
       using runner = new CommandRunner()
-      const init = parseInitCommand(words)
-      const session = await Session.find()
+      const { [NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
+      const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
+      const client = identifyClient(words[0] ?? '')
+      const session = await Session.find(directory)
+      if (!client || !session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
       // The client itself reports a mirror that cannot be reached.
-      using mirror = await session?.openMirror().catch(() => undefined)
-      if (!init || !session || !mirror) return await runner.run(words, process.env)
-      return await runInit(init, { session, mirror, runner, env: process.env, warn: note })
+      using mirror = await session.openMirror().catch(() => undefined)
+      return await runClient(client, words, { session, mirror, runner, env, warn: note })
     })
   })
 }
 
+function parseLinkMode(text: string | undefined): SessionSettings['linkMode'] {
+  const mode = LINK_MODES.find((each) => each === (text || 'link'))
+  if (mode !== undefined) return mode
+  throw new CommandError(`--link-mode and TERRAMIRROR_LINK_MODE take link or copy, not "${text}"`)
+}
+
 /** Makes this process end as the command did, or as a shell does that cannot start it. */
-async function endLike([program]: readonly string[], run: () => Promise<Ending>): Promise<void> {
+async function endLike([program, ...args]: readonly string[], run: () => Promise<Ending>): Promise<void> {
+  if (
+    args.some((arg) => arg.includes('\uFFFD')) &&
+    !isUtf8(await readFile('/proc/self/cmdline').catch(() => Buffer.of()))
+  )
+    throw new CommandError('an argument is not valid UTF-8 and would be changed; pass it in a variable or a script')
   const ending = await run().catch((error: NodeJS.ErrnoException) => {
     if (!error.syscall?.startsWith('spawn')) throw error
     const isMissing = error.code === 'ENOENT'
@@ -93,7 +110,7 @@ async function endLike([program]: readonly string[], run: () => Promise<Ending>)
   })
   process.exitCode = typeof ending === 'number' ? ending : 128 + constants.signals[ending]
   // A shell stops a script or a loop only if the command died of the signal.
-  if (ending === 'SIGINT' || ending === 'SIGTERM' || ending === 'SIGHUP') process.kill(process.pid, ending)
+  if (/^SIG(?:INT|TERM|HUP|KILL|USR2|ALRM)$/.test(String(ending))) process.kill(process.pid, ending)
 }
 
 function formatRecord(items: readonly string[], hasFailed: boolean): string {

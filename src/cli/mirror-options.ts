@@ -33,12 +33,15 @@ export function addMirrorOptions(command: Command): Command {
 
 /**
  * Opens the mirror that the options name. Below an `exec`, that is the mirror of the `exec`, unless a flag names another.
+ * `name` is for messages.
  * @throws CommandError wrong use; MirrorError as `openMirror`
  */
-export async function openMirrorFor(command: Command): Promise<OpenMirror> {
+export async function openMirrorFor(command: Command): Promise<OpenMirror & { readonly name: string }> {
   const { mirror, local, ...options } = command.opts<MirrorFlags>()
-  if (local) return await openMirror({ url: undefined })
-  const session = command.getOptionValueSource('mirror') === 'cli' ? undefined : await Session.find()
-  if (session !== undefined) return await session.openMirror()
-  return await openMirror({ ...options, url: mirror ? parseBaseUrl(mirror, '--mirror') : undefined })
+  const isFlag = command.getOptionValueSource('mirror') === 'cli'
+  const session = local || isFlag ? undefined : await Session.find()
+  if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }
+  if (local || !mirror) return { ...(await openMirror({ url: undefined })), name: 'the built-in mirror' }
+  const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
+  return { ...(await openMirror({ ...options, url })), name: url.host }
 }

@@ -4,6 +4,7 @@ import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../errors.ts'
 import type { Repositories } from '../mirror/repositories/repositories.ts'
+import { ERROR_CODE_HEADER } from '../protocol/client-profile.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../protocol/repository-address.ts'
 import { cacheControl, viewOf } from './caller.ts'
 import { waitInSilence } from './client-call.ts'
@@ -65,7 +66,8 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
     })
     if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
-    return new Response(body, { status, headers })
+    const code = isMirrorError(exchange.error) ? { [ERROR_CODE_HEADER]: exchange.error.code } : {}
+    return new Response(body, { status, headers: { ...headers, ...code } })
   })
 
   return routes

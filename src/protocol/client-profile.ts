@@ -6,6 +6,9 @@ export const CLIENT_PROFILE_PATH = 'v1/client'
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 
+/** Has the error code in an error response for git, whose body is plain text. */
+export const ERROR_CODE_HEADER = 'terramirror-error'
+
 /** Clients write these names into configuration files, so they must not need escaping. */
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)
 const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)

@@ -1,9 +1,10 @@
-import { spawn } from 'node:child_process'
 import type { EventEmitter } from 'node:events'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
+import type { Writable } from 'node:stream'
+import { listInheritedStdio, spawnInheriting } from './inheritance.ts'
 
-const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2']
+const FORWARDED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
 /** After the launcher reports a signal, the child waits this long for its own copy: systemd signals one after the other. */
 const COPY_WAIT_MS = 100
 /** A signal that the child got longer than this before the report was another signal. */
@@ -14,17 +15,20 @@ export const VARIABLES = { MALLOC_ARENA_MAX: '2' }
 
 /**
  * Makes this process a launcher: runs the program again with the Node.js that npm installs with it, for machines whose own is
- * too old. The child has the same arguments, streams, terminal and process group, and the launcher ends the way the child
- * does. False if there is no such Node.js.
+ * too old. The child has the same arguments, descriptors, terminal and process group, and the launcher ends the way the
+ * child does. `variables` are added unless they are set. False if there is no such Node.js.
  */
-export function restartWithPackedNode(): boolean {
+export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolean {
   const node = findPackedNode()
   if (node === undefined) return false
   const [, file = '', ...args] = process.argv
-  const env = { ...VARIABLES, ...process.env }
-  const child = spawn(node, [...FLAGS, file, ...args], { env, stdio: ['inherit', 'inherit', 'inherit', 'ipc'] })
+  const stdio = listInheritedStdio()
+  // An IPC channel as Node.js sets it up: a socket that carries lines of JSON.
+  const env = { ...variables, ...process.env, NODE_CHANNEL_FD: String(stdio.length) }
+  const child = spawnInheriting(node, [...FLAGS, file, ...args], { env, stdio: [...stdio, 'pipe'] })
+  const channel = (child.stdio[stdio.length] as Writable).on('error', () => undefined)
   // Only the child can tell whether it got the signal too. Sending fails only if the child has ended.
-  for (const signal of FORWARDED) process.on(signal, () => child.send(signal, () => undefined))
+  for (const signal of FORWARDED) process.on(signal, () => channel.write(`"${signal}"\n`))
   child.on('error', (error) => {
     process.stderr.write(`terramirror: cannot start ${node}: ${error.message}\n`)
     process.exitCode = 1

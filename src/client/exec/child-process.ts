@@ -1,22 +1,32 @@
-import { type ChildProcessByStdio, spawn } from 'node:child_process'
+import { type ChildProcess, type ChildProcessByStdio, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { accessSync, constants, existsSync, statSync } from 'node:fs'
+import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { delimiter, resolve } from 'node:path'
 import type { Readable, Writable } from 'node:stream'
+import { isatty } from 'node:tty'
+import { listInheritedStdio, spawnInheriting } from '../../runtime/inheritance.ts'
 
-const SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']
+/** The signals that callers send and that end a process by default. */
+const SIGNALS: readonly NodeJS.Signals[] =
+  process.platform === 'win32'
+    ? ['SIGINT', 'SIGBREAK', 'SIGHUP']
+    : ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']
 
 /** How a command ended: with an exit code, or by a signal. */
 export type Ending = number | NodeJS.Signals
 
+type Witness = ChildProcessByStdio<Writable, Readable, null>
+
 /**
- * Runs commands with the standard streams of this process. While it is open, no signal ends this process. Instead the
- * running command gets each signal exactly once: after a second one, Terraform exits without saving its state.
+ * Runs commands with the descriptors of this process. While it is open, only SIGKILL ends this process, and then ends the
+ * command too. The running command gets each other signal exactly once: after a second one, Terraform exits without saving
+ * its state.
  */
 export class CommandRunner implements Disposable {
   readonly #interrupted = new AbortController()
-  #child: { kill(signal: NodeJS.Signals): boolean } | undefined
-  #witness: ChildProcessByStdio<Writable, Readable, null> | undefined
+  readonly #ignoresHangup = wasHangupIgnored()
+  #child: ChildProcess | undefined
+  #witness: Witness | undefined
   #handled = Promise.resolve()
 
   constructor() {
@@ -32,82 +42,107 @@ export class CommandRunner implements Disposable {
    * Resolves when the command has ended. After a signal, it is not started at all.
    * @throws the system error if it cannot be started
    */
-  async run([program = '', ...args]: readonly string[], env: NodeJS.ProcessEnv): Promise<Ending> {
+  async run(words: readonly string[], env: NodeJS.ProcessEnv): Promise<Ending> {
     if (this.interrupted.aborted) return this.interrupted.reason as NodeJS.Signals
-    this.#witness ??= startWitness()
-    const child = spawn(program, args, { env, stdio: listDescriptors(args) })
+    const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...words] : words
+    const child = spawnInheriting(program, args, { env, stdio: listInheritedStdio() })
     this.#child = child
+    this.#witness = startWitness(child)
     try {
       const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals]
       return code ?? signal
     } finally {
       this.#child = undefined
+      this.#witness?.kill('SIGKILL')
     }
   }
 
   [Symbol.dispose](): void {
     for (const signal of SIGNALS) process.off(signal, this.#onSignal)
-    this.#witness?.kill('SIGKILL')
   }
 
   readonly #onSignal = (signal: NodeJS.Signals): void => {
-    this.#interrupted.abort(signal)
+    if (signal !== 'SIGHUP' || !this.#ignoresHangup) this.#interrupted.abort(signal)
     // On Windows, the console sends Ctrl-C to all its processes, and there are no other signals.
     if (process.platform === 'win32') return
     this.#handled = this.#handled.then(async () => {
-      if (this.#child !== undefined && !(await this.#hasReachedGroup())) this.#child?.kill(signal)
+      if (await this.#hasReachedGroup()) this.#signalOwnGroup(signal)
+      else this.#child?.kill(signal)
     })
   }
 
+  /** A command such as `timeout` leaves our process group for one that has its ID. Without us, that group would get the signal. */
+  #signalOwnGroup(signal: NodeJS.Signals): void {
+    try {
+      if (this.#child?.pid !== undefined) process.kill(-this.#child.pid, signal)
+    } catch {
+      // There is no such group, so the command got the signal with ours.
+    }
+  }
+
   /**
-   * A terminal and many CI runners signal the whole process group, which includes the command. Node.js does not tell who
-   * sent a signal. So a `cat` waits in the group: if it still echoes, the signal was for this process alone.
+   * A terminal and many CI runners signal the whole process group. Node.js does not tell who sent a signal. So a `cat` waits
+   * in the group: if it still echoes, the signal was for this process alone.
    */
   async #hasReachedGroup(): Promise<boolean> {
     const witness = this.#witness
     if (witness?.pid === undefined) return false
     if (witness.exitCode === null && witness.signalCode === null) {
       const hasEchoed = await new Promise<boolean>((settle) => {
-        witness.once('exit', () => settle(false)).stdout.once('data', () => settle(true))
+        const onExit = (): void => settle(false)
+        witness.once('exit', onExit).stdout.once('data', () => {
+          witness.off('exit', onExit)
+          settle(true)
+        })
         witness.stdin.write('\n')
       })
       if (hasEchoed) return false
     }
-    this.#witness = this.#child === undefined ? undefined : startWitness()
+    if (witness === this.#witness) this.#witness = this.#child && startWitness(this.#child)
     return true
   }
 }
 
-/**
- * The standard streams, and the descriptors that arguments name. Node.js would close those with low numbers, such as the
- * `/dev/fd/11` that zsh makes of `-var-file=<(…)`.
- */
-function listDescriptors(args: readonly string[]): ('inherit' | 'ignore')[] {
-  const named = args.flatMap((arg) => {
-    const [path = '', number] = /\/(?:dev|proc\/self)\/fd\/(\d+)$/.exec(arg) ?? []
-    return existsSync(path) ? [Number(number)] : []
-  })
-  return Array.from({ length: Math.max(2, ...named) + 1 }, (_, fd) =>
-    fd <= 2 || named.includes(fd) ? 'inherit' : 'ignore',
-  )
-}
-
-function startWitness(): ChildProcessByStdio<Writable, Readable, null> | undefined {
-  if (process.platform === 'win32') return undefined
-  const witness = spawn('cat', { stdio: ['pipe', 'pipe', 'ignore'] })
+/** Its input ends only if this process is killed. It then kills the command, which the sender of that signal meant to do. */
+function startWitness({ pid }: ChildProcess): Witness | undefined {
+  if (process.platform === 'win32' || pid === undefined) return undefined
+  const script = `command -p cat && kill -KILL ${pid}`
+  const witness = spawn('/bin/sh', ['-c', script], { env: {}, stdio: ['pipe', 'pipe', 'ignore'] })
   for (const emitter of [witness, witness.stdin]) emitter.on('error', () => undefined)
   return witness
 }
 
-/** Whether a shell would find this program on the `PATH`. */
-export function isOnPath(name: string): boolean {
-  const file = process.platform === 'win32' ? `${name}.exe` : name
-  return (process.env.PATH ?? '').split(delimiter).some((directory) => {
+/**
+ * Whether this process was started under `nohup`. Node.js forgets that before any of our code runs, but Linux shows two
+ * traces: a parent that ignores SIGHUP, or the write-only standard input with which `nohup` replaces a terminal.
+ */
+function wasHangupIgnored(): boolean {
+  const matches = (file: string, pattern: RegExp): boolean => {
     try {
-      accessSync(resolve(directory, file), constants.X_OK)
-      return statSync(resolve(directory, file)).isFile()
+      return pattern.test(readFileSync(file, 'latin1'))
     } catch {
       return false
     }
-  })
+  }
+  const hasTrace =
+    matches(`/proc/${process.ppid}/status`, /^SigIgn:\s+\w*[13579bdf]$/m) ||
+    matches('/proc/self/fdinfo/0', /^flags:\s+\d*1$/m)
+  // Our own call of `nohup` would redirect a terminal.
+  return hasTrace && ![0, 1, 2].some((fd) => isatty(fd)) && findOnPath('nohup') !== undefined
+}
+
+/** The file that a shell would run for this name or path. */
+export function findOnPath(name: string): string | undefined {
+  const file = process.platform === 'win32' && !name.endsWith('.exe') ? `${name}.exe` : name
+  const directories = /[\\/]/.test(name) ? ['.'] : (process.env.PATH ?? '').split(delimiter)
+  return directories
+    .map((directory) => resolve(directory, file))
+    .find((path) => {
+      try {
+        accessSync(path, constants.X_OK)
+        return statSync(path).isFile()
+      } catch {
+        return false
+      }
+    })
 }

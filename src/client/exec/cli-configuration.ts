@@ -5,16 +5,18 @@ import { readMap, readTexts } from '../../hcl/hcl1-values.ts'
 import { formatPattern, parsePattern } from '../../hcl/provider-patterns.ts'
 import { CLIENTS, type Client } from '../../protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../protocol/hostname.ts'
-import { fetchJson } from '../http-request.ts'
+import { fetchJson, parseJsonObject } from '../http-request.ts'
+import type { Session, SessionSettings } from './session.ts'
 
 const DISCOVERY_LIMIT_MS = 3_000
 
 export interface Redirection {
   readonly client: Client
-  /** The registries that go through the forwarder. */
-  readonly origins: readonly Hostname[]
-  /** The base URL of the forwarder; ends with `/`. */
-  readonly baseUrl: string
+  readonly session: Pick<Session, 'recall' | 'remember'> & {
+    readonly settings: Pick<SessionSettings, 'url' | 'origins'>
+  }
+  /** The environment of the client. */
+  readonly env: NodeJS.ProcessEnv
   readonly warn: (text: string) => void
 }
 
@@ -26,11 +28,12 @@ export async function redirectCliConfiguration(
   user: readonly Hcl1Item[],
   redirection: Redirection,
 ): Promise<Hcl1Item[]> {
-  const { client, origins } = redirection
+  const { client, session } = redirection
+  const origins = session.settings.origins as Hostname[]
   const settings = readClientSettings(formatHcl1(user), client)
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
-    if (name === 'provider_installation') return [redirectInstallation(item, redirection)]
+    if (name === 'provider_installation') return [redirectInstallation(item, client, origins)]
     if (name !== 'host') return [item]
     return readMap({ kind: 'object', items: [item], line: 0 }, 'host')
       .filter(({ text }) => !origins.some((origin) => isLabelOf(origin, text)))
@@ -40,7 +43,7 @@ export async function redirectCliConfiguration(
 }
 
 /** A remote mirror would get the requests before the `host` block does, so `direct` takes over its part of the origins. */
-function redirectInstallation(block: Hcl1Item, { client, origins }: Redirection): Hcl1Item {
+function redirectInstallation(block: Hcl1Item, client: Client, origins: readonly Hostname[]): Hcl1Item {
   if (block.value.kind !== 'object') return block
   const methods = block.value.items.flatMap((method) => {
     const { keys, value } = method
@@ -69,10 +72,16 @@ async function createHostBlock(
   settings: ClientSettings,
   redirection: Redirection,
 ): Promise<Hcl1Item> {
+  const { session, env } = redirection
+  const given = await findOtherServices(origin, settings, redirection)
+  // Terragrunt's provider cache must see the client's requests. It passes them on by the configuration that it has read.
+  const isTerragruntCache = Object.entries(env).some(
+    ([name, value]) => name.startsWith('TF_TOKEN_') && value?.startsWith('x-api-key:'),
+  )
   const services = {
-    ...(await findOtherServices(origin, settings, redirection.warn)),
-    'providers.v1': `${redirection.baseUrl}v1/providers/${origin}/`,
-    'modules.v1': `${redirection.baseUrl}v1/modules/${origin}/`,
+    ...given,
+    'providers.v1': (isTerragruntCache && given['providers.v1']) || `${session.settings.url}v1/providers/${origin}/`,
+    'modules.v1': `${session.settings.url}v1/modules/${origin}/`,
   }
   const items = Object.entries(services).map(([name, url]) => createArgument(name, url))
   return createBlock(['host', displayHostname(origin)], [createBlock(['services'], items)])
@@ -85,14 +94,12 @@ async function createHostBlock(
 async function findOtherServices(
   origin: Hostname,
   { hosts, credentials, hasCredentialsHelper }: ClientSettings,
-  warn: Redirection['warn'],
+  { session, env, warn }: Redirection,
 ): Promise<Record<string, string>> {
   const own = hosts.filter(({ label }) => isLabelOf(origin, label))
   if (own.length > 0)
     return Object.fromEntries(own.flatMap(({ services }) => [...services].map(([name, { text }]) => [name, text])))
-  const variables = Object.keys(process.env).map((name) =>
-    name.toLowerCase().replaceAll('__', '-').replaceAll('_', '.'),
-  )
+  const variables = Object.keys(env).map((name) => name.toLowerCase().replaceAll('__', '-').replaceAll('_', '.'))
   const hasToken =
     // HCP Terraform also takes a token from a `cloud` block or from `-backend-config`.
     /^app\.(?:\w+\.)?terraform\.io$/.test(origin) ||
@@ -100,15 +107,22 @@ async function findOtherServices(
     credentials.some(({ label }) => isLabelOf(origin, label)) ||
     variables.some((name) => name === `tf.token.${origin}` || name === 'tfe.token')
   if (!hasToken || Object.values(CLIENTS).some(({ registry }) => registry === origin)) return {}
+  const key = `services of ${origin}`
+  const known = parseJsonObject((await session.recall(key)) ?? '') as Record<string, string> | undefined
+  const services = known ?? (await discoverServices(origin, warn))
+  if (known === undefined) await session.remember(key, JSON.stringify(services))
+  return services
+}
+
+async function discoverServices(origin: Hostname, warn: Redirection['warn']): Promise<Record<string, string>> {
   try {
     const url = new URL(`https://${origin}/.well-known/terraform.json`)
     const document = await fetchJson(url, { signal: AbortSignal.timeout(DISCOVERY_LIMIT_MS) })
-    return Object.fromEntries(
-      Object.entries(document).flatMap(([name, value]) => (typeof value === 'string' ? [[name, value]] : [])),
-    )
+    const services = Object.entries(document).filter(([name]) => name !== 'providers.v1')
+    return Object.fromEntries(services.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value]] : [])))
   } catch (error) {
     warn(
-      `${origin} offers only providers and modules to this command, because its service discovery failed: ${(error as Error).message}`,
+      `${origin} offers only providers and modules to "init", because its service discovery failed: ${(error as Error).message}`,
     )
     return {}
   }

@@ -1,31 +1,36 @@
 import { writeFile } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
 import { basename, delimiter } from 'node:path'
 import { formatHcl1 } from '../../hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../protocol/client-configuration.ts'
 import type { Hostname } from '../../protocol/hostname.ts'
-import { errnoOf, withStorageErrors } from '../../store/disk/storage-error.ts'
+import { withStorageErrors } from '../../store/disk/storage-error.ts'
 import type { OpenMirror } from '../open-mirror.ts'
-import { parseInitCommand } from '../prepare/init-command.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
-import { runInit } from '../prepare/run-init.ts'
 import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
-import { CommandRunner, type Ending, isOnPath } from './child-process.ts'
+import { CommandRunner, type Ending, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
 import { startForwarder } from './forwarder.ts'
-import { formatGitConfiguration, includeGitConfiguration } from './git-configuration.ts'
-import { SESSION_VARIABLE, Session } from './session.ts'
+import {
+  formatGitConfiguration,
+  type GitSettings,
+  includeGitConfiguration,
+  listGitRoutes,
+  listSafeRoutes,
+  parseGitConfiguration,
+  queryGit,
+} from './git-configuration.ts'
+import { identifyClient, isDownloading, runClient } from './run-client.ts'
+import { SESSION_VARIABLE, Session, type SessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
 import { Traffic } from './traffic.ts'
-import { readUserCliConfiguration } from './user-cli-configuration.ts'
+import { readSharedCliConfiguration } from './user-cli-configuration.ts'
 
-export interface ExecOptions {
+/** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
+const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
+
+export interface ExecOptions extends Pick<SessionSettings, 'name' | 'prepare' | 'linkMode'> {
   /** More registries to redirect. A client configuration cannot name a pattern such as `*.corp.example`. */
   readonly origins: readonly Hostname[]
-  /** Whether to unpack locked providers before an `init`. */
-  readonly prepare: boolean
-  /** Whether `Traffic.listUsed` must include what was already installed. */
-  readonly isRecording: boolean
   readonly warn: (text: string) => void
 }
 
@@ -36,45 +41,50 @@ export interface ExecOptions {
 export async function execute(
   command: readonly string[],
   mirror: OpenMirror,
-  options: ExecOptions,
+  { warn, ...options }: ExecOptions,
 ): Promise<{ readonly ending: Ending; readonly traffic: Traffic }> {
-  const { prepare, isRecording, warn } = options
   const { connection, profile, isBuiltIn } = mirror
-  const traffic = new Traffic()
+  const traffic = new Traffic(options.name)
   connection.onResponse = (...exchange) => traffic.observe(...exchange)
-  const hosts = profile.origins.filter((origin) => !origin.startsWith('*.')) as Hostname[]
-  if (options.origins.length === 0) {
-    for (const pattern of profile.origins.filter((origin) => origin.startsWith('*.'))) {
-      traffic.bypass(`any use of ${pattern} (name each host with --origin)`)
-    }
+  const isPattern = (origin: string): boolean => origin.startsWith('*.')
+  for (const pattern of options.origins.length === 0 ? profile.origins.filter(isPattern) : []) {
+    traffic.bypass(`any use of ${pattern}`, 'name each host with --origin')
   }
   using forwarder = await startForwarder(mirror, traffic)
-  const baseUrl = `${forwarder.url}${forwarder.secret}/`
-  const client = guessClient(command)
-  const origins = [...new Set([...hosts, ...options.origins])]
-  const user = await readUserCliConfiguration(client, warn)
-  const cliConfiguration = await redirectCliConfiguration(user, { client, origins, baseUrl, warn })
-
   using runner = new CommandRunner()
   await using opened = new AsyncDisposableStack()
-  const session = await withStorageErrors('write to', 'the temporary directory', async () => {
-    const created = opened.adopt(await Session.create({ url: baseUrl, isBuiltIn, prepare }), (each) => each.remove())
-    await writeFile(created.cliConfigFile, formatHcl1(cliConfiguration), { mode: 0o600 })
-    await writeFile(created.gitConfigFile, formatGitConfiguration(mirror, forwarder), { mode: 0o600 })
-    return created
-  })
-  const env = createEnvironment(session, await Session.find())
-  const init = parseInitCommand(command)
-  if (init === undefined && (prepare || isRecording) && process.platform !== 'win32') {
-    try {
-      await writeShims(session.shims)
-      env.PATH = `${session.shims}${delimiter}${env.PATH ?? ''}`
-    } catch (error) {
-      const reason = `no program can run in ${tmpdir()} (${errnoOf(error)}); set TMPDIR to another directory`
-      await session.addReport({ prepared: [], skipped: [reason], installed: [] }).catch(() => warn(reason))
-    }
+
+  const { url, secret } = forwarder
+  const { [TOKEN_VARIABLE]: _token, TERRAMIRROR_TOKEN_FILE: _file, ...given } = process.env
+  const own = (await Session.find())?.restore(given) ?? given
+  // Clients prefer TF_CLI_CONFIG_FILE, so leaving it unset lets the command set it as it would without us.
+  const name = own.TF_CLI_CONFIG_FILE ? 'TF_CLI_CONFIG_FILE' : 'TERRAFORM_CONFIG'
+  const origins = [...new Set([...profile.origins.filter((origin) => !isPattern(origin)), ...options.origins])]
+  const settings = {
+    ...options,
+    url: `${url}${secret}/`,
+    isBuiltIn,
+    origins,
+    configVariable: { name, value: own[name] },
   }
-  const ending = await (init ? runInit(init, { session, mirror, runner, env, warn }) : runner.run(command, env))
+  const session = await inTemporaryDirectory(() => Session.create(settings, opened))
+  const env = { ...own, [SESSION_VARIABLE]: session.directory }
+  const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
+  const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
+
+  const [program = '', ...args] = command
+  const client = identifyClient(program)
+  let ending: Ending
+  if (client === undefined) {
+    if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
+    const user = await readSharedCliConfiguration(guessClient(program), env, warn)
+    const configuration = await redirectCliConfiguration(user, { client: guessClient(program), session, env, warn })
+    await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
+    ending = await runner.run(command, { ...env, ...variables, [name]: session.cliConfigFile })
+  } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
+  // Its provisioners may start a client too.
+  else ending = await runner.run(command, { ...env, ...variables })
+
   for (const report of await session.readReports()) traffic.addReport(report)
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
@@ -83,21 +93,30 @@ export async function execute(
   return { ending, traffic }
 }
 
-/** Decides whose CLI configuration is merged. Terragrunt prefers OpenTofu. */
-function guessClient([program = '']: readonly string[]): Client {
-  const name = basename(program, '.exe')
-  if (name === 'terraform' || name === 'tofu') return name
-  return isOnPath('tofu') && (name === 'terragrunt' || !isOnPath('terraform')) ? 'tofu' : 'terraform'
+/** Writes the shims, or else rules for git that need none. `variables` make a command use them. */
+async function intercept(
+  session: Session,
+  git: GitSettings,
+  env: NodeJS.ProcessEnv,
+): Promise<{ variables: NodeJS.ProcessEnv; obstacle: string | undefined }> {
+  const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session) : 'PATH is not set'
+  if (obstacle === undefined) {
+    await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
+    return { variables: { PATH: [session.clientShims, session.gitShims, env.PATH].join(delimiter) }, obstacle }
+  }
+  const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], env))
+  const rules = formatGitConfiguration(listSafeRoutes(git, user), git, { user, env })
+  await writeFile(session.gitConfigFile, rules, { mode: 0o600 })
+  return { variables: includeGitConfiguration(session.gitConfigFile, env, MODULE_DIRECTORIES), obstacle }
 }
 
-function createEnvironment(session: Session, outer: Session | undefined): NodeJS.ProcessEnv {
-  const { [TOKEN_VARIABLE]: _token, TERRAMIRROR_TOKEN_FILE: _file, ...env } = process.env
-  return {
-    ...env,
-    // The shims of an enclosing `exec` would prepare each `init` a second time.
-    ...(outer && { PATH: env.PATH?.replaceAll(`${outer.shims}${delimiter}`, '') }),
-    ...includeGitConfiguration(session.gitConfigFile, env),
-    TF_CLI_CONFIG_FILE: session.cliConfigFile,
-    [SESSION_VARIABLE]: session.directory,
-  }
+/** The client that a command most likely starts. Terragrunt prefers OpenTofu. */
+function guessClient(program: string): Client {
+  const isTerragrunt = basename(program, '.exe') === 'terragrunt'
+  const chosen = isTerragrunt ? identifyClient(process.env.TG_TF_PATH ?? '') : undefined
+  return chosen ?? (findOnPath('tofu') && (isTerragrunt || !findOnPath('terraform')) ? 'tofu' : 'terraform')
+}
+
+function inTemporaryDirectory<T>(write: () => Promise<T>): Promise<T> {
+  return withStorageErrors('write to', 'the temporary directory', write)
 }

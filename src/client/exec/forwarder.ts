@@ -4,17 +4,19 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, type Serv
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { matchesRepository } from '../../policy/repository-patterns.ts'
+import { ERROR_CODE_HEADER } from '../../protocol/client-profile.ts'
 import { parseJsonObject, readBody } from '../http-request.ts'
 import type { OpenMirror } from '../open-mirror.ts'
+import { SECRET_HEADER } from './git-configuration.ts'
 import { findRepository, type Traffic } from './traffic.ts'
-
-/** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
-export const SECRET_HEADER = 'terramirror-forwarder'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
   /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version)$/
 const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraform-get|terramirror-cache)$/
+/** The mirror allows a repository but cannot fetch it. Git may have credentials that the mirror lacks. */
+const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
+const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$/
 
 /** A plain HTTP server on loopback that passes requests to a mirror. The caller disposes of it. */
 export interface Forwarder extends Disposable {
@@ -35,7 +37,8 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     if (!isInPath && !isSecret(incoming.headers[SECRET_HEADER]))
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
-    forward({ path, incoming, outgoing }, mirror, traffic).catch((error: Error) => {
+    const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
+    forward({ base, path, incoming, outgoing }, mirror, traffic).catch((error: Error) => {
       // The client left, or has a part of the body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
       traffic.reject(error.message, 502)
@@ -53,13 +56,19 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
 }
 
 async function forward(
-  { path, incoming, outgoing }: { path: string; incoming: IncomingMessage; outgoing: ServerResponse },
+  {
+    base,
+    path,
+    incoming,
+    outgoing,
+  }: { base: string; path: string; incoming: IncomingMessage; outgoing: ServerResponse },
   { connection, profile, isBuiltIn }: OpenMirror,
   traffic: Traffic,
 ): Promise<void> {
   const repository = findRepository(path)
-  const bypass = (): void => {
-    traffic.bypass(`${repository?.host}/${repository?.path}`)
+  traffic.expect(path)
+  const bypass = (reason?: string): void => {
+    traffic.bypass(`${repository?.host}/${repository?.path}`, reason)
     outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
   }
   if (repository && !matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return bypass()
@@ -70,16 +79,27 @@ async function forward(
   const body = method === 'POST' ? incoming : undefined
   const response = await connection.request(path, { method, headers, body, signal: left.signal })
   const { statusCode: status = 502, statusMessage } = response
+  if (status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
+    const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
+    return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
+  }
   if (status < 400) {
     outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
     return await pipeline(response, outgoing)
   }
-  const text = await readBody(response, new URL('http://mirror/'))
-  // The built-in mirror has no credentials for a private repository, and git may have some.
-  if (repository && isBuiltIn) return bypass()
+  const text = await readBody(response, new URL(base))
+  const code = String(response.headers[ERROR_CODE_HEADER])
+  if (repository && (isBuiltIn || UNFETCHABLE.test(code))) return bypass('the mirror cannot fetch it')
   if (method !== 'HEAD') traffic.reject(describeRejection(text) ?? `HTTP ${status} ${statusMessage}`, status)
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)
+}
+
+/** Terragrunt's provider cache resolves relative links against the wrong base. */
+function resolveLinks(metadata: Buffer, url: string): string {
+  return JSON.stringify(JSON.parse(metadata.toString()), (key, value) =>
+    /^(?:download|shasums|shasums_signature)_url$/.test(key) && value ? new URL(value, url).href : value,
+  )
 }
 
 function describeRejection(body: Buffer): string | undefined {

@@ -1,40 +1,112 @@
+import { execFileSync } from 'node:child_process'
+import type { ClientProfile } from '../../protocol/client-profile.ts'
 import { listGitPrefixes } from '../../protocol/git-rules.ts'
-import type { OpenMirror } from '../open-mirror.ts'
-import { type Forwarder, SECRET_HEADER } from './forwarder.ts'
 
-/**
- * A configuration file that makes git fetch through the forwarder.
- *
- * An https URL of a served host always goes there, because the forwarder can redirect git back to the host. An ssh URL
- * cannot be sent back, so it goes there only if it begins like a served repository. Those longer prefixes also win over a
- * user's own rule for the whole host.
- */
-export function formatGitConfiguration({ profile, isBuiltIn }: OpenMirror, { url, secret }: Forwarder): string {
-  const sections = listGitPrefixes(profile.git).flatMap(({ prefix, host, path }) => {
-    const starts = (profile.git[host]?.include ?? []).map((pattern) => encodeURI(pattern.replace(/\*.*/, '')))
+/** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
+export const SECRET_HEADER = 'terramirror-forwarder'
+
+/** URLs that begin with `prefix` may be served below `target`. */
+export interface GitRoute {
+  readonly prefix: string
+  readonly target: string
+  /** Set if the prefix covers this whole host. */
+  readonly wholeHost?: string | undefined
+}
+
+/** What it takes to send git through a forwarder. */
+export interface GitSettings {
+  readonly url: string
+  readonly secret: string
+  readonly routes: readonly GitRoute[]
+}
+
+/** Git's effective configuration. Section and variable names are in lower case. */
+export type GitConfiguration = readonly (readonly [key: string, value: string])[]
+
+/** The routes to the forwarder at `url`, longest prefix first. */
+export function listGitRoutes({ git }: ClientProfile, url: string, isBuiltIn: boolean): GitRoute[] {
+  const routes = listGitPrefixes(git).flatMap(({ prefix, host, path }) => {
+    const starts = (git[host]?.include ?? []).map((pattern) => encodeURI(pattern.replace(/\*.*/, '')))
     const endings = [...starts, ...starts.map((start) => start.toLowerCase())].flatMap((start) => {
       if (start.length > path.length) return start.startsWith(path) ? [start.slice(path.length)] : []
-      // The built-in mirror takes whole public hosts without being asked, and has no key for private repositories.
+      // The built-in mirror takes whole public hosts without being asked, and ssh is how people reach private repositories.
       return path.startsWith(start) && !isBuiltIn ? [''] : []
     })
     if (prefix.startsWith('https:')) endings.push('')
-    return [...new Set(endings)].flatMap((ending) => [
-      `[url "${url}git/${host}/${path}${ending}"]\n\tinsteadOf = "${prefix}${ending}"\n`,
-      `[url "${prefix}${ending}"]\n\tpushInsteadOf = "${prefix}${ending}"\n`,
-    ])
+    return [...new Set(endings)].map((ending) => ({
+      prefix: prefix + ending,
+      target: `${url}git/${host}/${path}${ending}`,
+      wholeHost: ending === '' ? host : undefined,
+    }))
   })
-  return [...sections, `[http "${url}"]\n\textraHeader = "${SECRET_HEADER}: ${secret}"\n`].join('')
+  return routes.sort((a, b) => b.prefix.length - a.prefix.length)
 }
 
-/** The variables that make git read `file` after the user's own settings in `env`. */
-export function includeGitConfiguration(file: string, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  const count = Number.parseInt(env.GIT_CONFIG_COUNT ?? '', 10) || 0
-  // Unlike Terraform, git sends loopback requests to a proxy. It reads no_proxy before NO_PROXY.
-  const name = env.no_proxy === undefined && env.NO_PROXY !== undefined ? 'NO_PROXY' : 'no_proxy'
-  return {
-    GIT_CONFIG_COUNT: String(count + 1),
-    [`GIT_CONFIG_KEY_${count}`]: 'include.path',
-    [`GIT_CONFIG_VALUE_${count}`]: file,
-    [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(','),
+/** What git prints; empty if it fails or is not installed. */
+export function queryGit(args: readonly string[], env: NodeJS.ProcessEnv): string {
+  try {
+    return execFileSync('git', args, { env, encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'], timeout: 30_000 })
+  } catch {
+    return ''
   }
+}
+
+/** Parses the output of `git config --list --null`. */
+export function parseGitConfiguration(text: string): GitConfiguration {
+  return text.split('\0').map((entry) => {
+    const [key = '', ...value] = entry.split('\n')
+    return [key, value.join('\n')]
+  })
+}
+
+/**
+ * The routes to use for URLs that are not known in advance. If the mirror does not serve such a URL, the forwarder redirects
+ * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So a host that has those is left out.
+ */
+export function listSafeRoutes({ routes }: GitSettings, user: GitConfiguration): GitRoute[] {
+  const settings = user.filter(([key]) => /^(?:url|http)\./.test(key)).map((entry) => entry.join(' '))
+  return routes.filter(({ wholeHost }) => !wholeHost || !settings.some((text) => text.includes(wholeHost)))
+}
+
+/** A configuration file that makes git fetch by these routes. It is for `includeGitConfiguration` with the same `env`. */
+export function formatGitConfiguration(
+  routes: readonly GitRoute[],
+  { url, secret }: GitSettings,
+  { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
+): string {
+  const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
+  return [
+    ...routes.map(({ prefix, target }) => `[url ${quote(target)}]\n\tinsteadOf = ${quote(prefix)}`),
+    // Unlike Terraform, git sends loopback requests to a proxy.
+    `[http ${quote(url)}]\n\tproxy = ""\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
+    // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
+    ...[...filters].map(([key, command]) => {
+      const unrouted = `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`
+      return `[filter "lfs"]\n\t${key.slice('filter.lfs.'.length)} = ${quote(unrouted)}`
+    }),
+    '',
+  ].join('\n')
+}
+
+/** The variables that make git read `file` after the user's own settings in `env`, under each of the `includeIf` conditions. */
+export function includeGitConfiguration(
+  file: string,
+  env: NodeJS.ProcessEnv,
+  conditions?: readonly string[],
+): NodeJS.ProcessEnv {
+  const keys = conditions?.map((condition) => `includeIf.${condition}.path`) ?? ['include.path']
+  const count = countSettings(env)
+  const variables = keys.flatMap((key, index) => [
+    [`GIT_CONFIG_KEY_${count + index}`, key],
+    [`GIT_CONFIG_VALUE_${count + index}`, file],
+  ])
+  return { ...Object.fromEntries(variables), GIT_CONFIG_COUNT: String(count + keys.length) }
+}
+
+function countSettings(env: NodeJS.ProcessEnv): number {
+  return Number.parseInt(env.GIT_CONFIG_COUNT ?? '', 10) || 0
+}
+
+function quote(text: string): string {
+  return `"${text.replaceAll(/["\\]/g, '\\$&').replaceAll('\n', '\\n')}"`
 }

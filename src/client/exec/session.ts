@@ -1,27 +1,38 @@
-import { hash } from 'node:crypto'
-import { appendFile, lstat, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
-import { hostname, tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { appendFile, lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { delimiter, join, resolve } from 'node:path'
 import { z } from 'zod'
-import { errnoOf } from '../../store/disk/storage-error.ts'
+import { lockDirectory } from '../directory-lock.ts'
 import { parseJsonObject } from '../http-request.ts'
 import { MirrorConnection } from '../mirror-connection.ts'
 import { type OpenMirror, openConnection } from '../open-mirror.ts'
-import type { InitReport } from './traffic.ts'
+import type { ClientReport } from './traffic.ts'
 
 /** Names the session's directory in the environment of the command. */
 export const SESSION_VARIABLE = 'TERRAMIRROR_SESSION'
+export const LINK_MODES = ['link', 'copy'] as const
+
+const PREFIX = 'terramirror-session-'
+const SETTINGS_FILE = 'session.json'
+const LOCK_LIMIT_MS = 10_000
 
 /** What an `exec` tells the Terramirror commands that run below it. */
 const SessionSettings = z.object({
   /** The forwarder with its secret. It stands in for the mirror. */
   url: z.url(),
+  /** The mirror, for messages. */
+  name: z.string(),
   isBuiltIn: z.boolean(),
+  /** The registries that go through the forwarder. */
+  origins: z.array(z.string()),
   prepare: z.boolean(),
+  linkMode: z.enum(LINK_MODES),
+  /** The variable that names `cliConfigFile` to the command, and the value that the caller gave it. */
+  configVariable: z.object({ name: z.string(), value: z.string().optional() }),
 })
-type SessionSettings = z.infer<typeof SessionSettings>
+export type SessionSettings = z.infer<typeof SessionSettings>
 
-/** The private, temporary directory of one `exec`. It holds the user's own tokens in the merged CLI configuration. */
+/** The private, temporary directory of one `exec`. It holds the user's own tokens in merged CLI configurations. */
 export class Session {
   readonly directory: string
   readonly settings: SessionSettings
@@ -31,25 +42,23 @@ export class Session {
     this.settings = settings
   }
 
-  /** Also removes the directories of killed sessions. The caller calls `remove`. @throws plain system errors */
-  static async create(settings: SessionSettings): Promise<Session> {
-    // Containers can share the temporary directory, and do not see each other's processes.
-    const prefix = `terramirror-exec-${hash('sha256', hostname()).slice(0, 8)}-`
+  /** Creates a session that lasts until `opened` is disposed of, and removes those of killed processes. @throws plain system errors */
+  static async create(settings: SessionSettings, opened: AsyncDisposableStack): Promise<Session> {
     for (const name of await readdir(tmpdir()).catch(() => [])) {
-      if (name.startsWith(prefix))
-        await removeIfAbandoned(join(tmpdir(), name), Number.parseInt(name.slice(prefix.length), 10))
+      if (name.startsWith(PREFIX)) await removeIfAbandoned(join(tmpdir(), name)).catch(() => undefined)
     }
-    const session = new Session(await mkdtemp(resolve(tmpdir(), `${prefix}${process.pid}-`)), settings)
-    await mkdir(session.shims)
-    await writeFile(join(session.directory, 'session.json'), JSON.stringify(settings))
-    return session
+    const directory = opened.adopt(await mkdtemp(resolve(tmpdir(), PREFIX)), remove)
+    opened.use(await lockDirectory(directory, AbortSignal.timeout(LOCK_LIMIT_MS)))
+    // Without this file, nobody takes the session for abandoned while its lock is free.
+    opened.defer(() => rm(join(directory, SETTINGS_FILE), { force: true }))
+    await writeFile(join(directory, SETTINGS_FILE), JSON.stringify(settings))
+    return new Session(directory, settings)
   }
 
   /** The session that this process runs in; undefined outside of one, or after its end. */
-  static async find(): Promise<Session | undefined> {
-    const directory = process.env[SESSION_VARIABLE]
+  static async find(directory = process.env[SESSION_VARIABLE]): Promise<Session | undefined> {
     if (!directory) return undefined
-    const text = await readFile(join(directory, 'session.json'), 'utf8').catch(() => '')
+    const text = await readFile(join(directory, SETTINGS_FILE), 'utf8').catch(() => '')
     const { data } = SessionSettings.safeParse(parseJsonObject(text))
     return data && new Session(directory, data)
   }
@@ -59,43 +68,71 @@ export class Session {
     return openConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
   }
 
+  /** For clients that no shim starts. */
   get cliConfigFile(): string {
     return join(this.directory, 'cli.tfrc')
   }
 
+  /** Exists if there are no shims, and has the rules for git then. */
   get gitConfigFile(): string {
     return join(this.directory, 'gitconfig')
   }
 
-  get shims(): string {
+  get gitSettingsFile(): string {
+    return join(this.directory, 'git.json')
+  }
+
+  get clientShims(): string {
     return join(this.directory, 'bin')
   }
 
-  async addReport(report: InitReport): Promise<void> {
+  get gitShims(): string {
+    return join(this.directory, 'git-bin')
+  }
+
+  /** `env` without what this session has added to redirect clients, as the shims compute it. */
+  restore(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+    const { name, value } = this.settings.configVariable
+    const path = env.PATH?.split(delimiter).filter((each) => each !== this.clientShims && each !== this.gitShims)
+    return {
+      ...env,
+      ...(path && { PATH: path.join(delimiter) }),
+      ...(env[name] === this.cliConfigFile && { [name]: value }),
+    }
+  }
+
+  /** A result that another process of this session has saved, or undefined. */
+  async recall(key: string): Promise<string | undefined> {
+    return (await readFile(this.#noteOf(key), 'utf8').catch(() => '')) || undefined
+  }
+
+  async remember(key: string, text: string): Promise<void> {
+    await writeFile(this.#noteOf(key), text).catch(() => undefined)
+  }
+
+  async addReport(report: ClientReport): Promise<void> {
     await appendFile(join(this.directory, 'reports'), `${JSON.stringify(report)}\n`)
   }
 
-  async readReports(): Promise<InitReport[]> {
+  async readReports(): Promise<ClientReport[]> {
     const text = await readFile(join(this.directory, 'reports'), 'utf8').catch(() => '')
-    return text.split('\n').flatMap((line) => (parseJsonObject(line) as InitReport | undefined) ?? [])
+    return text.split('\n').flatMap((line) => (parseJsonObject(line) as ClientReport | undefined) ?? [])
   }
 
-  async remove(): Promise<void> {
-    await rm(this.directory, { recursive: true, force: true, maxRetries: 2 })
-  }
-}
-
-/** False only if no process has this ID. */
-export function isRunning(pid: number): boolean {
-  try {
-    return process.kill(pid, 0)
-  } catch (error) {
-    return errnoOf(error) !== 'ESRCH'
+  #noteOf(key: string): string {
+    return join(this.directory, `note-${encodeURIComponent(key)}`)
   }
 }
 
-async function removeIfAbandoned(directory: string, pid: number): Promise<void> {
-  const found = isRunning(pid) ? undefined : await lstat(directory).catch(() => undefined)
-  if (found === undefined || found.uid !== (process.geteuid?.() ?? found.uid)) return
-  await rm(directory, { recursive: true, force: true }).catch(() => undefined)
+/** Containers can share the temporary directory without seeing each other's processes, so only the lock tells. */
+async function removeIfAbandoned(directory: string): Promise<void> {
+  const [{ uid }] = await Promise.all([lstat(directory), lstat(join(directory, SETTINGS_FILE))])
+  if (uid !== (process.geteuid?.() ?? uid)) return
+  await (await lockDirectory(directory, AbortSignal.abort()))[Symbol.asyncDispose]()
+  await remove(directory)
+}
+
+/** A failure must not replace the exit code of the command. */
+async function remove(directory: string): Promise<void> {
+  await rm(directory, { recursive: true, force: true, maxRetries: 2 }).catch(() => undefined)
 }

@@ -1,29 +1,124 @@
-import { access, constants, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { execFile } from 'node:child_process'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { delimiter, join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
 import { CLIENTS } from '../../protocol/client-configuration.ts'
-import { isOnPath } from './child-process.ts'
+import { findOnPath } from './child-process.ts'
+import { DOWNLOADING_COMMANDS } from './run-client.ts'
+import type { Session } from './session.ts'
+
+const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
+const PROBE_LIMIT_MS = 30_000
+/** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
+export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
 /**
- * Writes a `terraform` and a `tofu` into `directory`, for those that are installed. When `make` or Terragrunt starts one
- * with `init`, it runs the real client through `terramirror exec-init`. Any other call goes straight to the real client.
- * Not for Windows, where programs cannot start a script in place of an `.exe`.
- * @throws the system error if they cannot be written or run
+ * Defines `terramirror_run`, which takes the arguments of `env` and replaces the shell with that program. Descriptors,
+ * ignored signals and limits survive that, as they would not survive Node.js.
+ *
+ * The environment does not: dash drops names such as `TF_VAR_a-b`, and every shell changes a few variables. So it is
+ * rebuilt from the kernel's copy. `env -S` expands the values itself, which keeps them out of any list of arguments.
+ * Where that is impossible, on macOS and BusyBox, `sh` keeps all names.
  */
-export async function writeShims(directory: string): Promise<void> {
-  const [, program = ''] = process.argv
-  for (const { command } of Object.values(CLIENTS).filter((client) => isOnPath(client.command))) {
-    const script = [
-      '#!/bin/sh',
-      `shims=${quote(directory)}:`,
-      // Version managers search the PATH for the client too, and must not find this script again.
-      // biome-ignore lint/suspicious/noTemplateCurlyInString: it is the shell's syntax
-      'PATH=$PATH:; while case $PATH in *"$shims"*) true ;; *) false ;; esac; do PATH=${PATH%%"$shims"*}${PATH#*"$shims"}; done; PATH=${PATH%:}',
-      `case " $* " in *" init "*) exec ${quote(process.execPath)} ${quote(program)} exec-init -- ${command} "$@" ;; esac`,
-      `exec ${command} "$@"`,
-    ]
-    await writeFile(join(directory, command), `${script.join('\n')}\n`, { mode: 0o700 })
-    await access(join(directory, command), constants.X_OK)
+export const RUN_UNCHANGED = `terramirror_keep() {
+  terramirror_count=$((terramirror_count + 1))
+  export "_$terramirror_count=$1"
+  terramirror_all="$terramirror_all \\\${_$terramirror_count}"
+}
+terramirror_run() {
+  terramirror_count=0 terramirror_all= terramirror_script=
+  if /usr/bin/env -S -0 >/dev/null 2>&1; then
+    { terramirror_script=$(LC_ALL=C command -p sed -zn "/=/{s/'/'\\\\\\\\''/g;s/^/terramirror_keep '/;s/\\$/';/p}"); } 2>/dev/null </proc/self/environ
+  fi
+  eval "$terramirror_script"
+  if [ -n "$terramirror_all" ]; then set -- -S "-i -- $terramirror_all" /usr/bin/env "$@"; fi
+  exec /usr/bin/env "$@"
+}`
+
+/**
+ * Writes a `terraform`, a `tofu` and a `git` into the session, for those that are installed. A call that downloads nothing
+ * becomes the real program, with what the caller would have given it.
+ * @returns why shims cannot be used here; undefined if they can
+ * @throws plain system errors
+ */
+export async function writeShims(session: Session): Promise<string | undefined> {
+  // Programs cannot start a script in place of an .exe.
+  if (process.platform === 'win32') return 'Windows has no shims'
+  if (session.directory.includes(delimiter)) return `the path ${tmpdir()} has a colon; set TMPDIR to another directory`
+  const write = async (file: string, lines: readonly string[]): Promise<void> => {
+    const script = ['#!/bin/sh', 'set +aeu', RUN_UNCHANGED, ...removeShimsFromPath(session), ...lines]
+    await writeFile(file, `${script.join('\n')}\n`, { mode: 0o700 })
   }
+  for (const directory of [session.clientShims, session.gitShims]) await mkdir(directory)
+  for (const { command } of Object.values(CLIENTS)) {
+    if (findOnPath(command)) await write(join(session.clientShims, command), formatClientShim(command, session))
+  }
+  if (findOnPath('git')) await write(join(session.gitShims, 'git'), formatGitShim(session))
+
+  const probe = join(session.directory, 'probe')
+  await write(probe, ['terramirror_run'])
+  return await promisify(execFile)(probe, { env: { 'a-b': 'kept' }, timeout: PROBE_LIMIT_MS }).then(
+    ({ stdout }) => (stdout.includes('a-b=kept') ? undefined : '/bin/sh drops variables; install GNU env and sed'),
+    ({ code }) => `no script can run in ${tmpdir()} (${code}); set TMPDIR to another directory`,
+  )
+}
+
+/** Version managers search the PATH for the real program too, and must not find a shim again. */
+function removeShimsFromPath({ clientShims, gitShims }: Session): string[] {
+  return [
+    'terramirror_path=:$PATH:',
+    `for terramirror_shims in ${quote(`:${clientShims}:`)} ${quote(`:${gitShims}:`)}; do`,
+    '  while case $terramirror_path in *"$terramirror_shims"*) true ;; *) false ;; esac; do',
+    `    terramirror_path=\${terramirror_path%%"$terramirror_shims"*}:\${terramirror_path#*"$terramirror_shims"}`,
+    '  done',
+    'done',
+    `terramirror_path=\${terramirror_path#:}; terramirror_path=\${terramirror_path%:}`,
+  ]
+}
+
+function formatClientShim(client: string, session: Session): string[] {
+  const { directory, cliConfigFile, clientShims, gitShims, settings } = session
+  const { name, value } = settings.configVariable
+  const [, program = ''] = process.argv
+  // `env` would take a path with "=" for a variable.
+  const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
+  const words = [...node, program, 'exec-client', directory, '--', client].map(quote).join(' ')
+  return [
+    'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
+    'case $terramirror_word in',
+    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- \${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$@" ;;`,
+    // A provisioner may run another `init`, so the shims of clients stay on the PATH. They do so only once, which the absence
+    // of git's shim tells: a version manager that calls this shim back would never end.
+    `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
+    `    case :$PATH: in *${quote(`:${gitShims}:`)}*) ;; *) terramirror_client= ;; esac`,
+    '    case $terramirror_client in',
+    `      "" | *=*) set -- ${client} "$@" ;;`,
+    `      *) set -- "$terramirror_client" "$@"; terramirror_path=${quote(clientShims)}:$terramirror_path ;;`,
+    '    esac ;;',
+    'esac',
+    'set -- "PATH=$terramirror_path" "$@"',
+    `if [ "$${name}" = ${quote(cliConfigFile)} ]; then set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"; fi`,
+    'terramirror_run "$@"',
+  ]
+}
+
+function formatGitShim({ gitSettingsFile }: Session): string[] {
+  const words = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
+  return [
+    'terramirror_rules=',
+    'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',
+    `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
+    'esac',
+    'set -- "PATH=$terramirror_path" git "$@"',
+    'if [ -n "$terramirror_rules" ]; then',
+    `  terramirror_count=\${GIT_CONFIG_COUNT:-0}`,
+    '  set -- "GIT_CONFIG_KEY_$terramirror_count=include.path" "GIT_CONFIG_VALUE_$terramirror_count=$terramirror_rules" "$@"',
+    '  set -- "GIT_CONFIG_COUNT=$((terramirror_count + 1))" "$@"',
+    'fi',
+    'terramirror_run "$@"',
+  ]
 }
 
 function quote(text: string): string {

@@ -10,22 +10,28 @@ import { OWN_USER_AGENT } from '../mirror-connection.ts'
 
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download$/
+const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
 const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
 /** Keeps the summary to one readable line. */
 const MAX_NAMED = 3
 
 /** What happened around one `init`. Items are lines for `warm --from-file`. */
-export interface InitReport {
+export interface ClientReport {
   /** Providers that were offered to the client unpacked. */
   readonly prepared: readonly string[]
   /** Why a provider in the lock file was left to the client. */
   readonly skipped: readonly string[]
   /** What is installed afterwards and comes from the mirror, also if no request was needed. */
   readonly installed: readonly string[]
+  /** The part of `installed` that was not there before. */
+  readonly added: readonly string[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
 export class Traffic {
+  readonly #mirror: string
+  /** What clients have asked the forwarder for, without versions and in lower case. */
+  readonly #requested = new Set<string>()
   /** Whether the mirror had to download it, by item. */
   readonly #served = new Map<string, boolean>()
   readonly #used = new Set<string>()
@@ -34,6 +40,18 @@ export class Traffic {
   readonly #bypassed = new Set<string>()
   /** HTTP status by message. */
   readonly #rejections = new Map<string, number>()
+
+  /** `mirror` is its name in the summary. */
+  constructor(mirror: string) {
+    this.#mirror = mirror
+  }
+
+  /** Notes a request that has reached the forwarder. */
+  expect(path: string): void {
+    const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
+    const item = provider ?? module ?? findItem(path)
+    if (item !== undefined) this.#requested.add(nameOf(item))
+  }
 
   observe(path: string, { headers }: HttpRequest, response: IncomingMessage): void {
     const item = findItem(path)
@@ -49,11 +67,17 @@ export class Traffic {
     this.#rejections.set(message, status)
   }
 
-  bypass(name: string): void {
-    this.#bypassed.add(name)
+  bypass(name: string, reason?: string): void {
+    this.#bypassed.add(reason === undefined ? name : `${name} (${reason})`)
   }
 
-  addReport({ prepared, skipped, installed }: InitReport): void {
+  skip(reason: string): void {
+    this.#skipped.add(reason)
+  }
+
+  /** Call it after the last request, because an item that was installed without any has bypassed the mirror. */
+  addReport({ prepared, skipped, installed, added }: ClientReport): void {
+    for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
     for (const item of prepared) {
       this.#prepared.add(item)
       if (!this.#served.has(item)) this.#served.set(item, false)
@@ -80,8 +104,9 @@ export class Traffic {
     const rejections = [...this.#rejections].flatMap(([message, status]) =>
       hasFailed || status !== 404 ? [message] : [],
     )
+    const isUnused = this.#requested.size + this.#served.size === 0
     return [
-      counts.join(', '),
+      isUnused ? `nothing was requested from ${this.#mirror}, so any download bypassed it` : `${counts.join(', ')} through ${this.#mirror}`,
       ...list('Not prepared', [...this.#skipped]),
       ...list('Bypassed the mirror', [...this.#bypassed]),
       ...list('Rejected', rejections),
@@ -104,6 +129,11 @@ function findItem(path: string): string | undefined {
   const [, ...module] = MODULE_LOCATION.exec(path) ?? []
   const words = module.length > 0 ? ['module', ...module] : provider
   return words.length === 0 ? undefined : decodePath(words.join(' '))
+}
+
+/** The address in a line for `warm --from-file`. */
+function nameOf(item: string): string {
+  return decodePath(item.replace(/^module (?:git::https:\/\/)?| .*/g, '')).toLowerCase()
 }
 
 function count(number: number, noun: string): string {

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { readClientSettings } from '../../hcl/client-settings.ts'
 import { FileFault } from '../../hcl/file-fault.ts'
 import { parseHcl1 } from '../../hcl/hcl1-syntax.ts'
@@ -13,10 +14,13 @@ import { findHome } from '../user-directories.ts'
  * Everything in the CLI configuration files that the client would read without `exec`, merged by the client's rules.
  * A file that the client would ignore is left out here too, with a call of `warn`.
  */
-export async function readUserCliConfiguration(client: Client, warn: (text: string) => void): Promise<Hcl1Item[]> {
+export async function readUserCliConfiguration(
+  client: Client,
+  env: NodeJS.ProcessEnv,
+  warn: (text: string) => void,
+): Promise<Hcl1Item[]> {
   const merged: Hcl1Item[] = []
-  const nameOf = ({ keys }: Hcl1Item): string | undefined => keys[0]?.toLowerCase()
-  for (const file of await listFiles(client)) {
+  for (const file of await listFiles(client, env)) {
     try {
       const text = await readFile(file, 'utf8')
       readClientSettings(text, client)
@@ -26,10 +30,29 @@ export async function readUserCliConfiguration(client: Client, warn: (text: stri
     } catch (error) {
       const reason = error instanceof FileFault ? `line ${error.line ?? 1} is not valid` : errnoOf(error)
       if (reason === undefined) throw error
-      if (reason !== 'ENOENT' || file === findOverride()) warn(`ignoring the CLI configuration ${file} (${reason})`)
+      if (reason !== 'ENOENT' || file === findOverride(env)) warn(`ignoring the CLI configuration ${file} (${reason})`)
     }
   }
   return merged
+}
+
+/**
+ * The configuration for a client that is not known in advance: that of the likely one, plus the credentials of the other.
+ * For a host that both have, the likely client's token comes last, and wins.
+ */
+export async function readSharedCliConfiguration(
+  likely: Client,
+  env: NodeJS.ProcessEnv,
+  warn: (text: string) => void,
+): Promise<Hcl1Item[]> {
+  const own = await readUserCliConfiguration(likely, env, warn)
+  const other = await readUserCliConfiguration(likely === 'tofu' ? 'terraform' : 'tofu', env, () => undefined)
+  const isNew = (item: Hcl1Item): boolean => !own.some((each) => isDeepStrictEqual(each, item))
+  return [...other.filter((item) => nameOf(item) === 'credentials' && isNew(item)), ...own]
+}
+
+function nameOf({ keys }: Hcl1Item): string | undefined {
+  return keys[0]?.toLowerCase()
 }
 
 /** The client's own directory in the user's home: `~/.terraform.d`. */
@@ -39,12 +62,12 @@ export function findClientDirectory(): string {
     : join(findHome(), '.terraform.d')
 }
 
-function findOverride(): string | undefined {
-  return process.env.TF_CLI_CONFIG_FILE || process.env.TERRAFORM_CONFIG || undefined
+function findOverride(env: NodeJS.ProcessEnv): string | undefined {
+  return env.TF_CLI_CONFIG_FILE || env.TERRAFORM_CONFIG || undefined
 }
 
-async function listFiles(client: Client): Promise<string[]> {
-  const override = findOverride()
+async function listFiles(client: Client, env: NodeJS.ProcessEnv): Promise<string[]> {
+  const override = findOverride(env)
   if (override !== undefined) return [override]
   const { APPDATA = '', XDG_CONFIG_HOME } = process.env
   const [tofuFile, terraformFile] =

@@ -1,5 +1,5 @@
 import { realpathSync } from 'node:fs'
-import { basename, normalize, resolve } from 'node:path'
+import { normalize, resolve } from 'node:path'
 import type { Client } from '../../protocol/client-configuration.ts'
 
 /** A call of `terraform init` or `tofu init`. */
@@ -27,12 +27,15 @@ const ORDINARY = new Set(
 )
 
 /** Undefined for any other command. Options in `TF_CLI_ARGS` and `TF_CLI_ARGS_init` count too. */
-export function parseInitCommand(words: readonly string[], env = process.env): InitCommand | undefined {
-  const [program = '', ...args] = words
-  const client = basename(program, '.exe')
+export function parseInitCommand(
+  client: Client,
+  words: readonly string[],
+  env: NodeJS.ProcessEnv,
+): InitCommand | undefined {
+  const args = words.slice(1)
   const chdir = /^-chdir=(.+)/.exec(args[0] ?? '')?.[1]
   const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)
-  if ((client !== 'terraform' && client !== 'tofu') || subcommand !== 'init') return undefined
+  if (subcommand !== 'init') return undefined
   const fromVariables = `${env.TF_CLI_ARGS_init ?? ''} ${env.TF_CLI_ARGS ?? ''}`.replaceAll(/["']/g, '').split(/\s+/)
   const options = new Map<string, string>()
   const all = [...fromVariables, ...given]

@@ -1,6 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import {
+  access,
   chmod,
+  constants,
   copyFile,
   cp,
   glob,
@@ -12,12 +14,15 @@ import {
   rename,
   rm,
   rmdir,
+  stat,
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { errnoOf, unlessMissing } from '../../store/disk/storage-error.ts'
-import { isRunning } from '../exec/session.ts'
+import type { Manifest } from './provider-store.ts'
 
 const STAGING = 'terramirror-'
+/** Earlier releases gave their read-only files this date. */
+const FORMER_TIME_MS = Date.UTC(2000, 0)
 
 /** One directory in `.terraform/providers`. */
 export interface InstalledProvider {
@@ -40,34 +45,42 @@ export async function listInstalledProviders(dataDirectory: string): Promise<Ins
 }
 
 /**
- * The read-only files that an installed provider has in common with other directories. Clients reinstall by overwriting,
- * which fails for those, or as root changes them everywhere. Read-only files that are not shared are made writable.
+ * Whether the client can keep this provider: each file has its size, and its owner can still write and run it. A `chmod` in
+ * another root module also reaches files that are hard links.
  */
-async function listSharedFiles({ path }: InstalledProvider): Promise<string[]> {
-  // A link leads to a plugin cache or a filesystem mirror of the user's.
-  if (!(await unlessMissing(lstat(path), undefined))?.isDirectory()) return []
-  const shared: string[] = []
-  for (const name of await unlessMissing(readdir(path, { recursive: true }), [])) {
-    const file = await lstat(join(path, name))
-    if (!file.isFile() || (file.mode & 0o200) !== 0) continue
-    if (file.nlink > 1) shared.push(join(path, name))
-    else await chmod(join(path, name), file.mode | 0o200).catch(() => undefined)
+export async function isUsable({ path }: InstalledProvider, { files }: Manifest): Promise<boolean> {
+  const bits = process.platform === 'win32' ? 0 : 0o300
+  for (const { name, size, mode } of files) {
+    const found = await unlessMissing(stat(join(path, name)), undefined)
+    if (found?.size !== size || (mode & ~found.mode & bits) !== 0) return false
   }
-  return shared
+  return true
 }
 
-export async function isShared(provider: InstalledProvider): Promise<boolean> {
-  return (await listSharedFiles(provider)).length > 0
+/** Whether the program of a provider is executable. */
+export async function canStart({ path }: InstalledProvider): Promise<boolean> {
+  const program = (await readdir(path).catch(() => [])).find((name) => name.startsWith('terraform-provider-'))
+  return await access(join(path, program ?? 'none'), constants.X_OK).then(
+    () => true,
+    () => false,
+  )
 }
 
-/** Replaces shared files with copies that a client can overwrite. */
-export async function unshare(provider: InstalledProvider): Promise<void> {
-  for (const file of await listSharedFiles(provider)) {
+/**
+ * Replaces hard links with writable copies. Clients reinstall by overwriting, which would reach every root module that has
+ * the same file, and fail while one of them runs it.
+ */
+export async function unshare({ path }: InstalledProvider): Promise<void> {
+  // A link leads to a plugin cache or a filesystem mirror of the user's.
+  if (!(await unlessMissing(lstat(path), undefined))?.isDirectory()) return
+  for (const name of await readdir(path, { recursive: true })) {
+    const found = await lstat(join(path, name))
+    if (!found.isFile() || (found.nlink === 1 && found.mtimeMs !== FORMER_TIME_MS)) continue
     // Outside of the provider's directory, where a leftover would change its hash.
-    const copy = join(dirname(provider.path), randomUUID())
-    await copyFile(file, copy)
-    await chmod(copy, (await lstat(copy)).mode | 0o200)
-    await rename(copy, file)
+    const copy = join(dirname(path), randomUUID())
+    await copyFile(join(path, name), copy)
+    await chmod(copy, found.mode | 0o200)
+    await rename(copy, join(path, name))
   }
 }
 
@@ -101,4 +114,13 @@ export async function settleStaging(dataDirectory: string): Promise<void> {
   }
   for (const name of names) await rm(join(dataDirectory, name), { recursive: true, force: true })
   await rmdir(dataDirectory).catch(() => undefined)
+}
+
+/** False only if no process has this ID. */
+function isRunning(pid: number): boolean {
+  try {
+    return process.kill(pid, 0)
+  } catch (error) {
+    return errnoOf(error) !== 'ESRCH'
+  }
 }

@@ -1,13 +1,19 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
+import type { Session } from '../exec/session.ts'
 import { parseJsonObject } from '../http-request.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
-import { type InstalledProvider, isShared } from './installed-providers.ts'
+import { canStart, type InstalledProvider, isUsable } from './installed-providers.ts'
 import type { LockEntry } from './lock-entries.ts'
 import type { Manifest, ProviderStore } from './provider-store.ts'
-import { fetchContentHashes, fetchPublishedPackage, type PublishedPackage } from './published-package.ts'
+import {
+  fetchContentHashes,
+  fetchPublishedPackage,
+  fetchVerifiedHash,
+  type PublishedPackage,
+} from './published-package.ts'
 
 const GO_NAMES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', win32: 'windows' }
 const VERSION_LIMIT_MS = 10_000
@@ -17,6 +23,8 @@ export const PLATFORM = [process.platform, process.arch].map((name) => GO_NAMES[
 
 export interface PreparationParts {
   readonly init: InitCommand
+  readonly env: NodeJS.ProcessEnv
+  readonly session: Session
   readonly connection: MirrorConnection
   readonly store: ProviderStore
   readonly canWriteLockFile: boolean
@@ -50,21 +58,20 @@ export async function prepareProvider(
   installed: InstalledProvider | undefined,
   parts: PreparationParts,
 ): Promise<PreparedProvider | undefined> {
-  const { init, connection, store, canWriteLockFile, signal } = parts
+  const { init, env, session, connection, store, canWriteLockFile, signal } = parts
   const isLocked = (hash: string): boolean => entry.hashes.includes(hash)
-  const request = { client: init.client, platform: PLATFORM, signal }
+  const request = { client: init.client, env, platform: PLATFORM, signal }
   const published = await fetchPublishedPackage(connection, entry, request)
   const { digest } = published
   const stored = await store.find(digest)
-  const isLinked = installed !== undefined && (await isShared(installed))
-  if (isLinked && stored !== undefined && isLocked(stored.h1)) {
+  const isKept = installed !== undefined && (stored === undefined || (await isUsable(installed, stored)))
+  if (isKept && stored !== undefined && isLocked(stored.h1)) {
     return { ...published, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
   }
-  const isOwnCopy = installed !== undefined && !isLinked
-  if (isOwnCopy || !canWriteLockFile) {
+  if (isKept || !canWriteLockFile) {
     const hashes = stored ? [stored.h1] : await fetchContentHashes(connection, entry, request)
     const isMissing = hashes.length > 0 && !hashes.some(isLocked)
-    if (isOwnCopy && !isMissing) return undefined
+    if (isKept && !isMissing && (await canStart(installed))) return undefined
     if (!canWriteLockFile && isMissing)
       throw new Error(`the lock file is read-only and has no h1: hash for ${PLATFORM}`)
   }
@@ -75,9 +82,20 @@ export async function prepareProvider(
     throw new Error('it matches no hash in the lock file')
   }
   let isNew = false
-  const manifest = await store.obtain(digest, signal, async (work) => {
-    isNew = true
-    return assertLocked(await download(published, work, parts))
+  const note = `h1 of ${digest}`
+  const manifest = await store.obtain(digest, {
+    // A hash that is not locked yet will be, so the cache's word is not enough. The built-in mirror is part of that cache.
+    isTrusted: async (h1) =>
+      isLocked(h1) ||
+      h1 === (await session.recall(note)) ||
+      (!session.settings.isBuiltIn && h1 === (await fetchVerifiedHash(connection, entry, request))),
+    unpack: async (work) => {
+      isNew = true
+      const unpacked = assertLocked(await download(published, work, parts))
+      await session.remember(note, unpacked.h1)
+      return unpacked
+    },
+    signal,
   })
   assertLocked(manifest)
   const missingHashes = await findMissingHashes(entry, [manifest.h1, ...published.signedHashes], published, parts)

@@ -1,9 +1,10 @@
 import { createHash, randomUUID } from 'node:crypto'
-import { constants, createReadStream } from 'node:fs'
+import { constants, createReadStream, type Stats } from 'node:fs'
 import {
   chmod,
   copyFile,
   link,
+  lstat,
   mkdir,
   readdir,
   readFile,
@@ -15,25 +16,48 @@ import {
   writeFile,
 } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { unlessMissing } from '../../store/disk/storage-error.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { parseJsonObject } from '../http-request.ts'
 
-const Manifest = z.object({
+/** Names that every file system stores as they are. Other providers are left to the client. */
+export const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
+
+/** Earlier releases made all files read-only. */
+const FORMER_MODES = new Map([
+  [0o444, 0o644],
+  [0o555, 0o755],
+])
+
+const StoredFile = z.object({ name: z.string().regex(PLAIN_NAME), size: z.number(), mode: z.int().min(0).max(0o777) })
+const StoredManifest = z.object({
   h1: z.string(),
   /** Clients compute another `h1:` from such a zip than from its unpacked files. */
   hasDirectoryEntries: z.boolean(),
-  files: z.array(z.object({ name: z.string(), size: z.number(), sha256: z.string(), mtimeMs: z.number() })),
+  /** Entries of earlier releases have no modes. */
+  files: z.array(StoredFile.partial({ mode: true })),
 })
-export type Manifest = z.infer<typeof Manifest>
+
+/** What an entry claims to contain. Anyone who can change the cache can change this too, so it proves nothing. */
+export interface Manifest extends z.infer<typeof StoredManifest> {
+  readonly files: z.infer<typeof StoredFile>[]
+}
+
+interface Source {
+  readonly isTrusted: (h1: string) => Promise<boolean>
+  readonly unpack: (work: string) => Promise<Manifest>
+  readonly signal: AbortSignal
+}
 
 /**
  * The unpacked providers of one user, by the SHA-256 of their archives. Any number of processes can use it at once. An
  * entry appears and disappears by one rename, so a killed process leaves at most a work directory, which `trim` removes.
  * All methods throw plain system errors.
  *
- *     providers/DIGEST/files/         read-only files
+ *     providers/DIGEST/files/         what the archive contains, with its modes
  *     providers/DIGEST/manifest.json  its modification time is the last use
  *     work/DIGEST/                    a download, with its lock
  *     work/root-HASH/                 the lock of a root module
@@ -45,14 +69,34 @@ export class ProviderStore {
     this.#cache = cacheDirectory
   }
 
-  /** Undefined if the provider is not there, or if the size or time of a file has changed. */
+  /**
+   * Undefined if the provider is not there, or if the size of a file has changed. A mode or owner that was changed through
+   * a hard link is repaired. The content is not read: the client checks it against the lock file.
+   */
   async find(digest: string): Promise<Manifest | undefined> {
-    const manifest = await this.#readManifest(digest)
-    for (const { name, size, mtimeMs } of manifest?.files ?? []) {
-      const found = await unlessMissing(stat(this.pathOf(digest, name)), undefined)
-      if (found?.size !== size || found.mtimeMs !== mtimeMs) return undefined
+    const stored = await this.#readManifest(digest)
+    if (stored === undefined) return undefined
+    const files: Manifest['files'] = []
+    for (const { name, size, mode: recorded } of stored.files) {
+      const found = await unlessMissing(lstat(this.pathOf(digest, name)), undefined)
+      const mode = recorded ?? FORMER_MODES.get((found?.mode ?? 0) & 0o777)
+      if (!found?.isFile() || found.size !== size || mode === undefined) return undefined
+      if (!hasMode(found, mode)) await this.#replace(this.pathOf(digest, name), mode)
+      files.push({ name, size, mode })
     }
+    const manifest = { ...stored, files }
+    if (stored.files.some(({ mode }) => mode === undefined))
+      await this.#replace(join(this.#entry(digest), 'manifest.json'), 0o644, JSON.stringify(manifest))
     return manifest
+  }
+
+  /** Puts a new file in place, by default a copy. The root modules that link to the old file keep it as it is. */
+  async #replace(file: string, mode: number, text?: string): Promise<void> {
+    const written = join(this.#cache, 'work', `removed-${randomUUID()}`)
+    await mkdir(dirname(written), { recursive: true })
+    await (text === undefined ? copyFile(file, written, constants.COPYFILE_FICLONE) : writeFile(written, text))
+    await chmod(written, mode)
+    await rename(written, file)
   }
 
   pathOf(digest: string, name: string): string {
@@ -60,20 +104,23 @@ export class ProviderStore {
   }
 
   /**
-   * Finds a provider, or has `unpack` write it to `files` in an empty directory. Of all processes that want it, one does that.
+   * Finds a provider whose `h1:` hash `isTrusted`, or has `unpack` write it to `files` in an empty directory. Of all processes
+   * that want it, one does that at a time.
    * @throws what `unpack` throws; nothing is stored then
    */
-  async obtain(digest: string, signal: AbortSignal, unpack: (work: string) => Promise<Manifest>): Promise<Manifest> {
+  async obtain(digest: string, { isTrusted, unpack, signal }: Source): Promise<Manifest> {
     const known = await this.find(digest)
-    if (known !== undefined) return known
+    if (known !== undefined && (await isTrusted(known.h1))) return known
     await using _lock = await lockDirectory(join(this.#cache, 'work', digest), signal)
-    const justUnpacked = await this.find(digest)
-    if (justUnpacked !== undefined) return justUnpacked
+    const stored = await this.find(digest)
+    if (stored !== undefined && (await isTrusted(stored.h1))) return stored
     const work = join(this.#cache, 'work', digest, 'unpacking')
     try {
       await rm(work, { recursive: true, force: true })
       await mkdir(work)
       const manifest = await unpack(work)
+      // Root modules keep sharing the entry.
+      if (isDeepStrictEqual(manifest, stored)) return manifest
       await mkdir(join(work, 'entry'))
       await rename(join(work, 'files'), join(work, 'entry', 'files'))
       await writeFile(join(work, 'entry', 'manifest.json'), JSON.stringify(manifest))
@@ -92,42 +139,36 @@ export class ProviderStore {
     return await lockDirectory(work, signal)
   }
 
-  /** Gives `target` its own names for the files, so that they outlive the entry: clones, else hard links, else copies. */
-  async copyTo(digest: string, { files }: Manifest, target: string): Promise<void> {
+  /**
+   * Gives `target` its own names for the files, so that they outlive the entry: clones, else hard links if `mayLink`, else
+   * copies. They are dated now, as if the client had just unpacked them.
+   */
+  async copyTo(digest: string, { files }: Manifest, target: string, { mayLink }: { mayLink: boolean }): Promise<void> {
+    const now = new Date()
     for (const { name } of files) {
       const [from, to] = [this.pathOf(digest, name), join(target, name)]
-      const copy = async (mode?: number): Promise<void> => {
-        await copyFile(from, to, mode)
-        await chmod(to, (await stat(to)).mode | 0o200)
-      }
       await mkdir(dirname(to), { recursive: true })
-      await copy(constants.COPYFILE_FICLONE_FORCE)
-        .catch(() => link(from, to))
-        .catch(() => copy())
+      await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE)
+        .catch((error: unknown) => (mayLink ? link(from, to) : Promise.reject(error)))
+        .catch(() => copyFile(from, to))
+      await utimes(to, now, now)
     }
-    await utimes(join(this.#entry(digest), 'manifest.json'), new Date(), new Date()).catch(() => undefined)
+    await utimes(join(this.#entry(digest), 'manifest.json'), now, now).catch(() => undefined)
   }
 
-  /** Hashes every file, and removes the entry if one is damaged. Resolves to true in that case. */
-  async removeIfDamaged(digest: string, { files }: Manifest): Promise<boolean> {
-    for (const { name, sha256 } of files) {
+  /** Hashes every file, and removes the entry unless they have its `h1:` hash. Resolves to true in that case. */
+  async removeIfDamaged(digest: string, { files, h1 }: Manifest): Promise<boolean> {
+    const contents = new Map<string, { sha256: string }>()
+    for (const { name } of files) {
       const found = createHash('sha256')
-      const read = async (): Promise<void> => {
-        for await (const chunk of createReadStream(this.pathOf(digest, name), { highWaterMark: 1024 * 1024 }))
-          found.update(chunk)
-      }
-      if (
-        !(await unlessMissing(
-          read().then(() => true),
-          false,
-        ))
-      )
-        return false
-      if (found.digest('hex') === sha256) continue
-      await this.remove(digest)
-      return true
+      const source = createReadStream(this.pathOf(digest, name), { highWaterMark: 1024 * 1024 })
+      await unlessMissing(pipeline(source, found, { end: false }), undefined)
+      contents.set(name, { sha256: found.digest('hex') })
     }
-    return false
+    const { hash1 } = await import('../../verify/package-h1.ts')
+    if (hash1([...contents.keys()], contents) === h1) return false
+    await this.remove(digest)
+    return true
   }
 
   async remove(digest: string): Promise<void> {
@@ -168,14 +209,19 @@ export class ProviderStore {
     }
   }
 
-  async #readManifest(digest: string): Promise<Manifest | undefined> {
+  async #readManifest(digest: string): Promise<z.infer<typeof StoredManifest> | undefined> {
     const text = await unlessMissing(readFile(join(this.#entry(digest), 'manifest.json')), '')
-    return Manifest.safeParse(parseJsonObject(text)).data
+    return StoredManifest.safeParse(parseJsonObject(text)).data
   }
 
   #entry(digest: string): string {
     return join(this.#cache, 'providers', digest)
   }
+}
+
+/** Whether a file is this user's and has that mode. Windows has neither. */
+export function hasMode(file: Stats, mode: number): boolean {
+  return process.platform === 'win32' || ((file.mode & 0o7777) === mode && file.uid === process.geteuid?.())
 }
 
 /** The bytes of all files below a directory. */

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { CLIENTS, type Client } from '../../protocol/client-configuration.ts'
+import { LockHashes } from '../../protocol/lock-hashes.ts'
 import { parseJsonObject } from '../http-request.ts'
 import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
 import type { LockEntry } from './lock-entries.ts'
@@ -36,7 +37,7 @@ export interface PublishedPackage {
 export async function fetchPublishedPackage(
   connection: MirrorConnection,
   { address, version }: LockEntry,
-  { client, platform, signal }: { client: Client; platform: string; signal: AbortSignal },
+  { client, env, platform, signal }: { client: Client; env: NodeJS.ProcessEnv; platform: string; signal: AbortSignal },
 ): Promise<PublishedPackage> {
   const path = `v1/providers/${pathOf({ address })}/${version}/download/${platform.replace('_', '/')}`
   const { data } = DownloadDocument.safeParse(parseJsonObject(await connection.fetch(path, signal)))
@@ -45,7 +46,11 @@ export async function fetchPublishedPackage(
   if (protocols?.length && !protocols.some((each) => /^[56]\b/.test(each)))
     throw new Error('its plugin protocol is not 5 or 6')
   const isOwnRegistry = client === 'tofu' && address.hostname === CLIENTS.tofu.registry
-  if (!keys?.gpg_public_keys?.length && !isOwnRegistry) throw new Error('it is not signed')
+  const isSigned = !!keys?.gpg_public_keys?.length
+  if (!isSigned && (!isOwnRegistry || env.OPENTOFU_ENFORCE_GPG_VALIDATION === 'true'))
+    throw new Error('it is not signed')
+  if (isSigned && client === 'tofu' && env.OPENTOFU_ENFORCE_GPG_EXPIRATION === 'true')
+    throw new Error('OPENTOFU_ENFORCE_GPG_EXPIRATION makes the client check its key')
   const lines = (await connection.fetch(resolveLink(path, data.shasums_url), signal)).toString().trimEnd().split('\n')
   // Clients treat any other line in ways of their own.
   if (!lines.every((line) => /^[\da-f]{64} {2}[^\s*]\S*$/.test(line)))
@@ -67,6 +72,16 @@ export async function fetchContentHashes(
   const document = await connection.fetch(`providers/${pathOf(entry)}/${entry.version}.json`, signal)
   const hashes = VersionDocument.safeParse(parseJsonObject(document)).data?.archives[platform]?.hashes ?? []
   return hashes.filter((hash) => hash.startsWith('h1:'))
+}
+
+/** The `h1:` hash that the mirror has computed from the verified archive; undefined if it does not tell. */
+export async function fetchVerifiedHash(
+  connection: MirrorConnection,
+  entry: LockEntry,
+  { platform, signal }: { platform: string; signal: AbortSignal },
+): Promise<string | undefined> {
+  const path = `v1/providers/${pathOf(entry)}/${entry.version}/hashes/${platform}`
+  return LockHashes.safeParse(parseJsonObject(await connection.fetch(path, signal).catch(() => ''))).data?.h1
 }
 
 function pathOf({ address: { hostname, namespace, type } }: Pick<LockEntry, 'address'>): string {

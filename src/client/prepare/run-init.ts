@@ -1,4 +1,3 @@
-import { randomUUID } from 'node:crypto'
 import { access, constants, lstat, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ConcurrencyLimit } from '../../concurrency/concurrency-limit.ts'
@@ -13,7 +12,6 @@ import { listInstalledItems } from './installed-items.ts'
 import {
   createStaging,
   type InstalledProvider,
-  isShared,
   listInstalledProviders,
   settleStaging,
   unshare,
@@ -23,6 +21,7 @@ import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } f
 import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 import { ProviderStore } from './provider-store.ts'
 
+const LOCK_FILE = '.terraform.lock.hcl'
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
@@ -30,7 +29,8 @@ const REPORT_USE_LIMIT_MS = 1_000
 
 export interface InitParts {
   readonly session: Session
-  readonly mirror: OpenMirror
+  /** Undefined if it cannot be reached. */
+  readonly mirror: OpenMirror | undefined
   readonly runner: CommandRunner
   readonly env: NodeJS.ProcessEnv
   readonly warn: (text: string) => void
@@ -45,17 +45,21 @@ interface Offer extends AsyncDisposable {
 
 /**
  * Runs one `init`, with its locked providers unpacked beforehand. Only the time changes: whatever is in doubt is left to
- * the client, and the session's report says why.
+ * the client, and the session's report says why. `TF_CLI_CONFIG_FILE` in `env` names the redirected configuration.
  * @throws the system error if the client cannot be started
  */
 export async function runInit(init: InitCommand, parts: InitParts, { isRetry = false } = {}): Promise<Ending> {
   const { session, mirror, runner, env, warn } = parts
   const skipped: string[] = []
-  const offer = session.settings.prepare
-    ? await createOffer(init, parts, skipped).catch((error: Error) => void skipped.push(error.message))
-    : undefined
+  const listInstalled = async () => (mirror ? await listInstalledItems(init, mirror.profile) : [])
+  const before = await listInstalled()
+  const offer =
+    session.settings.prepare && mirror
+      ? await createOffer(init, { ...parts, mirror }, skipped).catch((error: Error) => void skipped.push(error.message))
+      : undefined
   const { providers = [], store } = offer ?? {}
-  if (!runner.interrupted.aborted) await unshareOthers(init, providers).catch((error: Error) => warn(error.message))
+  if (!runner.interrupted.aborted)
+    await unshareOthers(init, providers, session).catch((error: Error) => warn(error.message))
   const ending = await runner.run(init.words, offer?.env ?? env).finally(() => offer?.[Symbol.asyncDispose]())
   if (ending !== 0 && !isRetry && !runner.interrupted.aborted) {
     const damaged = await Promise.all(providers.map(({ digest, manifest }) => store?.removeIfDamaged(digest, manifest)))
@@ -64,35 +68,36 @@ export async function runInit(init: InitCommand, parts: InitParts, { isRetry = f
       return await runInit(init, parts, { isRetry: true })
     }
   }
-  const installed = ending === 0 ? await listInstalledItems(init, mirror.profile) : []
+  const installed = ending === 0 ? await listInstalled() : []
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
   await Promise.allSettled([
-    ...used.filter(({ isNew }) => !isNew).map((provider) => reportUse(provider, mirror)),
+    ...used.filter(({ isNew }) => !isNew).map((provider) => mirror && reportUse(provider, mirror)),
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
       prepared: used.filter((each) => !each.isInstalled).map(({ entry }) => nameOf(entry)),
       skipped,
       installed,
+      added: installed.filter((item) => !before.includes(item)),
     }),
   ])
   return ending
 }
 
-async function createOffer(init: InitCommand, parts: InitParts, skipped: string[]): Promise<Offer | undefined> {
+async function createOffer(
+  init: InitCommand,
+  parts: InitParts & { mirror: OpenMirror },
+  skipped: string[],
+): Promise<Offer | undefined> {
   const { session, mirror, runner, env } = parts
   await settleStaging(init.dataDirectory)
-  const file = join(init.directory, '.terraform.lock.hcl')
+  const file = join(init.directory, LOCK_FILE)
   const text = await readFile(file, 'utf8').catch(() => '')
   const entries = parseLockEntries(text)
   if (entries === undefined) throw new Error(`${file} is not understood`)
   const installed = await listInstalledProviders(init.dataDirectory)
-  // If the client chooses a version that is not locked, it installs it again.
-  for (const each of installed) {
-    if (!entries.some((entry) => isOf(entry, each)) && (await isShared(each))) await rm(each.path, { recursive: true })
-  }
   if (entries.length === 0) return undefined
-  if (env.TF_CLI_CONFIG_FILE !== session.cliConfigFile) throw new Error('the command has set TF_CLI_CONFIG_FILE')
-  const sources = new ProviderSources(init, await readFile(session.cliConfigFile, 'utf8'))
+  const { TF_CLI_CONFIG_FILE: redirected = '' } = env
+  const sources = new ProviderSources(init, await readFile(redirected, 'utf8'))
   const obstacle = sources.findObstacle(env)
   if (obstacle !== undefined) throw new Error(obstacle)
 
@@ -100,6 +105,8 @@ async function createOffer(init: InitCommand, parts: InitParts, skipped: string[
   let client: ReturnType<typeof runVersionCommand> | undefined
   const common = {
     init,
+    env,
+    session,
     store,
     connection: mirror.connection,
     canWriteLockFile: !init.isLockReadOnly && (await isWritable(file, init.directory)),
@@ -130,13 +137,14 @@ async function createOffer(init: InitCommand, parts: InitParts, skipped: string[
     const additions = new Map(incomplete.map(({ entry, missingHashes }) => [entry, missingHashes]))
     undo.use(await offerHashes({ file, text }, additions))
   }
-  const config = join(session.directory, `${randomUUID()}.tfrc`)
+  const config = `${redirected}.prepared`
   if (offered.length > 0) {
     undo.defer(() => settleStaging(init.dataDirectory))
     const staging = await createStaging(init.dataDirectory)
     await writeFile(config, sources.withFilesystemMirror(staging), { mode: 0o600 })
+    const mayLink = session.settings.linkMode === 'link'
     for (const { entry, digest, manifest } of offered) {
-      await store.copyTo(digest, manifest, join(staging, entry.source, entry.version, PLATFORM))
+      await store.copyTo(digest, manifest, join(staging, entry.source, entry.version, PLATFORM), { mayLink })
       const outdated = findInstalled(entry)
       if (outdated !== undefined) await rm(outdated.path, { recursive: true })
     }
@@ -146,10 +154,18 @@ async function createOffer(init: InitCommand, parts: InitParts, skipped: string[
   return { env: offerEnv, providers, store, [Symbol.asyncDispose]: () => opened.disposeAsync() }
 }
 
-/** The client may reinstall whatever was not prepared. */
-async function unshareOthers({ dataDirectory }: InitCommand, prepared: readonly PreparedProvider[]): Promise<void> {
-  for (const each of await listInstalledProviders(dataDirectory)) {
-    if (!prepared.some(({ entry }) => isOf(entry, each))) await unshare(each)
+/** The client may reinstall a version that it can choose and that was not prepared. */
+async function unshareOthers(
+  init: InitCommand,
+  prepared: readonly PreparedProvider[],
+  { settings }: Session,
+): Promise<void> {
+  const entries = parseLockEntries(await readFile(join(init.directory, LOCK_FILE), 'utf8').catch(() => '')) ?? []
+  for (const each of await listInstalledProviders(init.dataDirectory)) {
+    const entry = entries.find(({ source }) => source === each.source)
+    const isOutdated = !init.isUpgrade && entry !== undefined && !isOf(entry, each)
+    const isLeftAlone = isOutdated || prepared.some(({ entry }) => isOf(entry, each))
+    if (!isLeftAlone || settings.linkMode === 'copy') await unshare(each)
   }
 }
 

@@ -1,18 +1,13 @@
-import { chmod, mkdir, rename, stat, utimes } from 'node:fs/promises'
+import { chmod, mkdir, rename, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { openPromise } from 'yauzl'
 import { hash1 } from '../../verify/package-h1.ts'
 import { findUnixMode, findUnsafety } from '../../verify/package-safety.ts'
 import { ArrivingZip } from './arriving-zip.ts'
-import type { Manifest } from './provider-store.ts'
-
-/** Names that every file system stores as they are. Other providers are left to the client. */
-const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/
-/** The store notices damage by a changed time. This one survives the archives of CI caches, which drop fractions of a second. */
-const MODIFIED = new Date('2000-01-01T00:00:00Z')
+import { type Manifest, PLAIN_NAME } from './provider-store.ts'
 
 /**
- * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` as read-only files.
+ * Downloads a provider into the empty directory `work`, and unpacks it into `work/files` with the modes that clients give the files.
  * @throws Error if the archive does not have the SHA-256 `digest`, is unsafe, or is not one that is unpacked here
  */
 export async function unpackProvider(
@@ -36,7 +31,9 @@ export async function unpackProvider(
         directories.push(name)
         continue
       }
-      const mode = findUnixMode(entry) ?? 0o666
+      // Without a Unix mode, only the read-only attribute of MS-DOS counts.
+      const mode = findUnixMode(entry) ?? (entry.externalFileAttributes & 1 ? 0o444 : 0o666)
+      if ((mode & 0o7000) !== 0) throw new Error(`${name} has a setuid, setgid or sticky bit`)
       if ((mode & 0o400) === 0) throw new Error(`${name} has no read permission`)
       const found = await arriving.extract(entry.relativeOffsetOfLocalHeader, entry.compressedSize)
       const isAsListed =
@@ -50,9 +47,8 @@ export async function unpackProvider(
       // On a file system that ignores case, two names can be one file.
       if (await stat(target).catch(() => undefined)) throw new Error(`${name} is in it twice`)
       await rename(found.file, target)
-      await chmod(target, 0o444 | (mode & 0o111))
-      await utimes(target, MODIFIED, MODIFIED)
-      files.push({ name, size: found.size, sha256: found.sha256, mtimeMs: (await stat(target)).mtimeMs })
+      await chmod(target, mode & 0o777)
+      files.push({ name, size: found.size, mode: mode & 0o777 })
       contents.set(name, found)
     }
   } finally {

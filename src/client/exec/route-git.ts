@@ -1,0 +1,109 @@
+import { randomUUID } from 'node:crypto'
+import { once } from 'node:events'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { get, type IncomingMessage } from 'node:http'
+import { basename } from 'node:path'
+import {
+  formatGitConfiguration,
+  type GitConfiguration,
+  type GitRoute,
+  type GitSettings,
+  listSafeRoutes,
+  parseGitConfiguration,
+  queryGit,
+  SECRET_HEADER,
+} from './git-configuration.ts'
+
+/*
+ * The program that the `git` shim runs before a call that may download a module: `route-git SETTINGS_FILE GIT_ARGUMENTS…`.
+ * It prints the path of a configuration file for that call, or nothing if git must run as it would without `exec`.
+ */
+
+/** Git's own options whose value may be the next argument. */
+const WITH_VALUE = new Set(['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source'])
+/** The git directories of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
+const DOWNLOAD = /\/(?:\.terraform|\.terragrunt-(?:cache|stack)|terragrunt\/cas|[\w-]{27}\/[\w-]{27}|getter\d+\/temp)\//
+
+const [, , settingsFile = '', ...words] = process.argv
+const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
+let position = 0
+while (words[position]?.startsWith('-')) position += WITH_VALUE.has(words[position] ?? '') ? 2 : 1
+const [command = '', ...args] = words.slice(position)
+
+const rules = isDownload() ? await findRules() : undefined
+if (rules !== undefined) {
+  const file = `${settingsFile}-${randomUUID()}`
+  writeFileSync(file, rules, { mode: 0o600 })
+  process.stdout.write(file)
+}
+
+/** Queries git with the options of the call. A clone does not read the configuration of the repository around it. */
+function git(...query: string[]): string {
+  const env = command === 'clone' ? { ...process.env, GIT_DIR: '/dev/null' } : process.env
+  return queryGit([...words.slice(0, position), ...query], env)
+}
+
+/** The user's own repositories are left alone. So is a copy of all refs, which the mirror does not have. */
+function isDownload(): boolean {
+  if (command === 'clone' || command === 'ls-remote') return !args.includes('--get-url') && !args.includes('--mirror')
+  if (!['fetch', 'pull', 'submodule'].includes(command)) return false
+  const directory = git('rev-parse', '--absolute-git-dir')
+  const { TF_DATA_DIR: data } = process.env
+  return DOWNLOAD.test(directory) || (!!data && directory.includes(`/${basename(data)}/modules/`))
+}
+
+async function findRules(): Promise<string | undefined> {
+  const user = parseGitConfiguration(git('config', '--list', '--null'))
+  if (!allowsHttp(user)) return undefined
+  const known = await Promise.all(listUrls(user).map(findRoute))
+  // The URLs of submodules are known only after their parent has arrived.
+  const isRecursive = command === 'submodule' ? known.length > 0 : args.some((arg) => arg.startsWith('--recurs'))
+  if (!isRecursive && !known.some(({ target }) => target.startsWith(settings.url))) return undefined
+  const routes = [...known, ...(isRecursive ? listSafeRoutes(settings, user) : [])]
+  return formatGitConfiguration(routes, settings, { user, env: process.env })
+}
+
+function allowsHttp(user: GitConfiguration): boolean {
+  const { GIT_ALLOW_PROTOCOL: allowed } = process.env
+  if (allowed !== undefined) return allowed.split(':').includes('http')
+  const values = new Map(user)
+  return (values.get('protocol.http.allow') ?? values.get('protocol.allow') ?? 'always') === 'always'
+}
+
+function listUrls(user: GitConfiguration): string[] {
+  const given = args.filter((arg) => !arg.startsWith('-') && arg.includes(':'))
+  if (command === 'clone' || command === 'ls-remote') return given
+  const origin = new Map(user).get('remote.origin.url')
+  if (command !== 'submodule') return origin === undefined ? given : [origin, ...given]
+  const file = `${git('rev-parse', '--show-toplevel').trimEnd()}/.gitmodules`
+  return parseGitConfiguration(git('config', '--file', file, '--list', '--null')).flatMap(([key, url]) =>
+    key.endsWith('.url') ? [resolveSubmodule(url, origin ?? '')] : [],
+  )
+}
+
+function resolveSubmodule(url: string, parent: string): string {
+  const [steps] = /^(?:\.\.?\/)+/.exec(url) ?? []
+  if (steps === undefined) return url
+  const parts = parent.replace(/\/?$/, '/').split(/(?<=[/:])/)
+  return parts.slice(0, parts.length - (steps.match(/\.\./g)?.length ?? 0)).join('') + url.slice(steps.length)
+}
+
+/** Leads to the forwarder if the mirror serves what the user's own rules make of `url`, and else to where they lead. */
+async function findRoute(url: string): Promise<GitRoute> {
+  const effective = git('ls-remote', '--get-url', '--', url).trimEnd() || url
+  for (const spelling of [effective, effective.replace(/^https:\/\/[^/]*@/, 'https://')]) {
+    const route = settings.routes.find(({ prefix }) => spelling.startsWith(prefix))
+    if (route === undefined) continue
+    const target = route.target + spelling.slice(route.prefix.length)
+    return { prefix: url, target: (await isRedirected(target)) ? effective : target }
+  }
+  return { prefix: url, target: effective }
+}
+
+/** Sends git's first request. An error is left for git to show, because it may be the mirror's policy. */
+async function isRedirected(target: string): Promise<boolean> {
+  const headers = { [SECRET_HEADER]: settings.secret, 'git-protocol': 'version=2' }
+  const request = get(`${target.replace(/\/$/, '')}/info/refs?service=git-upload-pack`, { headers, agent: false })
+  const [response] = (await once(request, 'response').catch(() => [])) as [IncomingMessage?]
+  return response?.on('error', () => undefined).resume().statusCode === 302
+}

@@ -1,0 +1,58 @@
+import { randomUUID } from 'node:crypto'
+import { existsSync, realpathSync } from 'node:fs'
+import { rm, writeFile } from 'node:fs/promises'
+import { basename, delimiter, join } from 'node:path'
+import { formatHcl1 } from '../../hcl/hcl1-format.ts'
+import type { Client } from '../../protocol/client-configuration.ts'
+import { withStorageErrors } from '../../store/disk/storage-error.ts'
+import { parseInitCommand } from '../prepare/init-command.ts'
+import { type InitParts, runInit } from '../prepare/run-init.ts'
+import { type Ending, findOnPath } from './child-process.ts'
+import { redirectCliConfiguration } from './cli-configuration.ts'
+import { includeGitConfiguration } from './git-configuration.ts'
+import type { Session } from './session.ts'
+import { readUserCliConfiguration } from './user-cli-configuration.ts'
+
+/** The commands of a client that download something. All others run with the user's own configuration. */
+export const DOWNLOADING_COMMANDS = ['init', 'get', 'providers', 'stacks']
+
+/** The client that a program is, by its name. A `terraform` that is a link to `tofu` is OpenTofu. */
+export function identifyClient(program: string): Client | undefined {
+  const name = basename(program, '.exe')
+  if (name !== 'terraform' && name !== 'tofu') return undefined
+  const file = findOnPath(program)
+  return file !== undefined && basename(realpathSync(file), '.exe') === 'tofu' ? 'tofu' : name
+}
+
+/** Whether these arguments of a client make it download something. */
+export function isDownloading(args: readonly string[]): boolean {
+  return DOWNLOADING_COMMANDS.includes(args.find((arg) => !arg.startsWith('-')) ?? '')
+}
+
+/**
+ * Runs a client with the CLI configuration that it would read now, redirected to the forwarder. `env` is what the client
+ * would get without `exec`.
+ * @throws the system error if the client cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
+ */
+export async function runClient(client: Client, words: readonly string[], parts: InitParts): Promise<Ending> {
+  const { session, runner, warn } = parts
+  const user = await readUserCliConfiguration(client, parts.env, warn)
+  const configuration = await redirectCliConfiguration(user, { client, session, env: parts.env, warn })
+  const file = join(session.directory, `${randomUUID()}.tfrc`)
+  await withStorageErrors('write to', 'the temporary directory', () =>
+    writeFile(file, formatHcl1(configuration), { mode: 0o600 }),
+  )
+  const env = { ...parts.env, ...routeGit(session, parts.env), TF_CLI_CONFIG_FILE: file }
+  const init = parseInitCommand(client, words, env)
+  try {
+    return await (init ? runInit(init, { ...parts, env }) : runner.run(words, env))
+  } finally {
+    await rm(file, { force: true })
+  }
+}
+
+/** Whatever git does for a client is the download of a module. */
+function routeGit({ gitConfigFile, gitShims }: Session, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  if (existsSync(gitConfigFile)) return includeGitConfiguration(gitConfigFile, env)
+  return env.PATH ? { PATH: `${gitShims}${delimiter}${env.PATH}` } : {}
+}

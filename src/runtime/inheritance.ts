@@ -1,0 +1,95 @@
+import { ChildProcess, type IOType } from 'node:child_process'
+import { fstatSync, readdirSync, readlinkSync } from 'node:fs'
+
+/*
+ * What a process gets from its caller and must pass on, although Node.js does not: descriptors above 2, and variables that
+ * are not valid UTF-8.
+ */
+
+let inherited: readonly number[] | undefined
+
+/**
+ * The descriptors above 2 that this process was started with. The first call decides, so it must come before the program
+ * opens anything.
+ */
+export function listInheritedDescriptors(): readonly number[] {
+  inherited ??= (process.platform === 'linux' ? listOnLinux() : listElsewhere()).filter(
+    (fd) => fd > 2 && fd !== (process.channel as { fd?: number } | undefined)?.fd,
+  )
+  return inherited
+}
+
+/** Node.js has event queues and pipes of its own. It holds both ends of those pipes, and its parent has neither. */
+function listOnLinux(): number[] {
+  const own = readTargets('self')
+  const ofParent = new Set(readTargets(process.ppid).map(({ target }) => target))
+  const isOfNode = ({ target }: { target: string }): boolean =>
+    target.startsWith('anon_inode:') ||
+    (target.startsWith('pipe:') && !ofParent.has(target) && own.filter((each) => each.target === target).length > 1)
+  const standard = new Set(own.filter(({ fd }) => fd <= 2).map(({ target }) => target))
+  return own.filter((each) => standard.has(each.target) || !isOfNode(each)).map(({ fd }) => fd)
+}
+
+function readTargets(pid: number | 'self'): { fd: number; target: string }[] {
+  return attempt(() => readdirSync(`/proc/${pid}/fd`)).flatMap((name) =>
+    attempt(() => [{ fd: Number(name), target: readlinkSync(`/proc/${pid}/fd/${name}`) }]),
+  )
+}
+
+/** Without `/proc`, a caller's pipe looks like those of Node.js, unless an argument names it as in `-var-file=<(…)`. */
+function listElsewhere(): number[] {
+  if (process.platform === 'win32') return []
+  const isNamed = (name: string): boolean => process.argv.some((arg) => arg.endsWith(`/dev/fd/${name}`))
+  return attempt(() => readdirSync('/dev/fd')).flatMap((name) =>
+    attempt(() => {
+      const found = fstatSync(Number(name))
+      return found.isFile() || found.isSocket() || found.isCharacterDevice() || isNamed(name) ? [Number(name)] : []
+    }),
+  )
+}
+
+function attempt<T>(read: () => T[]): T[] {
+  try {
+    return read()
+  } catch {
+    return []
+  }
+}
+
+/** The `stdio` of a child that gets all inherited descriptors, each under its own number. */
+export function listInheritedStdio(): IOType[] {
+  const descriptors = [0, 1, 2, ...listInheritedDescriptors()]
+  return Array.from({ length: Math.max(...descriptors) + 1 }, (_, fd) =>
+    descriptors.includes(fd) ? 'inherit' : 'ignore',
+  )
+}
+
+interface InheritingOptions {
+  readonly env: NodeJS.ProcessEnv
+  readonly stdio: readonly IOType[]
+  readonly windowsVerbatimArguments?: boolean
+}
+
+/**
+ * As `spawn`, but each variable that `env` does not change keeps its bytes. `spawn` always passes decoded copies, so this
+ * changes the environment of this process for a moment, and lets the child inherit it.
+ */
+export function spawnInheriting(file: string, args: readonly string[], options: InheritingOptions): ChildProcess {
+  const { env, stdio, ...rest } = options
+  const before = { ...process.env }
+  const changed = Object.keys({ ...before, ...env }).filter((name) => env[name] !== before[name])
+  const apply = (values: NodeJS.ProcessEnv): void => {
+    for (const name of changed) {
+      if (values[name] === undefined) delete process.env[name]
+      else process.env[name] = values[name]
+    }
+  }
+  const child = new ChildProcess() as ChildProcess & { spawn(options: object): void }
+  apply(env)
+  try {
+    child.spawn({ ...rest, file, args: [file, ...args], stdio: [...stdio] })
+  } finally {
+    apply(before)
+  }
+  return child
+}
