@@ -1,5 +1,5 @@
 import { ChildProcess, type IOType } from 'node:child_process'
-import { fstatSync, readdirSync, readlinkSync } from 'node:fs'
+import { fstatSync, lstatSync, readdirSync, readlinkSync } from 'node:fs'
 
 /*
  * What a process gets from its caller and must pass on, although Node.js does not: descriptors above 2, and variables that
@@ -21,19 +21,28 @@ export function listInheritedDescriptors(): readonly number[] {
 
 /** Node.js has event queues and pipes of its own. It holds both ends of those pipes, and its parent has neither. */
 function listOnLinux(): number[] {
-  const own = readTargets('self')
-  const ofParent = new Set(readTargets(process.ppid).map(({ target }) => target))
-  const isOfNode = ({ target }: { target: string }): boolean =>
+  const own = readDescriptors('self')
+  const ofCaller = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)].map(({ target }) => target)
+  const isOfNode = ({ target, mode }: Descriptor): boolean =>
     target.startsWith('anon_inode:') ||
-    (target.startsWith('pipe:') && !ofParent.has(target) && own.filter((each) => each.target === target).length > 1)
-  const standard = new Set(own.filter(({ fd }) => fd <= 2).map(({ target }) => target))
-  return own.filter((each) => standard.has(each.target) || !isOfNode(each)).map(({ fd }) => fd)
+    (target.startsWith('pipe:') &&
+      !ofCaller.includes(target) &&
+      own.some((other) => other.target === target && other.mode !== mode))
+  return own.filter((each) => !isOfNode(each)).map(({ fd }) => fd)
 }
 
-function readTargets(pid: number | 'self'): { fd: number; target: string }[] {
-  return attempt(() => readdirSync(`/proc/${pid}/fd`)).flatMap((name) =>
-    attempt(() => [{ fd: Number(name), target: readlinkSync(`/proc/${pid}/fd/${name}`) }]),
-  )
+interface Descriptor {
+  readonly fd: number
+  readonly target: string
+  /** Tells whether it is open for reading or for writing. */
+  readonly mode: number
+}
+
+function readDescriptors(pid: number | 'self'): Descriptor[] {
+  return attempt(() => readdirSync(`/proc/${pid}/fd`)).flatMap((name) => {
+    const link = `/proc/${pid}/fd/${name}`
+    return attempt(() => [{ fd: Number(name), target: readlinkSync(link), mode: lstatSync(link).mode }])
+  })
 }
 
 /** Without `/proc`, a caller's pipe looks like those of Node.js, unless an argument names it as in `-var-file=<(…)`. */

@@ -5,8 +5,6 @@ import { readdir, readFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
-import { createInterface } from 'node:readline'
-import type { Readable } from 'node:stream'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../clients.ts'
 import { GitStage, itemOf, operate } from '../e2e/git-stage.ts'
@@ -15,7 +13,7 @@ import { HOST } from '../e2e/mirror-workspace.ts'
 import { moduleCalls } from '../e2e/module-client.ts'
 import { CURRENT_PLATFORM } from '../e2e/terraform-cli.ts'
 import { freePort } from '../free-port.ts'
-import { hasPrograms } from '../prerequisites.ts'
+import { hasPrograms, prefers } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
 import { commandOf, finish, Laptop, LOCK_FILE, requireProviders } from './laptop.ts'
 
@@ -93,11 +91,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       const run = await laptop.exec([commandOf(client), 'init'], { cwd })
       expect(run).toMatchObject({
         code: 0,
-        summary: expect.stringMatching(/^(0 cache hits, 4 downloads|4 cache hits, 0 downloads)$/),
+        summary: expect.stringMatching(/^(0 cache hits, 4 downloads|4 cache hits, 0 downloads) through localhost:\d+$/),
       })
       await expectInstalled(cwd)
       expect((await readdir(laptop.home)).filter((name) => name !== '.terraform.d')).toEqual(['mirror-ca.pem'])
-      expect((await readdir(laptop.tmp)).filter((name) => name.includes('exec'))).toEqual([])
+      expect((await readdir(laptop.tmp)).filter((name) => name.includes('session'))).toEqual([])
     })
 
     test('installs them from the built-in mirror, and again after a restart without the origin', async () => {
@@ -109,11 +107,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         await expectInstalled(cwd)
         return { code, summary }
       }
-      expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads' })
+      expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads through the built-in mirror' })
       // The changed configuration replaces the background process.
       const { pid = 0 } = (await laptop.builtIn()) ?? {}
       await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
-      expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads' })
+      expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads through the built-in mirror' })
       expect((await laptop.builtIn())?.pid).not.toBe(pid)
     })
   })
@@ -138,8 +136,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       Promise.all([url + 'v1/client', new URL('/v1/client', url), new URL('/x/v1/client', url)].map((each) => fetch(each)))
         .then((all) => console.log(all.map(({ status }) => status).join(), require('fs').statSync(process.env.TERRAMIRROR_SESSION).mode & 0o777))`
     expect((await laptop.exec(node(script))).stdout).toBe(`200,403,403 ${0o700}\n`)
-    const { stdout } = await laptop.exec(['git', 'ls-remote', '--get-url', `https://${HOST}/git/acme/plain.git`])
-    expect(stdout).toMatch(/^http:\/\/127\.0\.0\.1:\d+\/git\//)
+    const env = { GIT_TRACE: '1' }
+    const { stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/git/acme/plain.git`], { env })
+    expect(stderr).toMatch(/git-remote-http \S+ http:\/\/127\.0\.0\.1:\d+\/git\//)
   })
 
   test("keeps the user's git settings, and sends git back to the host for a repository that is not served", async () => {
@@ -163,11 +162,28 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       '.terraform.d/later.tfrc': `plugin_cache_dir = "/ignored"\nhost "${HOST}" {\n  services = { "tfe.v2" = "/api/v2/" }\n}\n`,
     })
     const cwd = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
-    const { code, stdout } = await laptop.exec(['sh', '-c', `cat "$TF_CLI_CONFIG_FILE"; ${init.join(' ')}`], { cwd })
+    const { code, stdout } = await laptop.exec(['sh', '-c', `cat "$TERRAFORM_CONFIG"; ${init.join(' ')}`], { cwd })
     expect(code).toBe(0)
     expect(stdout).toContain('from-login')
     expect(stdout).toContain('"tfe.v2" = "/api/v2/"')
     expect(await readdir(join(laptop.home, 'plugins'))).toContain(HOST)
+  })
+
+  test('gives each client its own configuration, and one without a shim the credentials of both', async () => {
+    await using laptop = await signedIn()
+    for (const [file, client] of [
+      ['.terraformrc', 'terraform'],
+      ['.tofurc', 'tofu'],
+    ] as const) {
+      await laptop.write({
+        [file]: `credentials "${client}.example.test" { token = "of-${client}" }\n`,
+        [`bin/${client}`]: '#!/bin/sh\necho $(grep -oh "of-[a-z]*" $TF_CLI_CONFIG_FILE $TERRAFORM_CONFIG /dev/null)\n',
+      })
+    }
+    const env = { PATH: `${laptop.home}/bin:${laptop.env.PATH}` }
+    await finish(laptop.start(['chmod', '-R', '+x', 'bin']))
+    const { stdout } = await laptop.exec(['sh', '-c', 'terraform get; tofu get; tofu plan; bin/tofu get'], { env })
+    expect(stdout).toBe('of-terraform\nof-tofu\n\nof-tofu of-terraform\n')
   })
 
   test('names the cause of a rejection in the summary', async () => {
@@ -257,34 +273,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['true'], { env })).code).toBe(0)
   })
 
-  test('passes on a file descriptor that an argument names', async () => {
-    await using laptop = await signedIn()
-    await laptop.write({ values: 'secret = 1' })
-    const command = ['sh', '-c', '"$@" 7<values', 'sh', ...PROGRAM, 'exec', '--', 'cat', '/dev/fd/7']
-    expect((await finish(laptop.start(command))).stdout).toBe('secret = 1')
-  })
-
   test('a shim that has become the last entry of the PATH does not call itself', async () => {
     await using laptop = await signedIn()
     const script = `shims=$TERRAMIRROR_SESSION/bin; PATH=/nowhere:$shims "$shims/${init[0]}" version`
     expect((await laptop.exec(['sh', '-c', script])).code).toBe(127)
-  })
-
-  test.each(['process', 'process group'])('delivers each signal to the %s exactly once', async (target) => {
-    await using laptop = await signedIn()
-    const script = `for (const name of ['SIGINT', 'SIGHUP']) process.on(name, () => console.log(name))
-      process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1000); console.log('ready')`
-    const child = laptop.start([...PROGRAM, 'exec', '--', ...node(script)], { detached: true })
-    const lines: string[] = []
-    createInterface(child.stdout as Readable).on('line', (line) => lines.push(line))
-    await expect.poll(() => lines).toEqual(['ready'])
-    const pid = child.pid ?? 0
-    process.kill(target === 'process' ? pid : -pid, 'SIGINT')
-    await expect.poll(() => lines).toContain('SIGINT')
-    // Signals are handled in order, so a second SIGINT would come before this one.
-    process.kill(pid, 'SIGTERM')
-    expect(await once(child, 'close')).toEqual([7, null])
-    expect(lines).toEqual(['ready', 'SIGINT'])
   })
 
   test('removes the files of a killed exec at the next one', async () => {
@@ -293,6 +285,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(existsSync(directory)).toBe(true)
     await laptop.exec(['true'])
     expect(existsSync(directory)).toBe(false)
+  })
+
+  test('keeps the files of a running exec that another one cannot see', async () => {
+    await using laptop = await signedIn()
+    const other = ['env', '-u', 'TERRAMIRROR_SESSION', `TERRAMIRROR_TOKEN=${TOKEN}`, ...PROGRAM, 'exec', '--', 'true']
+    const script = '"$@" && test -e "$TERRAFORM_CONFIG"'
+    const isolate = prefers('root', process.geteuid?.() === 0) ? ['unshare', '--pid', '--fork', '--mount-proc'] : []
+    expect((await laptop.exec(['sh', '-c', script, 'sh', ...isolate, ...other])).code).toBe(0)
   })
 
   test('records what was used, also if it was installed before, and that list fills an air-gapped machine', async () => {
@@ -312,7 +312,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     await offline.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
     expect(await offline.terramirror(['import', '--local', file])).toMatchObject({ code: 0 })
     const there = await offline.project(EVERYTHING)
-    expect(await offline.exec(init, { cwd: there })).toMatchObject({ code: 0, summary: '4 cache hits, 0 downloads' })
+    expect(await offline.exec(init, { cwd: there })).toMatchObject({
+      code: 0,
+      summary: '4 cache hits, 0 downloads through the built-in mirror',
+    })
   })
 
   test.runIf(hasPrograms('terragrunt'))('covers the git source of a Terragrunt unit', async () => {

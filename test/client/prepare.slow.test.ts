@@ -1,7 +1,10 @@
-import { existsSync, globSync } from 'node:fs'
+import { hash } from 'node:crypto'
+import { existsSync, globSync, readFileSync } from 'node:fs'
 import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import type { Manifest } from '../../src/client/prepare/provider-store.ts'
+import { hash1 } from '../../src/verify/package-h1.ts'
 import { findClients, findPrograms } from '../clients.ts'
 import { operate } from '../e2e/git-stage.ts'
 import { type LocalMirror, startMirror } from '../e2e/mirror-fixture.ts'
@@ -185,8 +188,8 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(runs.filter(({ code, summary }) => code !== 0 || !summary.includes('2 providers prepared'))).toEqual([])
     expect(downloads() - before).toBe(2)
     const { nlink, mode } = await stat(programOf(projects[0] ?? ''))
-    // A file system that can clone gives each directory a writable file of its own.
-    expect([nlink, mode & 0o777]).toEqual(nlink === 1 ? [1, 0o755] : [21, 0o555])
+    // A file system that can clone gives each directory a file of its own.
+    expect([nlink, mode & 0o777]).toEqual([nlink === 1 ? 1 : 21, 0o755])
   })
 
   test('tells the mirror of a use that needed no download', async () => {
@@ -202,26 +205,74 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     await expect.poll(count).toBe(before + 1)
   })
 
-  test.each(['visibly', 'without a change of size or time'])('replaces a provider that was damaged %s', async (how) => {
-    await using laptop = await openLaptop()
-    const project = () => laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
-    const [one, two] = [await project(), await project()]
-    await laptop.exec(init, { cwd: one })
-    const intact = await readFile(programOf(one))
+  /** Initializes a new root module, and returns it with the cache's copy of its provider `widget`. */
+  async function fillCache(laptop: Laptop): Promise<{ cwd: string; stored: string; manifestFile: string }> {
+    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
+    await laptop.exec(init, { cwd })
     const [stored = ''] = globSync(join(laptop.cache, 'providers/*/files/terraform-provider-widget*'))
-    const manifestFile = join(stored, '../../manifest.json')
-    const manifest = JSON.parse(await readFile(manifestFile, 'utf8'))
-    await chmod(stored, 0o755)
-    await writeFile(stored, Buffer.alloc(intact.length))
-    await chmod(stored, 0o555)
-    if (how !== 'visibly') {
-      manifest.files.find(({ name }: { name: string }) => stored.endsWith(name)).mtimeMs = (await stat(stored)).mtimeMs
-      await writeFile(manifestFile, JSON.stringify(manifest))
-    }
-    for (const cwd of [two, one]) {
+    return { cwd, stored, manifestFile: join(stored, '../../manifest.json') }
+  }
+
+  test.each([
+    ['size', (file: string) => writeFile(file, 'short')],
+    ['content', async (file: string) => writeFile(file, Buffer.alloc((await stat(file)).size))],
+    ['mode', (file: string) => chmod(file, 0o644)],
+  ])('repairs a provider whose %s was changed through a link', async (_, change) => {
+    await using laptop = await openLaptop()
+    const { cwd: one, stored } = await fillCache(laptop)
+    const intact = await readFile(stored)
+    await change(stored)
+    for (const cwd of [await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() }), one]) {
       expect((await laptop.exec(init, { cwd })).code).toBe(0)
-      expect(await readFile(programOf(cwd))).toEqual(intact)
+      expect([await readFile(programOf(cwd)), (await stat(programOf(cwd))).mode & 0o777]).toEqual([intact, 0o755])
     }
+  })
+
+  test.each([
+    { mirror: 'team', lock: {} },
+    { mirror: 'team', lock: foreign },
+    { mirror: 'built-in', lock: foreign },
+  ])('locks no hash that only a changed cache claims: $mirror $lock', async ({ mirror: which, lock }) => {
+    await using laptop = await (which === 'team' ? openLaptop() : Laptop.create(first))
+    await laptop.configureBuiltIn(origin)
+    const { stored, manifestFile } = await fillCache(laptop)
+    await laptop.terramirror(['local', 'stop'])
+    const intact = await readFile(stored)
+    await writeFile(stored, Buffer.alloc(intact.length))
+    const { h1, files } = JSON.parse(await readFile(manifestFile, 'utf8')) as Manifest
+    const contents = new Map(
+      files.map(({ name }) => [name, { sha256: hash('sha256', readFileSync(join(stored, '..', name))) }]),
+    )
+    const forged = hash1([...contents.keys()], contents)
+    for (const file of globSync(join(laptop.cache, '**/*.json'))) {
+      await writeFile(file, (await readFile(file, 'utf8')).replaceAll(h1, forged))
+    }
+    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both(lock) })
+    expect((await laptop.exec(init, { cwd })).summary).toContain('2 providers prepared')
+    expect(await readFile(programOf(cwd))).toEqual(intact)
+    expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).not.toContain(forged)
+  })
+
+  test('gives a root module files of its own with --link-mode copy, also if it had links', async () => {
+    await using laptop = await openLaptop()
+    const { cwd: linked } = await fillCache(laptop)
+    for (const cwd of [linked, await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })]) {
+      await laptop.exec(init, { cwd, flags: ['--link-mode', 'copy'] })
+      expect((await stat(programOf(cwd))).nlink).toBe(1)
+    }
+  })
+
+  test('makes the read-only providers of earlier releases writable, without a download', async () => {
+    await using laptop = await openLaptop()
+    const { cwd, stored, manifestFile } = await fillCache(laptop)
+    await writeFile(manifestFile, (await readFile(manifestFile, 'utf8')).replaceAll(/,"mode":\d+/g, ''))
+    for (const file of globSync(join(stored, '../*'))) await chmod(file, file === stored ? 0o555 : 0o444)
+    const requests = mirror.logLines.length
+    await laptop.exec(init, { cwd })
+    expect((await stat(programOf(cwd))).mode & 0o777).toBe(0o755)
+    expect(
+      mirror.logLines.slice(requests).filter(({ status, route }) => status === 200 && /archives/.test(String(route))),
+    ).toEqual([])
   })
 
   test('a reinstall after the lock file was deleted does not write to shared files', async () => {
@@ -284,16 +335,14 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   )
 
-  test('uses a cache that was restored from an archive with times in whole seconds', async () => {
+  test('dates the files of a new .terraform now, however old the cache is', async () => {
     await using laptop = await openLaptop()
-    const run = async () => laptop.exec(init, { cwd: await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() }) })
-    await run()
-    const files = globSync(join(laptop.cache, 'providers/*/files/*'))
-    for (const file of files) await utimes(file, 0, Math.floor((await stat(file)).mtimeMs / 1000))
-    const listInodes = () => Promise.all(files.map(async (file) => (await stat(file)).ino))
-    const before = await listInodes()
-    await run()
-    expect(await listInodes()).toEqual(before)
+    const { stored } = await fillCache(laptop)
+    await utimes(stored, 0, 0)
+    const { ino } = await stat(stored)
+    const { cwd } = await fillCache(laptop)
+    expect((await stat(stored)).ino).toBe(ino)
+    expect((await stat(programOf(cwd))).mtimeMs).toBeGreaterThanOrEqual((await stat(join(cwd, 'main.tf'))).mtimeMs)
   })
 
   test('a failed init leaves the lock file with its content and permissions', async () => {
@@ -340,7 +389,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     const command = [...PROGRAM, 'exec', '--', init[0] ?? '', `-chdir=${cwd}`, 'init']
     const { code, stderr } = await laptop.exec(command, { env: { TMPDIR: '../tmp' } })
     expect(code).toBe(0)
-    expect(stderr).toMatch(/2 providers prepared\n/)
+    expect(stderr).toMatch(/2 providers prepared through \S+\n/)
   })
 
   test('stays within the size limit, and .terraform survives the eviction', async () => {
@@ -434,7 +483,10 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
         ),
       )
       const run = await laptop.exec([terragrunt ?? '', 'run', '--all', '--non-interactive', 'init'], { cwd })
-      expect(run).toMatchObject({ code: 0, summary: '0 cache hits, 2 downloads, 2 providers prepared' })
+      expect(run).toMatchObject({
+        code: 0,
+        summary: '0 cache hits, 2 downloads, 2 providers prepared through the built-in mirror',
+      })
     },
   )
 })

@@ -1,4 +1,5 @@
 import { type ChildProcessByStdio, execFileSync, spawn } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { join } from 'node:path'
@@ -19,6 +20,8 @@ export interface ServedRepository {
    * alternates count. Default `smart`.
    */
   readonly style?: 'smart' | 'v0' | 'dumb'
+  /** The content of its one Git LFS object. */
+  readonly lfsObject?: string
 }
 
 /** Path of the program that serves repositories by http, or undefined with a loud line if it is missing. */
@@ -75,6 +78,7 @@ export class GitHost {
     rest: string,
     { request, response }: { request: IncomingMessage; response: ServerResponse },
   ) {
+    if (rest.startsWith('info/lfs/')) return this.#sendLfs(name, request.resume(), response)
     const child = this.#start(name, rest, request)
     const { status, headers, head } = await readCgiHead(child.stdout)
     response.writeHead(status, headers)
@@ -88,6 +92,15 @@ export class GitHost {
     const child = this.#start(name, rest, request)
     const { status, headers, head } = await readCgiHead(child.stdout)
     return { status, headers, body: bufferBody(Buffer.concat([head, await buffer(child.stdout)])) }
+  }
+
+  /** The batch API and the download of Git LFS. */
+  #sendLfs(name: string, { method, url = '', headers }: IncomingMessage, response: ServerResponse): void {
+    const { lfsObject = '' } = this.#repositories.get(name) ?? {}
+    if (method === 'GET') return void response.end(lfsObject)
+    const actions = { download: { href: `https://${headers.host}${url}` } }
+    const objects = [{ oid: hash('sha256', lfsObject), size: Buffer.byteLength(lfsObject), actions }]
+    response.writeHead(200, { 'content-type': 'application/vnd.git-lfs+json' }).end(JSON.stringify({ objects }))
   }
 
   #start(name: string, rest: string, request: IncomingMessage): ChildProcessByStdio<Writable, Readable, null> {

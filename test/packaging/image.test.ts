@@ -1,7 +1,18 @@
 import { execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { chmod, copyFile, mkdir, mkdtemp, mkdtempDisposable, readFile, rm, stat, symlink } from 'node:fs/promises'
+import {
+  chmod,
+  copyFile,
+  mkdir,
+  mkdtemp,
+  mkdtempDisposable,
+  readFile,
+  rm,
+  stat,
+  symlink,
+  writeFile,
+} from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
@@ -52,15 +63,18 @@ describe('the Dockerfile', () => {
     expect(only('HEALTHCHECK')).toMatch(/^CMD \["node", "\/app\/dist\/terramirror\.js", "healthcheck"\]$/)
   })
 
-  test('installs the command terramirror, which runs the entry point with its arguments', async () => {
+  test('installs the command terramirror, which runs the entry point with its arguments and variables', async () => {
     await using bin = await mkdtempDisposable(join(tmpdir(), 'test-image-'))
     const steps = only('RUN')
       .split('&&')
       .filter((step) => step.includes('/usr/local/bin/'))
-    execFileSync('sh', ['-c', steps.join('&&').replaceAll('/usr/local/bin', bin.path)])
-    await symlink('/bin/echo', join(bin.path, 'node'))
-    const output = execFileSync('terramirror', ['explain', 'a  b'], { env: { PATH: bin.path }, encoding: 'utf8' })
-    expect(output).toBe(`${JSON.parse(only('ENTRYPOINT')).slice(4).join(' ')} explain a  b\n`)
+    execFileSync('sh', ['-c', steps.join('&&').replaceAll(/\/usr\/local\/bin|\/app\/dist/g, bin.path)])
+    await symlink(process.execPath, join(bin.path, 'node'))
+    const script = 'console.log(...process.execArgv, ...process.argv.slice(2), process.env["a-b"])'
+    await writeFile(join(bin.path, 'terramirror.js'), script)
+    const env = { PATH: bin.path, 'a-b': 'kept' }
+    const output = execFileSync('terramirror', ['explain', 'a  b'], { env, encoding: 'utf8' })
+    expect(output).toBe(`${FLAGS.join(' ')} explain a  b kept\n`)
   })
 
   test('has the memory settings of npm start', () => {

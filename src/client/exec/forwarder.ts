@@ -6,6 +6,7 @@ import { pipeline } from 'node:stream/promises'
 import { matchesRepository } from '../../policy/repository-patterns.ts'
 import { ERROR_CODE_HEADER } from '../../protocol/client-profile.ts'
 import { parseJsonObject, readBody } from '../http-request.ts'
+import { OWN_USER_AGENT } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { SECRET_HEADER } from './git-configuration.ts'
 import { findRepository, type Traffic } from './traffic.ts'
@@ -66,7 +67,8 @@ async function forward(
   traffic: Traffic,
 ): Promise<void> {
   const repository = findRepository(path)
-  traffic.expect(path)
+  const isOfClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
+  if (isOfClient) traffic.expect(path)
   const bypass = (reason?: string): void => {
     traffic.bypass(`${repository?.host}/${repository?.path}`, reason)
     outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
@@ -79,7 +81,7 @@ async function forward(
   const body = method === 'POST' ? incoming : undefined
   const response = await connection.request(path, { method, headers, body, signal: left.signal })
   const { statusCode: status = 502, statusMessage } = response
-  if (status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
+  if (isOfClient && status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
     const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }

@@ -46,7 +46,7 @@ export class Traffic {
     this.#mirror = mirror
   }
 
-  /** Notes a request that has reached the forwarder. */
+  /** Notes a request of a client or of git that has reached the forwarder. */
   expect(path: string): void {
     const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
     const item = provider ?? module ?? findItem(path)
@@ -106,7 +106,9 @@ export class Traffic {
     )
     const isUnused = this.#requested.size + this.#served.size === 0
     return [
-      isUnused ? `nothing was requested from ${this.#mirror}, so any download bypassed it` : `${counts.join(', ')} through ${this.#mirror}`,
+      isUnused
+        ? `nothing was requested from ${this.#mirror}, so any download bypassed it`
+        : `${counts.join(', ')} through ${this.#mirror}`,
       ...list('Not prepared', [...this.#skipped]),
       ...list('Bypassed the mirror', [...this.#bypassed]),
       ...list('Rejected', rejections),

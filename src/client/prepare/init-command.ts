@@ -2,7 +2,7 @@ import { realpathSync } from 'node:fs'
 import { normalize, resolve } from 'node:path'
 import type { Client } from '../../protocol/client-configuration.ts'
 
-/** A call of `terraform init` or `tofu init`. */
+/** A call of a client's `init`, or of its `get`, which installs only modules. */
 export interface InitCommand {
   /** The program and all its arguments. */
   readonly words: readonly string[]
@@ -13,6 +13,7 @@ export interface InitCommand {
   readonly dataDirectory: string
   /** True if `TF_DATA_DIR` starts with `..` and `PWD` has a symbolic link. Clients then resolve it in two different ways. */
   readonly isDataDirectoryAmbiguous: boolean
+  readonly installsProviders: boolean
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
   /** False with an option that changes where providers come from, or that is not known here. */
@@ -35,7 +36,7 @@ export function parseInitCommand(
   const args = words.slice(1)
   const chdir = /^-chdir=(.+)/.exec(args[0] ?? '')?.[1]
   const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)
-  if (subcommand !== 'init') return undefined
+  if (subcommand !== 'init' && subcommand !== 'get') return undefined
   const fromVariables = `${env.TF_CLI_ARGS_init ?? ''} ${env.TF_CLI_ARGS ?? ''}`.replaceAll(/["']/g, '').split(/\s+/)
   const options = new Map<string, string>()
   const all = [...fromVariables, ...given]
@@ -52,6 +53,7 @@ export function parseInitCommand(
     directory,
     dataDirectory: resolve(directory, data),
     isDataDirectoryAmbiguous: data.startsWith('..') && resolveLinks(shellDirectory) !== shellDirectory,
+    installsProviders: subcommand === 'init',
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),

@@ -8,7 +8,7 @@ import { createCacheDirectory } from '../local-mirror.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
-import { listInstalledItems } from './installed-items.ts'
+import { listInstalledItems, listModulesWithoutLfs } from './installed-items.ts'
 import {
   createStaging,
   type InstalledProvider,
@@ -54,11 +54,11 @@ export async function runInit(init: InitCommand, parts: InitParts, { isRetry = f
   const listInstalled = async () => (mirror ? await listInstalledItems(init, mirror.profile) : [])
   const before = await listInstalled()
   const offer =
-    session.settings.prepare && mirror
+    init.installsProviders && session.settings.prepare && mirror
       ? await createOffer(init, { ...parts, mirror }, skipped).catch((error: Error) => void skipped.push(error.message))
       : undefined
   const { providers = [], store } = offer ?? {}
-  if (!runner.interrupted.aborted)
+  if (init.installsProviders && !runner.interrupted.aborted)
     await unshareOthers(init, providers, session).catch((error: Error) => warn(error.message))
   const ending = await runner.run(init.words, offer?.env ?? env).finally(() => offer?.[Symbol.asyncDispose]())
   if (ending !== 0 && !isRetry && !runner.interrupted.aborted) {
@@ -69,6 +69,11 @@ export async function runInit(init: InitCommand, parts: InitParts, { isRetry = f
     }
   }
   const installed = ending === 0 ? await listInstalled() : []
+  for (const source of await listModulesWithoutLfs(init)) {
+    warn(
+      `${source} uses Git LFS, and the mirror serves only the pointers. To get the files, use its git URL as the source`,
+    )
+  }
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
   await Promise.allSettled([
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror && reportUse(provider, mirror)),

@@ -1,0 +1,187 @@
+import { hash } from 'node:crypto'
+import { lstat, readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { ZipFile } from 'yazl'
+import { findClients, findPrograms } from '../../clients.ts'
+import { itemOf } from '../../e2e/git-stage.ts'
+import { HOST } from '../../e2e/mirror-workspace.ts'
+import { moduleCalls } from '../../e2e/module-client.ts'
+import { CURRENT_PLATFORM } from '../../e2e/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders } from '../laptop.ts'
+import { World } from './world.ts'
+
+const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
+const [terragrunt = ''] = findPrograms('terragrunt')
+const MODES = { 'terraform-provider-widget_v1.0.0': 0o100775, LICENSE: 0o100444, 'docs/README': 0o100600 }
+const MAIN =
+  requireProviders({ widget: '1.0.0' }) +
+  moduleCalls({
+    registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
+    git: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+  })
+const WITH_INPUT = 'variable "instance-count" {\n  default = 1\n}\noutput "count" {\n  value = var.instance-count\n}\n'
+
+/** Each file below a directory with its mode and content. Of a git directory, only the settings and the commit count. */
+async function listFiles(directory: string): Promise<Record<string, string>> {
+  const names = (await readdir(directory, { recursive: true })).filter(
+    (name) => !/\.git\/(?!config$|HEAD$)|\.lock$|\.terragrunt-(?:source|module)-\w+$/.test(name),
+  )
+  const describeFile = async (name: string): Promise<[string, string]> => {
+    const found = await lstat(join(directory, name))
+    let content = found.isFile() ? await readFile(join(directory, name), 'latin1') : ''
+    // Clients list the modules in random order.
+    if (name.endsWith('modules.json')) content = [...content].sort().join('')
+    return [name, `${found.mode.toString(8)} ${name.endsWith(LOCK_FILE) ? content : hash('sha256', content)}`]
+  }
+  return Object.fromEntries(await Promise.all(names.map(describeFile)))
+}
+
+/** Without times, and without what names the source of a download. */
+function normalize({ stdout, stderr }: Run): string[] {
+  return `${stdout}\n${stderr}`
+    .replaceAll(/^[\d:.]{12} /gm, '')
+    .replaceAll(/ \((?:unauthenticated|(?:self-)?signed.*?)\)/g, '')
+    .split('\n')
+    .filter((line) => /\w/.test(line) && !/are signed by|provider signing|\/signing|: $/.test(line))
+    .sort()
+}
+
+describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', () => {
+  let world: World
+
+  beforeAll(async () => {
+    world = await World.open()
+    const { stage } = world
+    await stage.publish('plain')
+    stage.origin.publishModule({
+      module: 'acme/net/aws',
+      version: '1.0.0',
+      location: `${itemOf('plain')}.git?ref=v1.0.0`,
+    })
+    const zip = new ZipFile()
+    for (const [name, mode] of Object.entries(MODES)) zip.addBuffer(Buffer.from(name), name, { mode })
+    zip.end()
+    const archive = await buffer(zip.outputStream)
+    await stage.origin.publish({
+      provider: 'acme/widget',
+      version: '1.0.0',
+      platforms: [CURRENT_PLATFORM],
+      archive: () => archive,
+    })
+  })
+  afterAll(() => world?.[Symbol.asyncDispose]())
+
+  describe.each(clients)('$name', (client) => {
+    const name = commandOf(client)
+    let laptop: Laptop
+    let lock: string
+
+    beforeAll(async () => {
+      laptop = await world.addUser(client)
+      Object.assign(laptop.env, { TG_TF_PATH: name, TG_NO_COLOR: 'true', TG_NO_AUTO_PROVIDER_CACHE_DIR: 'true' })
+      const cwd = await laptop.project({ 'main.tf': MAIN })
+      await finish(laptop.start([name, 'init'], { cwd }))
+      lock = await readFile(join(cwd, LOCK_FILE), 'utf8')
+    })
+    afterAll(() => laptop?.[Symbol.asyncDispose]())
+
+    async function compare(command: readonly string[], files: Record<string, string>, env = {}) {
+      const cwd = await laptop.project({ 'main.tf': MAIN, ...files })
+      const observe = async (run: Run) => {
+        // The mirror serves a registry module as an archive, which has modes of its own and no git directory.
+        const found = Object.entries(await listFiles(cwd)).filter(([path]) => !path.includes('modules/registry/'))
+        return { output: normalize(run), files: Object.fromEntries(found) }
+      }
+      return await world.compare(laptop, command, { cwd, env, observe })
+    }
+
+    const STARTS = {
+      directly: [name, 'init'],
+      'by make': ['make'],
+      'by a script': ['sh', '-c', `umask 027; ${name} init && ${name} init`],
+      'by its full path': ['env', client.program, 'init'],
+      ...(hasPrograms('terragrunt') && { 'by Terragrunt': [terragrunt, 'init'] }),
+    }
+    test.each(Object.entries(STARTS))(
+      'leaves the same output, lock file and .terraform when started %s',
+      async (how, command) => {
+        const files = { Makefile: `init:\n\t${name} init\n`, 'terragrunt.hcl': '' }
+        const locked = await compare(command, {
+          ...files,
+          [LOCK_FILE]: how === 'by make' ? lock.replace(/.*h1:.*\n/, '') : lock,
+        })
+        expect(locked).toMatchObject({ code: 0, directConnections: 0 })
+        expect(locked.summary.includes('1 provider prepared')).toBe(how !== 'by its full path')
+        if (how === 'directly') expect(await compare(command, files)).toMatchObject({ code: 0, directConnections: 0 })
+      },
+    )
+
+    test('fails in the same way', async () => {
+      const files = { 'broken.tf': 'module "m" {}\n', [LOCK_FILE]: lock.replace(/.*h1:.*\n/, '') }
+      expect((await compare([name, 'init'], files)).code).toBe(1)
+    })
+
+    test.runIf(hasPrograms('terragrunt'))('gets a Terragrunt input with a hyphen', async () => {
+      const cwd = await laptop.project({
+        'main.tf': WITH_INPUT,
+        'terragrunt.hcl': 'inputs = {\n  instance-count = 3\n}\n',
+      })
+      const command = [terragrunt, 'plan', '-detailed-exitcode', '-no-color']
+      const { code, stdout } = await world.compare(laptop, command, { cwd, observe: normalize })
+      expect({ code, stdout }).toEqual({ code: 2, stdout: expect.stringContaining('count = "3"') })
+    })
+
+    test.runIf(hasPrograms('terragrunt'))(
+      "installs through the mirror behind Terragrunt's provider cache",
+      async () => {
+        const cwd = await laptop.project({ 'main.tf': MAIN, 'terragrunt.hcl': '' })
+        const env = {
+          TG_PROVIDER_CACHE: '1',
+          TG_PROVIDER_CACHE_REGISTRY_NAMES: HOST,
+          https_proxy: 'http://127.0.0.1:1',
+        }
+        const { code, stderr, summary } = await laptop.exec([terragrunt, 'init'], { cwd, env })
+        expect({ code, summary }, stderr).toEqual({
+          code: 0,
+          summary: expect.stringMatching(/^3 cache hits, 0 downloads (?!.*Bypassed)/),
+        })
+      },
+    )
+
+    const CACHE = 'plugin_cache_dir = "$PWD/cache"\n'
+    test.each([
+      ['that the command names', `export TF_CLI_CONFIG_FILE=own.tfrc; ${name} init`],
+      [
+        'that the command names unless one is set',
+        `export TF_CLI_CONFIG_FILE=\${TF_CLI_CONFIG_FILE:-own.tfrc}; ${name} init`,
+      ],
+      ['that the command writes', `export HOME=$PWD; cp own.tfrc .${name}rc; ${name} init; rm -rf .terraform.d`],
+    ])('reads the CLI configuration %s, and still uses the mirror', async (_, script) => {
+      const files = { 'own.tfrc': CACHE, 'cache/.keep': '' }
+      const { observed, directConnections } = await compare(['sh', '-c', script], files)
+      expect(Object.keys(observed.files)).toContain(`cache/${HOST}`)
+      expect(directConnections).toBe(0)
+    })
+
+    test('uses the mirror when a provisioner starts it', async () => {
+      const provisioner = `resource "terraform_data" "a" {\n  provisioner "local-exec" {\n    command = "${name} -chdir=inner init"\n  }\n}\n`
+      const cwd = await laptop.project({ 'main.tf': provisioner, 'inner/main.tf': MAIN })
+      const env = { https_proxy: 'http://127.0.0.1:1' }
+      expect((await laptop.exec([name, 'apply', '-auto-approve'], { cwd, env })).code).toBe(0)
+    })
+
+    test('is reported if it bypasses the mirror', async () => {
+      const wrapper = `#!/bin/sh\nTF_CLI_CONFIG_FILE=/dev/null exec "${client.program}" "$@"\n`
+      const cwd = await laptop.project({ 'main.tf': MAIN, [name]: wrapper })
+      await finish(laptop.start(['chmod', '+x', name], { cwd }))
+      expect((await laptop.exec([`./${name}`, 'init'], { cwd })).summary).toContain(
+        `Bypassed the mirror: ${HOST}/acme/widget; ${HOST}/acme/net/aws`,
+      )
+      const other = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
+      expect((await laptop.exec(['env', join(cwd, name), 'init'], { cwd: other })).summary).toContain('bypassed')
+    })
+  })
+})

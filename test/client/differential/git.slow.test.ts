@@ -1,0 +1,201 @@
+import { hash } from 'node:crypto'
+import { globSync } from 'node:fs'
+import { chmod, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import fc from 'fast-check'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { findClients, findPrograms } from '../../clients.ts'
+import { HOST } from '../../e2e/mirror-workspace.ts'
+import { moduleCalls } from '../../e2e/module-client.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import type { GitRepository } from '../../upstream/module-source/git-source-fixture.ts'
+import { commandOf, finish, type Laptop, type Run } from '../laptop.ts'
+import { World } from './world.ts'
+
+const [client] = findClients()
+const [terragrunt = ''] = findPrograms('terragrunt')
+const LOGIN = 'oauth2:git-token'
+const BASE = `https://${HOST}/git/acme`
+const ARCHIVE = 'the real archive\n'
+
+type Setting = readonly [key: string, value: string]
+/** The ways in which people give git its credentials. */
+const CREDENTIALS: Readonly<Record<string, readonly Setting[]>> = {
+  'a rule without a slash': [[`url.https://${LOGIN}@${HOST}.insteadOf`, `https://${HOST}`]],
+  'a rule for the owner': [[`url.https://${LOGIN}@${HOST}/git/acme/.insteadOf`, `${BASE}/`]],
+  'a rule to ssh': [
+    [`url.git@${HOST}:.insteadOf`, `https://${HOST}/`],
+    ['core.sshCommand', '~/ssh'],
+  ],
+  'a header': [[`http.https://${HOST}/.extraHeader`, `Authorization: Basic ${btoa(LOGIN)}`]],
+  'a helper': [['credential.helper', '!echo username=oauth2; echo password=git-token; :']],
+}
+/** Shell commands that put the settings where git finds them. */
+const PLACES: Readonly<Record<string, (settings: readonly Setting[]) => string>> = {
+  'a file': (settings) =>
+    `export GIT_CONFIG_GLOBAL=$PWD/config; ${settings.map(([key, value]) => `git config --global '${key}' '${value}'`).join('; ')}`,
+  variables: (settings) =>
+    `export GIT_CONFIG_COUNT=${settings.length} ${settings.map(([key, value], n) => `GIT_CONFIG_KEY_${n}='${key}' GIT_CONFIG_VALUE_${n}='${value}'`).join(' ')}`,
+}
+
+describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
+  const name = client ? commandOf(client) : ''
+  let world: World
+  let laptop: Laptop
+  let live: GitRepository
+
+  beforeAll(async () => {
+    world = await World.open({ policy: { git: { exclude: [`${HOST}/git/acme/banned`] } } })
+    laptop = await world.addUser(client)
+    const { stage } = world
+    const paths: string[] = []
+    const publish = async (
+      name: string,
+      { submodule, login }: { submodule?: GitRepository & { url: string }; login?: string } = {},
+    ) => {
+      const repository = await stage.publish(name, { 'main.tf': `# ${name}` })
+      if (submodule !== undefined) {
+        repository.git('-c', 'protocol.file.allow=always', 'submodule', 'add', '--quiet', submodule.path, 'inner')
+        repository.git('config', '--file', '.gitmodules', 'submodule.inner.url', submodule.url)
+        await repository.commit({})
+      }
+      stage.origin.serveGit(`acme/${name}`, { path: repository.path, ...(login && { login }) })
+      paths.push(`*/${name}.git*) path=${repository.path} ;;`)
+      return Object.assign(repository, { url: `../${name}.git` })
+    }
+    await publish('banned')
+    const open = await publish('open')
+    await publish('outer', { submodule: await publish('middle', { submodule: open }) })
+    await publish('mixed', { submodule: await publish('private', { login: LOGIN }) })
+    live = await publish('live')
+    live.git('config', 'http.receivepack', 'true')
+
+    const pointer = `version https://git-lfs.github.com/spec/v1\noid sha256:${hash('sha256', ARCHIVE)}\nsize ${ARCHIVE.length}\n`
+    const large = await stage.publish('large', {
+      'main.tf': '',
+      '.gitattributes': '*.zip filter=lfs -text\n',
+      'code.zip': pointer,
+    })
+    stage.origin.serveGit('acme/large', { path: large.path, lfsObject: ARCHIVE })
+
+    // Stands in for ssh and its server.
+    await laptop.write({
+      ssh: `#!/bin/sh\nfor last; do :; done\ncase $last in ${paths.join(' ')} *) exit 0 ;; esac\nexec \${last%% *} $path\n`,
+    })
+    await chmod(join(laptop.home, 'ssh'), 0o755)
+  })
+  afterAll(async () => {
+    await laptop?.[Symbol.asyncDispose]()
+    await world?.[Symbol.asyncDispose]()
+  })
+
+  function callModules(...names: string[]): Promise<string> {
+    const calls = names.map((each) => [each, { source: `git::${BASE}/${each}.git` }])
+    return laptop.project({ 'main.tf': moduleCalls(Object.fromEntries(calls)) })
+  }
+
+  /** Compares the files of all modules, and the settings of their repositories. */
+  function compareModules(cwd: string, script: string) {
+    const observe = async ({ stdout }: Run) => {
+      const files = globSync('.terraform/modules/**/{*.tf,*.zip,.git/config}', { cwd }).sort()
+      return [stdout.split('\n').sort(), ...(await Promise.all(files.map((file) => readFile(join(cwd, file), 'utf8'))))]
+    }
+    return world.compare(laptop, ['sh', '-ec', `${script}; ${name} get -no-color`], { cwd, observe })
+  }
+
+  const places = fc.sample(fc.constantFrom(...Object.keys(PLACES)), { numRuns: 5 })
+  test.each(Object.keys(CREDENTIALS).map((way, index) => [way, places[index] ?? '']))(
+    'clones a private module and submodule with %s in %s, and a public one through the mirror',
+    async (way, place) => {
+      const script = PLACES[place]?.(CREDENTIALS[way] ?? []) ?? ''
+      const { code, observed, summary } = await compareModules(await callModules('open', 'private', 'mixed'), script)
+      expect({ code, private: observed.filter((text) => text === '# private').length }).toEqual({ code: 0, private: 2 })
+      expect(summary).toMatch(
+        /^(2 cache hits, 0|0 cache hits, 2) downloads .* Bypassed the mirror: [^ ]*\/private \(the mirror cannot fetch it\)$/,
+      )
+    },
+  )
+
+  test("follows the user's rule to a fork, and says so", async () => {
+    const script = PLACES.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]]) ?? ''
+    const { observed, summary } = await compareModules(await callModules('open'), script)
+    expect(observed).toContain('# live')
+    expect(summary).toContain(`Bypassed the mirror: ${HOST}/git/acme/open`)
+  })
+
+  test('steps aside if git may not use http', async () => {
+    const { code, summary } = await compareModules(await callModules('open'), 'export GIT_ALLOW_PROTOCOL=https:ssh')
+    expect({ code, summary }).toEqual({ code: 0, summary: expect.stringContaining('Bypassed the mirror') })
+  })
+
+  test('gets nested submodules through the mirror', async () => {
+    const { observed, directConnections } = await compareModules(await callModules('outer'), ':')
+    expect({ observed, directConnections }).toEqual({
+      observed: expect.arrayContaining(['# open']),
+      directConnections: 0,
+    })
+  })
+
+  test.runIf(hasPrograms('git-lfs'))('gets LFS files from the host', async () => {
+    const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo'
+    const { observed, summary } = await compareModules(await callModules('large'), script)
+    expect(observed).toContain(ARCHIVE)
+    expect(summary).toMatch(/^0 cache hits, 1 download [^.]*$/)
+  })
+
+  test('warns that a registry module lacks its LFS files', async () => {
+    world.stage.origin.publishModule({
+      module: 'acme/large/aws',
+      version: '1.0.0',
+      location: `git::${BASE}/large.git?ref=v1.0.0`,
+    })
+    const cwd = await laptop.project({
+      'main.tf': moduleCalls({ m: { source: `${HOST}/acme/large/aws`, version: '1.0.0' } }),
+    })
+    expect((await laptop.exec([name, 'get'], { cwd })).stderr).toContain('acme/large/aws uses Git LFS')
+  })
+
+  test('does not fetch what the policy denies', async () => {
+    expect((await laptop.exec([name, 'get'], { cwd: await callModules('banned') })).code).toBe(1)
+  })
+
+  test.runIf(hasPrograms('terragrunt'))("updates a Terragrunt unit's source through the mirror", async () => {
+    const cwd = await laptop.project({
+      'terragrunt.hcl': `terraform {\n  source = "git::${BASE}/outer.git?ref=\${get_env("REF")}"\n}\n`,
+    })
+    const script = `REF=v1.0.0 "$0" init && REF=main "$0" init && cat .terragrunt-cache/*/*/inner/inner/main.tf`
+    const env = { https_proxy: 'http://127.0.0.1:1' }
+    expect((await laptop.exec(['sh', '-c', script, terragrunt], { cwd, env })).stdout).toMatch(/# open$/)
+  })
+
+  test('serves modules without shims too', async () => {
+    await laptop.write({ 'a:b/.keep': '' })
+    const env = { TMPDIR: join(laptop.home, 'a:b'), https_proxy: 'http://127.0.0.1:1' }
+    const script = `git init -q && git remote add origin ${BASE}/live.git && ${name} get >&2 && git remote get-url origin`
+    const run = await laptop.exec(['sh', '-c', script], { cwd: await callModules('open'), env })
+    expect(run).toMatchObject({
+      code: 0,
+      stdout: `${BASE}/live.git\n`,
+      summary: expect.stringContaining('has a colon'),
+    })
+  })
+
+  test.each([`${BASE}/live.git`, `git@${HOST}:git/acme/live.git`])(
+    "leaves the user's repository alone: %s",
+    async (url) => {
+      const cwd = await laptop.project({ 'README.md': '' })
+      const git = 'git -C repository'
+      const setup = `git clone -q -c core.sshCommand=~/ssh -c user.name=a -c user.email=a@example.test ${url} repository`
+      await finish(laptop.start(['sh', '-c', setup], { cwd }))
+      // The mirror would not have the pushed branch yet, because its clock stands still.
+      await laptop.exec(['git', 'ls-remote', url])
+      const script = `${git} remote -v; ${git} config --list; ${git} push -q origin HEAD:pushed; ${git} fetch -q --prune
+      ${git} pull -q origin pushed; ${git} ls-remote origin; ${git} branch --all; ${git} push -q origin :pushed`
+      const run = await world.compare(laptop, ['sh', '-ec', script], {
+        cwd,
+        observe: ({ stdout, stderr }) => ({ stdout, stderr }),
+      })
+      expect(run).toMatchObject({ code: 0, stdout: expect.stringContaining('origin/pushed') })
+    },
+  )
+})

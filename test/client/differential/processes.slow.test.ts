@@ -1,0 +1,223 @@
+import { once } from 'node:events'
+import { existsSync, readFileSync } from 'node:fs'
+import { chmod, cp, mkdir, readFile, symlink } from 'node:fs/promises'
+import { delimiter, dirname, join } from 'node:path'
+import { createInterface } from 'node:readline'
+import type { Readable } from 'node:stream'
+import fc from 'fast-check'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PROJECT } from '../../../packaging/bundle.ts'
+import { RUN_UNCHANGED } from '../../../src/client/exec/shims.ts'
+import { findPrograms } from '../../clients.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { MAIN, PROGRAM } from '../../programs.ts'
+import { finish, type Laptop } from '../laptop.ts'
+import { World } from './world.ts'
+
+/** Stands in for the clients and for git, and saves what it was started with. */
+const PROBE = `#!/bin/sh
+case $1 in config | rev-parse | ls-remote) exit 0 ;; esac
+cat /proc/$$/environ >environment
+printf '%s\\0' "$@" >arguments
+grep SigIgn /proc/$$/status >signals
+sh -c 'cd /proc/$PPID/fd && for fd in [3-9] [2-9]?; do [ -e $fd ] && echo $fd $(readlink $fd | tr -d 0-9); done' >descriptors &
+wait
+echo output; echo error >&2; exit 2
+`
+const LAUNCHER = join(PROJECT, 'packaging/files/terramirror')
+/** The first column of the manual's table of the variables that `exec` changes. */
+const [, TABLE = ''] =
+  /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT, 'docs/exec.md'), 'utf8')) ?? []
+const LISTED = [...TABLE.matchAll(/^\| (`.*?) \|/gm)].flatMap(([, cell = '']) => cell.match(/[A-Z_]{4,}/g) ?? [])
+
+const bytes = (minLength: number) =>
+  fc.uint8Array({ min: 1, minLength, maxLength: 12 }).map((each) => Buffer.from(each))
+const SPECIAL_NAMES = ['IFS', 'PS1', 'PWD', 'OLDPWD', '_', '_1', 'SHLVL', 'ENV', 'BASH_FUNC_f%%', '1st', 'a b', "it's"]
+const variable = fc.tuple(
+  fc.oneof(fc.stringMatching(/^TF_VAR_[a-z.é-]{1,8}$/), fc.constantFrom(...SPECIAL_NAMES, 'terramirror_path')),
+  fc.oneof(
+    bytes(0),
+    fc.constantFrom("'", '\\', '$HOME $(id) `id`', 'a\n\n', ' ', '-i').map((text) => Buffer.from(text)),
+  ),
+)
+
+/** A wrapper that sets variables, opens descriptors 3, 9 and 42, and has no shell left when the command starts. */
+function startWith(variables: readonly (readonly [string, Buffer])[]): string[] {
+  const quote = (text: Buffer): string =>
+    `$'${[...text].map((byte) => `\\x${byte.toString(16).padStart(2, '0')}`).join('')}'`
+  const assignments = variables.map(([name, value]) => quote(Buffer.concat([Buffer.from(`${name}=`), value])))
+  return ['bash', '-c', `exec env ${assignments.join(' ')} "$@" 3>log 9< <(:) 42</dev/null`, 'bash']
+}
+
+describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
+  let world: World
+  let laptop: Laptop
+
+  beforeAll(async () => {
+    world = await World.open()
+    laptop = await world.addUser()
+    for (const name of ['terraform', 'tofu', 'git']) {
+      await laptop.write({ [`bin/${name}`]: PROBE })
+      await chmod(join(laptop.home, 'bin', name), 0o755)
+    }
+    laptop.env.PATH = [join(laptop.home, 'bin'), laptop.env.PATH].join(delimiter)
+  })
+  afterAll(async () => {
+    await laptop?.[Symbol.asyncDispose]()
+    await world?.[Symbol.asyncDispose]()
+  })
+
+  async function compare(command: readonly string[], options: { wrapper?: string[]; program?: string[] } = {}) {
+    const cwd = await laptop.project({ Makefile: 'plan init:\n\t+@tofu $@\n' })
+    const read = (name: string) => readFile(join(cwd, name), 'latin1')
+    const isListed = (entry: string): boolean => LISTED.includes(entry.replace(/(?<=_)\d+=.*|=.*/s, ''))
+    const generated = fc.sample(fc.array(variable, { minLength: 40, maxLength: 40 }), 1).flat()
+    const { wrapper = startWith([...generated, ['TF_VAR_a-b', Buffer.of(0xe9)]]), program } = options
+    const { observed } = await world.compare(laptop, command, {
+      cwd,
+      wrapper,
+      ...(program && { program }),
+      observe: async ({ stdout, stderr }) => ({
+        stdout,
+        stderr,
+        environment: (await read('environment'))
+          .split('\0')
+          .filter((entry) => !isListed(entry))
+          .sort(),
+        arguments: await read('arguments'),
+        descriptors: await read('descriptors'),
+        signals: await read('signals'),
+      }),
+    })
+    return observed
+  }
+
+  test.each([
+    ['terraform', 'init'],
+    ['terraform', 'apply', '-var', 'a= \'"$b\n', ''],
+    ['env', 'terraform', '-chdir=.', 'init'],
+    ['env', 'tofu', 'apply', '-var', 'a= \'"$b\n', ''],
+    ['env', 'git', 'status'],
+    ['env', 'git', 'clone', 'https://elsewhere.example.test/a/b'],
+    ['env', 'NODE_OPTIONS=--require=./missing', 'tofu', 'get'],
+    ['bash', '-c', 'tofu plan $(printf "\\351"); exit'],
+  ])('has the environment, descriptors and arguments of its caller: %s %s %s', async (...command) => {
+    const { environment, descriptors } = await compare(command)
+    expect(environment).toContain('TF_VAR_a-b=\xe9')
+    expect(descriptors).toMatch(/^3 .*log\n9 pipe:\[\]\n42 \/dev\/null\n/)
+  })
+
+  test.each(['plan', 'init'])("gets make's job server for %s", async (target) => {
+    expect((await compare(['make', '-j2', target], { wrapper: [] })).descriptors).toMatch(/pipe/)
+  })
+
+  test.each([
+    { command: ['nohup', 'tofu', 'apply'], wrapper: [] },
+    { command: ['nohup', 'make', 'init'], wrapper: [] },
+    { command: ['tofu', 'apply'], wrapper: ['nohup', 'sh', '-c', '"$@"; exit', 'sh'] },
+  ])('ignores a hangup under nohup: $wrapper.0 exec $command', async ({ command, wrapper }) => {
+    expect((await compare(command, { wrapper })).signals).toMatch(/[13579bdf]\n$/)
+  })
+
+  test('is the same behind the launcher of the offline package, wherever that is', async () => {
+    const root = join(laptop.root, 'label=linux x64')
+    for (const [link, target] of [
+      ['node/bin/node', process.execPath],
+      ['lib/dist', dirname(MAIN)],
+    ] as const) {
+      await mkdir(dirname(join(root, link)), { recursive: true })
+      await symlink(target, join(root, link))
+    }
+    await cp(LAUNCHER, join(root, 'terramirror'))
+    await chmod(join(root, 'terramirror'), 0o755)
+    await compare(['terraform', 'init'], { program: [join(root, 'terramirror')] })
+    expect(await readFile(LAUNCHER, 'utf8')).toContain(RUN_UNCHANGED)
+  })
+
+  test('is the same if Terramirror restarts itself with its own Node.js', async () => {
+    const old =
+      'data:text/javascript,process.connected||Object.defineProperty(process.versions,"node",{value:"20.0.0"})'
+    await compare(['terraform', 'init'], { program: [process.execPath, '--import', old, MAIN] })
+  })
+
+  test.each([
+    ['bash', '--posix'],
+    ...findPrograms('busybox')
+      .slice(0, 1)
+      .map((program) => [program, 'sh']),
+  ])('keeps its variables if sh is %s', async (...shell) => {
+    const script = `${RUN_UNCHANGED}\nterramirror_run`
+    const { stdout, stderr } = await finish(laptop.start([...shell, '-c', script], { env: { 'a-b': "c'd" } }))
+    expect({ lines: stdout.split('\n'), stderr }).toEqual({ lines: expect.arrayContaining(["a-b=c'd"]), stderr: '' })
+  })
+
+  test('is not called back forever by a version manager that searches the PATH', async () => {
+    const others = '$(echo "$PATH" | tr : "\\n" | grep -v /manager | paste -sd:)'
+    const manager = `#!/bin/sh\nexec "$(PATH=${others}; command -v tofu)" "$@"\n`
+    const directory = await laptop.project({ 'manager/tofu': manager })
+    await chmod(join(directory, 'manager/tofu'), 0o755)
+    const env = { PATH: [join(directory, 'manager'), laptop.env.PATH].join(delimiter) }
+    for (const command of ['plan', 'init']) {
+      expect(await laptop.exec(['env', 'tofu', command], { env })).toMatchObject({ code: 2, stdout: 'output\n' })
+    }
+  })
+
+  describe('signals', () => {
+    async function start(wrapper: readonly string[] = []) {
+      const script = `for (const name of ['SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']) process.on(name, () => console.log(name))
+        process.on('SIGTERM', () => process.exit(7)); setInterval(() => {}, 1000); console.log(process.pid)`
+      const command = [...PROGRAM, 'exec', '--', ...wrapper, process.execPath, '--eval', script]
+      const child = laptop.start(command, { detached: true })
+      const lines = createInterface(child.stdout as Readable)[Symbol.asyncIterator]()
+      const closed = once(child, 'close')
+      return { pid: child.pid ?? Number.NaN, commandPid: Number((await lines.next()).value), lines, closed }
+    }
+
+    test.each([
+      { target: 'process', wrapper: [] },
+      { target: 'process group', wrapper: [] },
+      { target: 'process group', wrapper: ['setsid'] },
+    ])('each signal to the $target arrives exactly once $wrapper', async ({ target, wrapper }) => {
+      const { pid, lines, closed } = await start(wrapper)
+      process.kill(target === 'process' ? pid : -pid, 'SIGINT')
+      expect((await lines.next()).value).toBe('SIGINT')
+      for (const signal of target === 'process' ? ['SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM'] : []) {
+        process.kill(pid, signal)
+        expect((await lines.next()).value).toBe(signal)
+      }
+      // Signals are handled in order, so a repetition would come before this one.
+      process.kill(pid, 'SIGTERM')
+      expect(await Array.fromAsync(lines)).toEqual([])
+      expect(await closed).toEqual([7, null])
+    })
+
+    test('killing exec kills the command', async () => {
+      const { pid, lines, closed } = await start()
+      // The answer shows that exec is watching.
+      process.kill(pid, 'SIGUSR2')
+      await lines.next()
+      process.kill(pid, 'SIGKILL')
+      expect(await closed).toEqual([null, 'SIGKILL'])
+    })
+  })
+
+  test.each([
+    { args: ['--', 'touch', 'ran'], env: { TERRAMIRROR_URL: '$MIRROR_URL' }, says: 'TERRAMIRROR_URL: expected' },
+    { args: ['--', 'touch', 'ran'], env: { TERRAMIRROR_LINK_MODE: 'hard' }, says: 'link or copy' },
+    { args: ['touch', 'ran', '-detailed-exitcode'], says: 'put -- before the command' },
+    { args: ['touch', 'ran', '--version'], says: '' },
+    { args: ['touch', 'ran', '--help'], says: '' },
+    { args: ['--'], says: 'missing required argument' },
+  ])('exits with 1 if it does not start the command: $args $env', async ({ args, env = {}, says }) => {
+    expect(await laptop.terramirror(['exec', ...args], { env })).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(says),
+    })
+    expect(existsSync(join(laptop.home, 'ran'))).toBe(false)
+  })
+
+  test('rejects an argument that it would change', async () => {
+    const command = ['sh', '-c', '"$@" "$(printf "\\351")"', 'sh', ...PROGRAM, 'exec', '--', 'echo']
+    expect(await finish(laptop.start(command))).toMatchObject({ code: 1, stdout: '' })
+  })
+})

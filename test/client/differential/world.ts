@@ -1,0 +1,81 @@
+import { cp, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { expect } from 'vitest'
+import type { Client } from '../../clients.ts'
+import { GitStage } from '../../e2e/git-stage.ts'
+import type { TestMirror } from '../../e2e/mirror-fixture.ts'
+import { PROGRAM } from '../../programs.ts'
+import { startProxy, type TestProxy } from '../../upstream/proxy-fixture.ts'
+import { finish, Laptop, type Run, type RunOptions } from '../laptop.ts'
+
+export interface Comparison<T> extends RunOptions {
+  /** The directory of the command. Each run finds it in the same state. */
+  readonly cwd: string
+  /** What must be equal, besides the exit code. */
+  readonly observe: (run: Run) => T | Promise<T>
+  /** Starts the command, and `exec` with it. */
+  readonly wrapper?: readonly string[]
+  /** Terramirror's command line, if not the built program. */
+  readonly program?: readonly string[]
+}
+
+/** An origin and a team's mirror of it. Its users reach both, so a command can run with and without `exec`. */
+export class World implements AsyncDisposable {
+  readonly stage: GitStage
+  readonly mirror: TestMirror
+  readonly #proxy: TestProxy
+
+  private constructor(stage: GitStage, mirror: TestMirror, proxy: TestProxy) {
+    this.stage = stage
+    this.mirror = mirror
+    this.#proxy = proxy
+  }
+
+  static async open(config?: Record<string, unknown>): Promise<World> {
+    const stage = await GitStage.open()
+    return new World(stage, await stage.start(config), await startProxy(stage.origin.port))
+  }
+
+  /** The caller disposes of the laptop. */
+  async addUser(client?: Client): Promise<Laptop> {
+    const laptop = await Laptop.create(client)
+    await laptop.use(this.mirror)
+    await laptop.write({ 'origin-ca.pem': this.stage.origin.caPem })
+    const ca = join(laptop.home, 'origin-ca.pem')
+    Object.assign(laptop.env, {
+      https_proxy: `http://127.0.0.1:${this.#proxy.port}`,
+      SSL_CERT_FILE: ca,
+      GIT_SSL_CAINFO: ca,
+    })
+    return laptop
+  }
+
+  /**
+   * Runs a command without and with `exec`, and expects the same exit code and observation. `directConnections` counts
+   * how often the command bypassed the mirror under `exec`.
+   */
+  async compare<T>(
+    laptop: Laptop,
+    command: readonly string[],
+    { observe, wrapper = [], program = PROGRAM, ...options }: Comparison<T>,
+  ): Promise<Run & { observed: T; directConnections: number }> {
+    const backup = `${options.cwd} backup`
+    await cp(options.cwd, backup, { recursive: true, verbatimSymlinks: true })
+    const plain = await finish(laptop.start([...wrapper, ...command], options))
+    const expected = { code: plain.code, observed: await observe(plain) }
+    await rm(options.cwd, { recursive: true })
+    await cp(backup, options.cwd, { recursive: true, verbatimSymlinks: true })
+    await rm(backup, { recursive: true })
+
+    const connections = this.#proxy.asked.length
+    const run = await finish(laptop.start([...wrapper, ...program, 'exec', '--', ...command], options))
+    const directConnections = this.#proxy.asked.length - connections
+    const observed = await observe({ ...run, stderr: run.stderr.replace(/^terramirror: .*\n$/m, '') })
+    expect({ code: run.code, observed }, run.stderr).toEqual(expected)
+    return { ...run, observed, directConnections }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const each of [this.#proxy, this.mirror, this.stage]) await each[Symbol.asyncDispose]()
+  }
+}
