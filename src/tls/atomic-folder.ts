@@ -75,6 +75,8 @@ export class AtomicFolder {
       await rm(temporary, { force: true })
       throw error
     }
+    // Windows cannot sync a directory.
+    if (process.platform === 'win32') return
     await using folder = await open(this.path)
     await folder.sync()
   }

@@ -1,6 +1,6 @@
-import { rename } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { replaceFile } from './replace-file.ts'
 import { TempFile } from './temp-file.ts'
 
 /**
@@ -15,7 +15,7 @@ export async function writeAtomic(folders: DurableFolders, path: string, content
 
 /** Renames a file durably, and replaces an existing one. Creates parent folders. Throws plain system errors. */
 export async function moveDurably(folders: DurableFolders, from: string, to: string): Promise<void> {
-  await folders.within(dirname(to), () => rename(from, to))
+  await folders.within(dirname(to), () => replaceFile(from, to))
   await syncFolder(dirname(to))
   await syncFolder(dirname(from))
 }

@@ -1,6 +1,6 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { EventEmitter } from 'node:events'
-import { readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import {
   type KeyvStorageCapability,
@@ -11,6 +11,7 @@ import {
 import { z } from 'zod'
 import type { MetadataStorage } from '../keyv-metadata-cache.ts'
 import type { DurableFolders } from './durable-folders.ts'
+import { replaceFile } from './replace-file.ts'
 import { errnoOf, unlessMissing } from './storage-error.ts'
 
 const Entry = z.object({ key: z.string(), value: z.any(), expires: z.number().optional() })
@@ -49,7 +50,7 @@ export class MetadataFiles extends EventEmitter implements MetadataStorage {
     const text = JSON.stringify({ key, value, expires })
     try {
       await this.#folders.within(this.#folders.tmp, () => writeFile(temp, text, { flag: 'wx', mode: 0o640 }))
-      await this.#folders.within(dirname(path), () => rename(temp, path))
+      await this.#folders.within(dirname(path), () => replaceFile(temp, path))
     } catch (error) {
       await rm(temp, { force: true }).catch(() => undefined)
       throw error

@@ -78,6 +78,8 @@ export async function openStateFolder(options: StateFolderOptions): Promise<Stat
 
 /** A copied folder may have other permissions. False if the volume does not let them be changed. */
 async function closeToOthers(folder: string): Promise<boolean> {
+  // Windows has no modes. A directory inherits the access rules of its parent.
+  if (process.platform === 'win32') return true
   const isClosed = async () => ((await stat(folder)).mode & 0o077) === 0
   if (await isClosed()) return true
   await chmod(folder, PRIVATE_MODES.folder).catch(ignoreFixedMode)

@@ -1,8 +1,9 @@
 import { randomUUID } from 'node:crypto'
-import { open, rename, rm } from 'node:fs/promises'
+import { open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ignoreFixedMode } from '../../runtime/file-mode.ts'
 import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { replaceFile } from './replace-file.ts'
 import { SharedHandle } from './shared-handle.ts'
 
 /**
@@ -60,7 +61,7 @@ export class TempFile implements AsyncDisposable {
     const folder = dirname(destination)
     await handle.chmod(mode).catch(ignoreFixedMode)
     await handle.sync()
-    await this.#folders.within(folder, () => rename(this.path, destination))
+    await this.#folders.within(folder, () => replaceFile(this.path, destination))
     await syncFolder(folder)
     await this.#close()
   }
