@@ -1,10 +1,19 @@
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { findLocalFiles, isResponding, readLocalMirror, stopLocalMirror } from '../client/local-mirror.ts'
+import { tryLockDirectory } from '../client/directory-lock.ts'
+import {
+  findInstance,
+  findLocalConfigFile,
+  type Instance,
+  listInstances,
+  readLocalMirror,
+} from '../client/local-files.ts'
+import { isResponding, stopLocalMirror } from '../client/local-mirror.ts'
 import { measure } from '../client/prepare/provider-store.ts'
 import { findCacheLimit } from '../client/user-directories.ts'
 import { print } from './terminal/output.ts'
+import { withWaitNotice } from './wait-notice.ts'
 
 /** `terramirror local`: the built-in mirror that `exec` runs in the background. */
 export function defineLocal(command: Command): void {
@@ -12,11 +21,12 @@ export function defineLocal(command: Command): void {
     .command('status', { isDefault: true })
     .description('show whether it runs, and where its files are')
     .action(async () => {
-      const { cache, config, log } = findLocalFiles()
-      const mirror = await readLocalMirror()
-      const isRunning = mirror !== undefined && (await isResponding(mirror))
+      const [{ home: cache, log }, config] = [findInstance(), findLocalConfigFile()]
+      const running = (await Promise.all((await listInstances()).map(describeProcess))).flat()
       const lines = [
-        `Status         ${isRunning ? `running as process ${mirror.pid}` : 'not running; it starts when it is needed'}`,
+        ...(running.length > 0 ? running : ['not running; it starts when it is needed']).map(
+          (text) => `Status         ${text}`,
+        ),
         `Cache          ${cache} (${prettyBytes(await measure(cache))} of ${prettyBytes(findCacheLimit())})`,
         `Configuration  ${config}${existsSync(config) ? '' : ' (does not exist; the defaults apply)'}`,
         `Log            ${log}`,
@@ -26,9 +36,19 @@ export function defineLocal(command: Command): void {
   command
     .command('stop')
     .description('stop it now, for example before the cache directory is archived')
-    .action(() => stopLocalMirror())
-  command.command('serve', { hidden: true }).action(async () => {
+    .action(() => withWaitNotice('Waiting for the built-in mirror to finish its work…', stopLocalMirror()))
+  command.command('serve [instance]', { hidden: true }).action(async (name?: string) => {
     const [version = ''] = (command.parent?.version() ?? '').split(' ')
-    await (await import('../client/local-server.ts')).serveLocalMirror(version)
+    const { serveLocalMirror } = await import('../client/local-server.ts')
+    process.exitCode = await serveLocalMirror(findInstance(name), version)
   })
+}
+
+async function describeProcess(instance: Instance): Promise<string[]> {
+  const mirror = await readLocalMirror(instance)
+  if (mirror === undefined) return []
+  const extra = instance.name === undefined ? '' : `, as an extra instance with the log ${instance.log}`
+  if (await isResponding(mirror)) return [`running as process ${mirror.pid}${extra}`]
+  await using unused = await tryLockDirectory(instance.lock).catch(() => null)
+  return unused === undefined ? [`running as process ${mirror.pid}, paused or in another container${extra}`] : []
 }

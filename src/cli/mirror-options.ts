@@ -3,6 +3,7 @@ import { Session } from '../client/exec/session.ts'
 import { type OpenMirror, openMirror } from '../client/open-mirror.ts'
 import { parseBaseUrl } from './base-url.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
+import { withWaitNotice } from './wait-notice.ts'
 
 /** What `addMirrorOptions` gives a command's action. */
 export interface MirrorFlags {
@@ -41,7 +42,10 @@ export async function openMirrorFor(command: Command): Promise<OpenMirror & { re
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
   const session = local || isFlag ? undefined : await Session.find()
   if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }
-  if (local || !mirror) return { ...(await openMirror({ url: undefined })), name: 'the built-in mirror' }
+  if (local || !mirror) {
+    const opened = await withWaitNotice('Waiting for the built-in mirror to start…', openMirror({ url: undefined }))
+    return { ...opened, name: 'the built-in mirror' }
+  }
   const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
   return { ...(await openMirror({ ...options, url })), name: url.host }
 }

@@ -36,7 +36,6 @@ process.on('exit', () => ownClaims.forEach(removeClaim))
 export async function lockDirectory(directory: string, signal: AbortSignal): Promise<AsyncDisposable> {
   for (;;) {
     using attempt = new DisposableStack()
-    await mkdir(directory, { recursive: true, mode: 0o700 })
     // The directory may be removed at any time.
     const own = await unlessMissing(placeClaim(resolve(directory), attempt), undefined)
     const rival = own === undefined ? undefined : await findRival(resolve(directory), own)
@@ -64,6 +63,7 @@ export function tryLockDirectory(directory: string): Promise<AsyncDisposable | u
 
 /** Resolves to the name of the claim. Disposing of `resources` withdraws it. */
 async function placeClaim(directory: string, resources: DisposableStack): Promise<string> {
+  await mkdir(directory, { recursive: true, mode: 0o700 })
   // A socket is reachable only in the same kernel, and not through a second mount of a network file system.
   const mount = hash('sha256', `${identifyKernel()} ${(await stat(directory)).dev}`).slice(0, 8)
   const base = `lock-${mount}-${randomBytes(8).toString('hex')}`

@@ -84,7 +84,7 @@ export function sendRequest(
 }
 
 /** Reads a whole small response. @throws MirrorError `UPSTREAM_UNREACHABLE` if it breaks off or is over 16 MB */
-export async function readBody(response: IncomingMessage, url: URL): Promise<Buffer> {
+export async function readBody(response: Readable, url: URL): Promise<Buffer> {
   const chunks: Buffer[] = []
   let length = 0
   try {

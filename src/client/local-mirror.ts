@@ -1,144 +1,214 @@
 import { spawn } from 'node:child_process'
-import { hash } from 'node:crypto'
+import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { mkdir, open, readdir, readFile, rm, stat } from 'node:fs/promises'
+import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { mkdir, open, readdir, readFile, rm, rmdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { z } from 'zod'
-import { findConfigFile } from '../config/config-file.ts'
-import { MirrorError } from '../errors.ts'
-import { errnoOf, storageError, unlessMissing } from '../store/disk/storage-error.ts'
-import { lockDirectory } from './directory-lock.ts'
-import { parseJsonObject } from './http-request.ts'
+import { isMirrorError, MirrorError } from '../errors.ts'
+import { errnoOf, storageError } from '../store/disk/storage-error.ts'
+import { lockDirectory, tryLockDirectory } from './directory-lock.ts'
+import { isWritableByOthers } from './directory-permissions.ts'
+import {
+  EXIT_IN_USE,
+  findInstance,
+  type Instance,
+  type LocalMirror,
+  listInstances,
+  readLocalMirror,
+} from './local-files.ts'
+import { type LocalSettings, readLocalSettings } from './local-settings.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
-import { findCacheDirectory, findCacheLimit, findConfigDirectory } from './user-directories.ts'
+import { findCacheDirectory } from './user-directories.ts'
 
-/** A replaced process first gives its running downloads 30 seconds. */
-const START_LIMIT_MS = 90_000
-const POLL_MS = 25
-/** The variables that change how the built-in mirror reaches origins. */
-const NETWORK_VARIABLES = /^(?:(?:https?|no)_proxy|SSL_CERT_(?:FILE|DIR)|NODE_EXTRA_CA_CERTS)$/i
+/** A process that stops first gives its running downloads 30 seconds. */
+const WAIT_LIMIT_MS = 90_000
+const RESPONSE_LIMIT_MS = 10_000
+const START_POLL_MS = 25
+const STOP_POLL_MS = 100
 
-/** What the background process tells commands, in a file that only its user can read. It exits when the file is gone. */
-export const LocalMirror = z.object({
-  pid: z.int().positive(),
-  url: z.url(),
-  adminUrl: z.url(),
-  /** Opens both listeners. */
-  token: z.string(),
-  /** PEM. TLS keeps another user from posing as the mirror at the port of a process that was killed. */
-  ca: z.string(),
-  /** As `hashLocalSettings` was at its start. */
-  settings: z.string(),
-})
-export type LocalMirror = z.infer<typeof LocalMirror>
+/**
+ * Connects to a process of the built-in mirror with the settings of this command, and to the next one if that ends. The caller
+ * disposes of the result.
+ * @param registryTokens as for `readLocalSettings`
+ * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `STORAGE_FULL`
+ */
+export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
+  const find = async (): Promise<MirrorEndpoint> => endpointOf(await ensureLocalMirror(registryTokens))
+  return new MirrorConnection(await find(), find)
+}
 
-/** The files of the built-in mirror. */
-export function findLocalFiles() {
+/** Of many commands with equal settings, one starts the process. No process with other settings is stopped or waited for. */
+function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirror> {
+  return withCache('did not start in time', async (signal) => {
+    const settings = await readLocalSettings(registryTokens)
+    const running = await findRunning(await listInstances(), settings)
+    if (running !== undefined) return running
+    const turn = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
+    try {
+      await using _turn = await lockDirectory(turn, signal)
+      for (;;) {
+        const mirror =
+          (await findRunning(await listInstances(), settings)) ??
+          (await startMainIfFree(settings, signal)) ??
+          (await start(findInstance(randomBytes(4).toString('hex')), settings, signal))
+        if (mirror !== undefined) return mirror
+      }
+    } finally {
+      await rmdir(turn).catch(() => undefined)
+    }
+  })
+}
+
+/**
+ * The main instance, for an operator's command. It has the items of all extra instances, which are stopped: their commands
+ * start new ones. Until this process ends, no other command stops the main instance.
+ * @throws MirrorError as `connectToLocalMirror`
+ */
+export function ensureMainLocalMirror(): Promise<LocalMirror> {
+  return withCache('is still in use with other settings', async (signal) => {
+    const settings = await readLocalSettings()
+    // They would keep serving what was purged, and miss what was imported.
+    process.once('exit', dismissExtraInstances)
+    while ((await tryLockDirectory(findControlLock())) === undefined) {
+      const running = await findRunning([findInstance()], settings)
+      if (running !== undefined) return running
+      await sleep(STOP_POLL_MS, undefined, { signal })
+    }
+    let mirror = (await listInstances()).length === 1 ? await findRunning([findInstance()], settings) : undefined
+    while (mirror === undefined) {
+      await stopAll(signal)
+      mirror = await start(findInstance(), settings, signal)
+    }
+    return mirror
+  })
+}
+
+/**
+ * Stops all background processes, and leaves all items in the main instance. It first waits for an operator's command.
+ * @throws MirrorError as `connectToLocalMirror`
+ */
+export async function stopLocalMirror(): Promise<void> {
+  if (!existsSync(findInstance().data) && (await listInstances()).length === 1) return
+  await withCache('is still in use', async (signal) => {
+    await using _control = await lockDirectory(findControlLock(), signal)
+    await stopAll(signal)
+  })
+}
+
+/**
+ * Creates the cache directory for this user alone. Whoever can write there decides which programs Terraform runs.
+ * @throws MirrorError `CONFIGURATION` if it cannot be created, or if other users can write to it; `STORAGE_FULL`
+ */
+export async function createCacheDirectory(): Promise<string> {
   const cache = findCacheDirectory()
-  return {
-    cache,
-    data: join(cache, 'mirror'),
-    state: join(cache, 'mirror.json'),
-    log: join(cache, 'mirror.log'),
-    config: join(findConfigDirectory(), findConfigFile(findConfigDirectory())),
+  const facts = await mkdir(cache, { recursive: true, mode: 0o700 })
+    .then(() => stat(cache))
+    .catch((error: unknown) => Promise.reject(explainCacheError(error)))
+  const user = process.geteuid?.()
+  if (user === undefined) return cache
+  if (facts.uid !== 0 && facts.uid !== user) {
+    const message = `the cache directory ${cache} belongs to another user; set TERRAMIRROR_CACHE_DIR to one of your own`
+    throw new MirrorError('CONFIGURATION', message, {})
   }
+  if (!(await isWritableByOthers(facts))) return cache
+  const problem = `other users can write to the cache directory ${cache}, so they could replace your providers`
+  const fix = `Set TERRAMIRROR_CACHE_DIR to a new subdirectory, such as ${join(cache, `user-${user}`)}`
+  const other = facts.uid === user ? `, or run "chmod go-w ${cache}" if you trust its content` : ''
+  throw new MirrorError('CONFIGURATION', `${problem}. ${fix}${other}`, {})
 }
 
-/** Changes when a running built-in mirror must be replaced: with the program, its configuration or the proxy. */
-export async function hashLocalSettings(): Promise<string> {
-  const [, program = ''] = process.argv
-  const { config } = findLocalFiles()
-  const text = await readFile(config, 'utf8').catch(() => '')
-  const words = text.split(/\W+/)
-  const variables = Object.entries(process.env).filter(([name]) => NETWORK_VARIABLES.test(name) || words.includes(name))
-  const { mtimeMs } = await stat(program)
-  return hash('sha256', JSON.stringify([mtimeMs, config, text, findCacheLimit(), variables.sort()]))
+function endpointOf({ url, ca, token }: LocalMirror): MirrorEndpoint {
+  return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
 
-/** What the state file says. The process may be gone. */
-export async function readLocalMirror(): Promise<LocalMirror | undefined> {
-  const text = await readFile(findLocalFiles().state, 'utf8').catch(() => '')
-  return LocalMirror.safeParse(parseJsonObject(text)).data
-}
-
-/** Whether the process responds. */
 export async function isResponding(mirror: LocalMirror): Promise<boolean> {
   using connection = new MirrorConnection(endpointOf(mirror))
-  return await connection.fetch('readyz').then(
+  return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
     () => true,
     () => false,
   )
 }
 
-/**
- * The built-in mirror of this user. It is started in the background unless one with the same settings runs. Of many
- * commands at once, one starts it.
- * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `STORAGE_FAILED`, `STORAGE_FULL`
- */
-export async function ensureLocalMirror(): Promise<LocalMirror> {
-  const { cache, log } = findLocalFiles()
-  const settings = await hashLocalSettings()
-  const findUsable = async (): Promise<LocalMirror | undefined> => {
-    const mirror = await readLocalMirror()
-    return mirror?.settings === settings && (await isResponding(mirror)) ? mirror : undefined
+async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  await createCacheDirectory()
+  const signal = AbortSignal.timeout(WAIT_LIMIT_MS)
+  return await use(signal).catch((error: unknown) => {
+    if (!signal.aborted) throw explainCacheError(error)
+    const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
+    throw new MirrorError('CONFIGURATION', message, {}, error)
+  })
+}
+
+function explainCacheError(error: unknown): MirrorError {
+  const cache = findCacheDirectory()
+  const converted = storageError('use the cache directory', cache, error)
+  if (isMirrorError(error) || converted.is('STORAGE_FULL')) return converted
+  const message = `${converted.message} Set TERRAMIRROR_CACHE_DIR to a directory that you can write to.`
+  return new MirrorError('CONFIGURATION', message, {}, error)
+}
+
+/** Only the holder of this lock starts or stops the main instance. */
+function findControlLock(): string {
+  return join(findCacheDirectory(), 'locks', 'control')
+}
+
+async function findRunning(instances: readonly Instance[], { id }: LocalSettings): Promise<LocalMirror | undefined> {
+  for (const instance of instances) {
+    const mirror = await readLocalMirror(instance)
+    if (mirror?.settings === id && (await isResponding(mirror))) return mirror
   }
-  const signal = AbortSignal.timeout(START_LIMIT_MS)
+  return undefined
+}
+
+async function stopAll(signal: AbortSignal): Promise<void> {
+  const { gatherItems } = await import('./local-data.ts')
+  const stop = async (instance: Instance): Promise<void> => {
+    // Repeated, because a process that is just starting writes its state file later.
+    while (existsSync(instance.home)) {
+      await rm(instance.state, { force: true })
+      await using lock = await tryLockDirectory(instance.lock)
+      if (lock !== undefined && (instance.name !== undefined || (await gatherItems(instance)))) return
+      await sleep(STOP_POLL_MS, undefined, { signal })
+    }
+  }
+  const [main, ...extra] = await listInstances()
+  await Promise.all([...extra.map(stop), rm(main.state, { force: true })])
+  await stop(main)
+}
+
+function dismissExtraInstances(): void {
   try {
-    await createCacheDirectory()
-    const running = await findUsable()
-    if (running !== undefined) return running
-    await using _lock = await lockDirectory(join(cache, 'locks', 'start'), signal)
-    return (await findUsable()) ?? (await start(signal))
-  } catch (error) {
-    if (!signal.aborted) throw storageError('use the cache directory', cache, error)
-    throw new MirrorError('CONFIGURATION', `the built-in mirror did not start in time; see ${log}`, {}, error)
+    for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
+      rmSync(findInstance(name).state, { force: true })
+  } catch {
+    // There are none.
   }
 }
 
-/** Tells the background process to exit, and waits until it has released its data directory. */
-export async function stopLocalMirror(signal = AbortSignal.timeout(START_LIMIT_MS)): Promise<void> {
-  const { state, data } = findLocalFiles()
-  await rm(state, { force: true })
-  if (!(await unlessMissing(stat(join(data, 'lock')), undefined))) return
-  await using _released = await lockDirectory(data, signal)
+async function startMainIfFree(settings: LocalSettings, signal: AbortSignal): Promise<LocalMirror | undefined> {
+  await using control = await tryLockDirectory(findControlLock())
+  const unused = control && (await tryLockDirectory(findInstance().lock))
+  await unused?.[Symbol.asyncDispose]()
+  return unused && (await start(findInstance(), settings, signal))
 }
 
-/**
- * Creates the cache directory for this user alone. Whoever can write there decides which programs Terraform runs.
- * @throws MirrorError `CONFIGURATION` if it belongs to another user; plain system errors
- */
-export async function createCacheDirectory(): Promise<string> {
-  const { cache } = findLocalFiles()
-  await mkdir(cache, { recursive: true, mode: 0o700 })
-  const { uid } = await stat(cache)
-  if ([0, process.geteuid?.() ?? uid].includes(uid)) return cache
-  const message = `the cache directory ${cache} belongs to another user; set TERRAMIRROR_CACHE_DIR to one of your own`
-  throw new MirrorError('CONFIGURATION', message, {})
-}
-
-export function endpointOf({ url, ca, token }: LocalMirror): MirrorEndpoint {
-  return { url: new URL(url), ca: [ca], getToken: async () => token }
-}
-
-async function start(signal: AbortSignal): Promise<LocalMirror> {
-  const { cache, log } = findLocalFiles()
-  await stopLocalMirror(signal)
+/** Undefined if the data directory is in use after all, or if the new process was stopped at once. */
+async function start(instance: Instance, { id, env }: LocalSettings, signal: AbortSignal) {
+  const { name, home, log } = instance
+  await mkdir(home, { recursive: true, mode: 0o700 })
   await using output = await open(log, 'w', 0o600)
   const [, program = ''] = process.argv
   // An inherited descriptor would keep the caller's `flock` or pipe open. Node.js can only put another in its place.
-  const inherited = (await readdir('/dev/fd').catch(() => [])).map(Number)
+  const inherited = process.platform === 'win32' ? [] : (await readdir('/dev/fd').catch(() => [])).map(Number)
   const others = Array.from({ length: Math.max(2, ...inherited) - 2 }, (_, index) =>
     inherited.includes(index + 3) ? output.fd : ('ignore' as const),
   )
-  const child = spawn(process.execPath, ['--max-semi-space-size=2', program, 'local', 'serve'], {
-    cwd: cache,
-    env: {
-      MALLOC_ARENA_MAX: '2',
-      ...process.env,
-      TERRAMIRROR_CACHE_DIR: cache,
-      TERRAMIRROR_CONFIG_DIR: findConfigDirectory(),
-    },
+  const before = await readLocalMirror(instance)
+  const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
+  const child = spawn(process.execPath, args, {
+    cwd: findCacheDirectory(),
+    env: { ...env, TERRAMIRROR_SETTINGS_ID: id },
     detached: true,
     windowsHide: true,
     stdio: ['ignore', 'ignore', output.fd, ...others],
@@ -146,11 +216,13 @@ async function start(signal: AbortSignal): Promise<LocalMirror> {
   await once(child, 'spawn')
   child.unref()
   while (child.exitCode === null && child.signalCode === null) {
-    const mirror = await readLocalMirror()
-    if (mirror !== undefined) return mirror
-    await sleep(POLL_MS, undefined, { signal })
+    const mirror = await readLocalMirror(instance)
+    if (mirror?.settings === id && mirror.token !== before?.token) return mirror
+    await sleep(START_POLL_MS, undefined, { signal })
   }
+  if (child.exitCode === 0 || child.exitCode === EXIT_IN_USE) return undefined
   const reason = await readFile(log, 'utf8').catch((error: unknown) => `${log} cannot be read (${errnoOf(error)})`)
+  if (name !== undefined && !existsSync(instance.data)) await rm(home, { recursive: true }).catch(() => undefined)
   const message = `the built-in mirror did not start:\n${reason.replaceAll(/^terramirror: /gm, '').trim()}`
   throw new MirrorError('CONFIGURATION', message, {})
 }

@@ -1,40 +1,74 @@
 import { hash, randomBytes } from 'node:crypto'
 import { subscribe } from 'node:diagnostics_channel'
 import { existsSync } from 'node:fs'
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm, writeFile } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { loadConfig } from '../config/load.ts'
+import { origin } from '../config/origin-schema.ts'
 import type { Config } from '../config/schema.ts'
 import { parseTime } from '../config/units.ts'
+import { file as filePath } from '../config/value-kinds.ts'
 import { MirrorError } from '../errors.ts'
 import { createLog } from '../log.ts'
+import { findOriginKey } from '../policy/origin-key.ts'
+import { pinProgramFiles } from '../runtime/program-files.ts'
 import { startServer } from '../server/server.ts'
-import { findLocalFiles, hashLocalSettings, type LocalMirror, readLocalMirror } from './local-mirror.ts'
-import { findCacheLimit } from './user-directories.ts'
+import { replaceFile } from '../store/disk/replace-file.ts'
+import { lockDirectory } from './directory-lock.ts'
+import { gatherItems } from './local-data.ts'
+import {
+  EXIT_IN_USE,
+  findLocalConfigFile,
+  type Instance,
+  type LocalMirror,
+  listInstances,
+  readLocalMirror,
+} from './local-files.ts'
+import { readRegistryTokens } from './registry-tokens.ts'
+import { findCacheDirectory, findCacheLimit } from './user-directories.ts'
 
 const CHECK_MS = 250
 const STOP_GRACE_MS = 30_000
+/** Commands hold the lock for a moment to see whether it is free. */
+const LOCK_WAIT_MS = 5_000
+/** The idle limit while another instance runs. Otherwise, jobs that each have their own settings would pile up processes. */
+const CROWDED_IDLE_MS = 60_000
 /** The hosts whose public repositories are cached unless the user's configuration has a `git` section. */
 const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
 
 /**
  * Runs the built-in mirror: an ordinary one on loopback, with a token that only this user can read. Resolves when it has
  * been idle for long, was told to stop, or its state file was removed.
- * @throws MirrorError as `startServer`
+ * @returns the exit code
+ * @throws MirrorError as `startServer`; plain system errors
  */
-export async function serveLocalMirror(version: string): Promise<void> {
-  const files = findLocalFiles()
+export async function serveLocalMirror(instance: Instance, version: string): Promise<number> {
   const idleLimitMs = findIdleLimit()
-  const settings = await hashLocalSettings()
+  const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
   const token = randomBytes(32).toString('base64url')
-  const config = await loadLocalConfig(token)
+  const config = addRegistries(await loadLocalConfig(instance, token))
+  await using lock = await lockDirectory(instance.lock, AbortSignal.timeout(LOCK_WAIT_MS)).catch((error: Error) => {
+    if (error.name !== 'AbortError') throw error
+    return undefined
+  })
+  if (lock === undefined || !(await gatherItems(instance))) return EXIT_IN_USE
   const stopping = new AbortController()
   const stop = (): void => stopping.abort()
   process.on('SIGTERM', stop).on('SIGINT', stop)
   const hasHadClients = watchConnections()
-  const server = await startServer({ config, version, log: createLog(config.log, process.stderr), onFatal: stop })
-  const isCurrent = async (): Promise<boolean> => (await readLocalMirror())?.token === token
+  const log = createLog(config.log, process.stderr)
+  const server = await startServer({ config, version, log, onFatal: stop })
+  const isCurrent = async (): Promise<boolean> => (await readLocalMirror(instance))?.token === token
+  const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
+    if (idleMs >= idleLimitMs || idleMs < CROWDED_IDLE_MS) return idleMs >= idleLimitMs
+    return (await listInstances()).some(({ state }) => state !== instance.state && existsSync(state))
+  }
+  try {
+    pinProgramFiles()
+  } catch (error) {
+    log.warn({ err: error }, 'cannot keep the program files open; run "terramirror local stop" before an upgrade')
+  }
   try {
     const ca = await readFile(server.caFile ?? '', 'utf8')
     // By address, since another user could listen at the same port of the other address of `localhost`.
@@ -42,16 +76,17 @@ export async function serveLocalMirror(version: string): Promise<void> {
       each?.replace('localhost', '127.0.0.1'),
     )
     const state: LocalMirror = { pid: process.pid, url, adminUrl, token, ca, settings }
-    await writeFile(`${files.state}.new`, JSON.stringify(state), { mode: 0o600 })
-    await rename(`${files.state}.new`, files.state)
-    for (let idleMs = 0; idleMs < idleLimitMs && !stopping.signal.aborted && (await isCurrent()); ) {
+    await writeFile(`${instance.state}.new`, JSON.stringify(state), { mode: 0o600 })
+    await replaceFile(`${instance.state}.new`, instance.state)
+    for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
       await sleep(CHECK_MS)
       idleMs = hasHadClients() || server.hasJobs() ? 0 : idleMs + CHECK_MS
     }
   } finally {
-    if (await isCurrent()) await rm(files.state, { force: true })
+    if (await isCurrent()) await rm(instance.state, { force: true })
     await server.close(STOP_GRACE_MS)
   }
+  return 0
 }
 
 function findIdleLimit(): number {
@@ -61,8 +96,8 @@ function findIdleLimit(): number {
 }
 
 /** The user's file can say everything about origins and policies, and nothing about listeners and access. */
-async function loadLocalConfig(token: string): Promise<Config> {
-  const { cache, data, config: file } = findLocalFiles()
+async function loadLocalConfig({ data }: Instance, token: string): Promise<Config> {
+  const file = findLocalConfigFile()
   const fixed = {
     listen: { host: '127.0.0.1', port: 0 },
     dataDir: data,
@@ -71,7 +106,7 @@ async function loadLocalConfig(token: string): Promise<Config> {
   }
   return await loadConfig({
     ...(existsSync(file) ? { file } : {}),
-    cwd: cache,
+    cwd: findCacheDirectory(),
     env: process.env,
     set: [],
     adjust: (settings) => {
@@ -88,6 +123,19 @@ async function loadLocalConfig(token: string): Promise<Config> {
       return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, ...fixed }
     },
   })
+}
+
+/** Serves the registries of `TF_TOKEN_*` variables too. What the user's file says about one of them takes precedence. */
+function addRegistries(config: Config): Config {
+  const origins = { ...config.origins }
+  // The user has named the host, so it may be on a private network.
+  const defaults = origin(filePath('')).parse({ allowPrivateAddresses: true })
+  for (const [hostname, token] of readRegistryTokens(process.env)) {
+    const known = config.origins[findOriginKey(Object.keys(config.origins), hostname) ?? '']
+    if (known?.filesystem !== undefined || known?.networkMirror !== undefined) continue
+    origins[hostname] = { token, ...(known ?? { ...defaults, verification: config.verification }) }
+  }
+  return { ...config, origins }
 }
 
 /** Returns a function that tells whether any connection was open since its last call. */

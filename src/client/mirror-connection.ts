@@ -1,9 +1,15 @@
 import type { Agent, IncomingMessage } from 'node:http'
+import { Readable } from 'node:stream'
 import { MirrorError } from '../errors.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../protocol/client-profile.ts'
 import { createAgent, type HttpRequest, parseJsonObject, readBody, sendRequest } from './http-request.ts'
+import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 
 const FETCH_LIMIT_MS = 30_000
+/** How often one request is repeated because the built-in mirror has ended. */
+const MAX_REPEATS = 3
+/** Only the process that signed a link accepts it. The token makes the signature unnecessary. */
+const LINK_SIGNATURE = /^((?:providers|v1)\/[^?~]*\/)~[^/?]*\//
 
 /** The user agent of the requests that the commands make themselves. */
 export const OWN_USER_AGENT = 'Terramirror-Client'
@@ -27,7 +33,7 @@ export class MirrorConnection implements Disposable {
   #endpoint: MirrorEndpoint
   #finding: Promise<MirrorEndpoint> | undefined
 
-  /** `findAgain` is for a mirror that may have exited since, and then starts at another port. */
+  /** `findAgain` is for the built-in mirror, whose process may end at any time. The next one has another port. */
   constructor(endpoint: MirrorEndpoint, findAgain?: () => Promise<MirrorEndpoint>) {
     this.#endpoint = endpoint
     this.#findAgain = findAgain
@@ -35,19 +41,16 @@ export class MirrorConnection implements Disposable {
 
   /**
    * Sends a request for a path below the base URL, and resolves at the response headers, whatever the status. The caller
-   * reads or destroys the response. A request without a body is repeated once if the connection fails.
-   * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; what getting the token throws
+   * reads or destroys the response. A request without a body is repeated once if the connection is reset. With `findAgain`,
+   * any request continues with the next process of the mirror, also in the middle of the response.
+   * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; what getting the token or `findAgain` throws
    */
-  async request(path: string, request: HttpRequest = {}): Promise<IncomingMessage> {
-    const response = await this.#send(path, request).catch(async (error: unknown) => {
-      if (request.body !== undefined || request.signal?.aborted) throw error
-      if (this.#findAgain !== undefined) {
-        this.#finding ??= this.#findAgain().finally(() => {
-          this.#finding = undefined
-        })
-        this.#endpoint = await this.#finding
-      } else if (((error as Error).cause as NodeJS.ErrnoException | undefined)?.code !== 'ECONNRESET') throw error
-      return await this.#send(path, request)
+  async request(path: string, request: HttpRequest = {}): Promise<MirrorResponse> {
+    if (this.#findAgain !== undefined) return await this.#requestAcrossRestarts(path, request, this.#findAgain)
+    const response = await this.#send(path, request).catch((error: Error) => {
+      const wasReset = (error.cause as NodeJS.ErrnoException | undefined)?.code === 'ECONNRESET'
+      if (!wasReset || request.body !== undefined || request.signal?.aborted) throw error
+      return this.#send(path, request)
     })
     this.onResponse(path, request, response)
     return response
@@ -65,7 +68,7 @@ export class MirrorConnection implements Disposable {
   }
 
   /** Reads an error response. `detail` is the mirror's error code, if the response came from a mirror. */
-  async readRejection(response: IncomingMessage): Promise<MirrorError<'UPSTREAM_STATUS'>> {
+  async readRejection(response: MirrorResponse): Promise<MirrorError<'UPSTREAM_STATUS'>> {
     const { url } = this.#endpoint
     const { statusCode: upstreamStatus = 0 } = response
     const { error, code } = parseJsonObject(await readBody(response, url)) ?? {}
@@ -86,6 +89,42 @@ export class MirrorConnection implements Disposable {
 
   [Symbol.dispose](): void {
     for (const agent of this.#agents.values()) agent.destroy()
+  }
+
+  async #requestAcrossRestarts(
+    path: string,
+    request: HttpRequest,
+    findAgain: () => Promise<MirrorEndpoint>,
+  ): Promise<MirrorResponse> {
+    // Only git sends a body: the few commits that it wants and has.
+    const body = request.body && (await readBody(request.body, this.#endpoint.url))
+    let used = this.#endpoint
+    let repeats = 0
+    const hasMoved = async (): Promise<boolean> => {
+      this.#finding ??= findAgain().finally(() => {
+        this.#finding = undefined
+      })
+      const found = await this.#finding
+      if (found.url.href !== this.#endpoint.url.href) this.#endpoint = found
+      return this.#endpoint !== used
+    }
+    const mayRepeat = (): boolean => !request.signal?.aborted && ++repeats <= MAX_REPEATS
+    const send = async (): Promise<IncomingMessage> => {
+      used = this.#endpoint
+      const again = { ...request, body: body && Readable.from([body]) }
+      const response = await this.#send(path.replace(LINK_SIGNATURE, '$1'), again).catch(async (error: unknown) => {
+        if (!mayRepeat()) throw error
+        await hasMoved()
+      })
+      // A mirror that stops responds with 503 to what it cannot finish.
+      if (response && !(response.statusCode === 503 && mayRepeat() && (await hasMoved()))) return response
+      response?.destroy()
+      return await send()
+    }
+    const response = await send()
+    this.onResponse(path, request, response)
+    // A mirror that still runs has broken off on purpose, for example because an archive failed verification.
+    return resumeResponse(response, async () => (mayRepeat() && (await hasMoved()) ? await send() : undefined))
   }
 
   async #send(path: string, request: HttpRequest): Promise<IncomingMessage> {

@@ -3,7 +3,7 @@ import { TOKEN_VARIABLE } from '../protocol/client-configuration.ts'
 import type { ClientProfile } from '../protocol/client-profile.ts'
 import { type CredentialOptions, findCredentials } from './credentials.ts'
 import { isOnThisMachine, listPublicRoots } from './http-request.ts'
-import { endpointOf, ensureLocalMirror } from './local-mirror.ts'
+import { connectToLocalMirror } from './local-mirror.ts'
 import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
@@ -28,10 +28,7 @@ export interface OpenMirror extends Disposable {
  * @throws MirrorError with what to do about it
  */
 export async function openMirror({ url, ...options }: MirrorOptions): Promise<OpenMirror> {
-  if (url === undefined) {
-    const find = async (): Promise<MirrorEndpoint> => endpointOf(await ensureLocalMirror())
-    return await openConnection(new MirrorConnection(await find(), find), true)
-  }
+  if (url === undefined) return await openConnection(await connectToLocalMirror(), true)
   const login = await new LoginFile(url).read()
   const credentials = findCredentials(url, options, login)
   if (credentials !== undefined) assertEncrypted(url)

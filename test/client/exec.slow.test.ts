@@ -108,11 +108,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         return { code, summary }
       }
       expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads through the built-in mirror' })
-      // The changed configuration replaces the background process.
-      const { pid = 0 } = (await laptop.builtIn()) ?? {}
+      // The changed configuration starts another background process.
       await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
       expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads through the built-in mirror' })
-      expect((await laptop.builtIn())?.pid).not.toBe(pid)
     })
   })
 

@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../config-options.ts'
+import { withWaitNotice } from '../wait-notice.ts'
 import { AdminClient } from './client.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
 import { findToken, TOKEN_VARIABLE } from './token.ts'
@@ -46,7 +47,9 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
 export async function openAdminClient(command: Command, options: AdminOptions): Promise<AdminClient> {
   const { server, local, token, tokenFile, caFile } = options
   if (local) {
-    const mirror = await (await import('../../client/local-mirror.ts')).ensureLocalMirror()
+    const { ensureMainLocalMirror } = await import('../../client/local-mirror.ts')
+    const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
+    const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
     return new AdminClient({
       endpoint: parseEndpoint(mirror.adminUrl),
       token: { token: mirror.token, source: 'the built-in mirror' },

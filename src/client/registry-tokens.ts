@@ -1,0 +1,22 @@
+import { isMirrorError } from '../errors.ts'
+import { type Hostname, parseHostname } from '../protocol/hostname.ts'
+
+const PREFIX = 'TF_TOKEN_'
+
+/** The tokens in `TF_TOKEN_*` variables, by registry. As for the clients, `_` stands for a dot and `__` for a hyphen. */
+export function readRegistryTokens(env: NodeJS.ProcessEnv): Map<Hostname, string> {
+  const tokens = new Map<Hostname, string>()
+  for (const [name, token] of Object.entries(env)) {
+    if (!name.startsWith(PREFIX) || !token) continue
+    try {
+      tokens.set(parseHostname(name.slice(PREFIX.length).replaceAll('__', '-').replaceAll('_', '.')), token)
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+    }
+  }
+  return tokens
+}
+
+export function nameTokenVariable(hostname: Hostname): string {
+  return PREFIX + hostname.replaceAll('-', '__').replaceAll('.', '_')
+}
