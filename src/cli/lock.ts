@@ -13,9 +13,9 @@ import { LocalDirectory } from './local-directory.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
 import { note, print, printJson } from './terminal/output.ts'
 import { collect } from './text-files.ts'
+import { withWaitNotice } from './wait-notice.ts'
 
 const FILES_AT_ONCE = 32
-const NOTICE_AFTER_MS = 5_000
 
 const HELP = `
 Examples:
@@ -31,6 +31,7 @@ interface Options {
   readonly exclude: readonly string[]
   readonly check: boolean
   readonly skipUnavailable: boolean
+  readonly verifyAll: boolean
   readonly json: boolean
 }
 
@@ -46,6 +47,11 @@ export function defineLock(command: Command): void {
       'only warn about unpublished platforms, and about registries that the mirror does not serve',
       false,
     )
+    .option(
+      '--verify-all',
+      'also verify the h1: hashes of other platforms, which the mirror may have to download',
+      false,
+    )
     .option('--json', 'print the result as JSON', false)
   addMirrorOptions(command)
     .addHelpText('after', HELP)
@@ -53,11 +59,11 @@ export function defineLock(command: Command): void {
       const platforms = readPlatforms(options.platform)
       const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
       using mirror = await openMirrorFor(command)
-      using _notice = setTimeout(note, NOTICE_AFTER_MS, 'Waiting for the mirror to fetch and verify providers…')
-      const hashes = new MirrorHashes(mirror.connection)
+      await using hashes = new MirrorHashes(mirror)
       const limit = new ConcurrencyLimit(FILES_AT_ONCE)
-      const results = await Promise.all(
-        files.map((file) => limit.run(() => completeLockFile(file, hashes, { ...options, platforms }))),
+      const results = await withWaitNotice(
+        'Waiting for the mirror to fetch and verify providers…',
+        Promise.all(files.map((file) => limit.run(() => completeLockFile(file, hashes, { ...options, platforms })))),
       )
       if (results.some(({ status }) => status === 'failed' || status === 'incomplete')) process.exitCode = 1
       await (options.json ? printJson({ platforms, files: results }) : printResults(results, platforms))
@@ -98,6 +104,8 @@ async function printResults(results: readonly LockResult[], platforms: readonly 
     const names = providers.map(({ address, version }) => `${address} ${version}`).join(', ')
     if (providers.length > 0) await print(`${file}: ${status === 'updated' ? 'added' : 'lacks'} hashes of ${names}\n`)
   }
+  const { size } = new Set(results.flatMap(({ unverified }) => unverified))
+  if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
   const counts = [...Map.groupBy(results, ({ status }) => status)].map(([status, { length }]) => `${length} ${status}`)
   const files = results.length === 1 ? '1 lock file' : `${results.length} lock files`
   await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)

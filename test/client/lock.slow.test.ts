@@ -10,9 +10,11 @@ import { hostConfig } from '../e2e/terraform-cli.ts'
 import { startOrigin, type TestOrigin } from '../origin/origin.ts'
 import type { Release } from '../origin/release.ts'
 import { hasPrograms } from '../prerequisites.ts'
+import { startProxy } from '../upstream/proxy-fixture.ts'
 import { finish, Laptop, LOCK_FILE } from './laptop.ts'
 
 const TOFU_HOST = 'registry.opentofu.org'
+const PRIVATE_HOST = 'private-tf.example.test'
 const PLATFORMS = ['linux_amd64', 'darwin_arm64']
 const FORGED_H1 = `h1:${'A'.repeat(43)}=`
 const opened = new AsyncDisposableStack()
@@ -33,7 +35,12 @@ function entry(name: string, hashes: readonly string[], more = ''): string {
 }
 
 beforeAll(async () => {
-  origin = opened.use(await startOrigin({ hosts: [HOST, TOFU_HOST, 'cdn.example.test'] }))
+  origin = opened.use(
+    await startOrigin({
+      hosts: [HOST, TOFU_HOST, PRIVATE_HOST, 'cdn.example.test'],
+      tokens: { [PRIVATE_HOST]: 'for-the-origin' },
+    }),
+  )
   const version = '1.0.0'
   const manifest = `${'ab'.repeat(32)}  terraform-provider-widget_1.0.0_manifest.json\n`
   widget = await origin.publish({ provider: 'acme/widget', version, sums: (text) => text + manifest })
@@ -122,7 +129,7 @@ describe('lock', () => {
     }
     const files = Object.entries(cases).map(([name, [text]]) => [`${name}/${LOCK_FILE}`, text])
     const cwd = await laptop.project({ ...Object.fromEntries(files), [LOCK_FILE]: entry('widget', []) })
-    const { code, stdout } = await lock(cwd, '--json')
+    const { code, stdout } = await lock(cwd, '--json', '--verify-all')
     expect(code).toBe(1)
     const results: { file: string }[] = JSON.parse(stdout).files
     expect(results[0]).toMatchObject({ file: LOCK_FILE, status: 'updated' })
@@ -134,6 +141,56 @@ describe('lock', () => {
     const skipping = await lock(cwd, '--skip-unavailable', 'platform', join('registry', LOCK_FILE))
     expect(skipping).toMatchObject({ code: 0, stdout: expect.stringContaining('1 updated, 1 complete') })
     expect(skipping.stderr.match(/warning: /g)).toHaveLength(2)
+  })
+
+  test('fetches other platforms only with --verify-all, and still finds what it can without them', async () => {
+    const others = ['linux_arm64', 'windows_amd64']
+    const release = await origin.publish({
+      provider: 'acme/wide',
+      version: '1.0.0',
+      platforms: [...PLATFORMS, ...others],
+    })
+    const check = async (hashes: readonly string[], ...flags: string[]) =>
+      await lock(await laptop.project({ [LOCK_FILE]: entry('wide', hashes) }), ...flags)
+    const hashes = [...PLATFORMS, ...others].map((platform) => h1(platform, release))
+    const before = origin.count('archive')
+    expect(await check(hashes)).toMatchObject({ code: 0, summary: expect.stringContaining('not verified: 2') })
+    expect(await check([...hashes, FORGED_H1])).toMatchObject({ code: 1, summary: expect.stringContaining('altered') })
+    expect(origin.count('archive') - before).toBe(2)
+    expect(await check(hashes, '--verify-all')).toMatchObject({ code: 0, stderr: expect.not.stringContaining('h1:') })
+    expect(origin.count('archive') - before).toBe(4)
+    expect((await check([...hashes.slice(0, 3), FORGED_H1])).summary).toContain('matches none of its platforms')
+  })
+
+  test('reports and removes the marker of a killed exec', async () => {
+    const cwd = await laptop.project({ [LOCK_FILE]: entry('widget', []) })
+    await lock(cwd)
+    const complete = await read(cwd)
+    await laptop.write({ [LOCK_FILE]: complete.replace('hashes = [', '$&\n    "terramirror:pending",') }, cwd)
+    expect(await lock(cwd, '--check')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('terramirror:pending'),
+    })
+    expect(await lock(cwd)).toMatchObject({ code: 0 })
+    expect(await read(cwd)).toBe(complete)
+  })
+
+  test('gives the built-in mirror the TF_TOKEN_* of a private registry, and names that variable if it is missing', async () => {
+    const provider = `${PRIVATE_HOST}/acme/secret`
+    const release = await origin.publish({ provider, version: '1.0.0' })
+    await using own = await Laptop.create()
+    await own.write({ 'origin.pem': origin.caPem })
+    await using proxy = await startProxy(origin.port)
+    Object.assign(own.env, {
+      https_proxy: `http://127.0.0.1:${proxy.port}`,
+      NODE_EXTRA_CA_CERTS: join(own.home, 'origin.pem'),
+    })
+    const cwd = await own.project({ [LOCK_FILE]: entry(provider, []) })
+    const args = ['lock', '--platform', 'linux_amd64']
+    const env = { TF_TOKEN_private__tf_example_test: 'for-the-origin' }
+    expect(await own.terramirror(args, { cwd, env })).toMatchObject({ code: 0 })
+    expect(await read(cwd)).toContain(h1('linux_amd64', release))
+    expect((await own.terramirror(args, { cwd })).summary).toContain(`set ${Object.keys(env)}`)
   })
 
   test('adds no hash that the registry only claims', async () => {

@@ -12,6 +12,8 @@ export interface CompletionOptions {
   readonly platforms: readonly string[]
   /** Only warn of a platform that is not published, and of a registry that the mirror does not serve. */
   readonly skipUnavailable: boolean
+  /** Have the mirror fetch other platforms until every recorded `h1:` hash is accounted for. */
+  readonly verifyAll: boolean
 }
 
 /** What one entry of a lock file needs. With any problem, the entry must stay as it is. */
@@ -20,15 +22,17 @@ export interface Completion {
   readonly missing: string[]
   readonly problems: string[]
   readonly warnings: string[]
+  /** Recorded hashes that could belong to platforms that the mirror has not fetched. */
+  readonly unverified: string[]
 }
 
 /** Finds the hashes that `providers lock` would add to an entry, and checks the recorded hashes against the mirror's. */
 export async function completeEntry(
   entry: LockedProvider,
   mirror: MirrorHashes,
-  { platforms, skipUnavailable }: CompletionOptions,
+  { platforms, skipUnavailable, verifyAll }: CompletionOptions,
 ): Promise<Completion> {
-  const result: Completion = { missing: [], problems: [], warnings: [] }
+  const result: Completion = { missing: [], problems: [], warnings: [], unverified: [] }
   const packages: LockHashes[] = []
   const responses = await Promise.allSettled(platforms.map((platform) => mirror.get(entry, platform)))
   for (const [index, response] of responses.entries()) {
@@ -50,17 +54,26 @@ export async function completeEntry(
   const foreignZh = unknown.find((hash) => hash.startsWith('zh:'))
   if (foreignZh !== undefined)
     result.problems.push(`${foreignZh} is not among its published checksums. ${CONTRADICTION}`)
-  else if (unknown.length > 0) await traceHashes(unknown, { entry, mirror, packages, result })
+  else if (unknown.length > 0) await traceHashes(unknown, { entry, mirror, packages, verifyAll, result })
   result.missing.push(...[...verified].filter((hash) => !entry.hashes.includes(hash)))
   return result
 }
 
-/** An `h1:` hash does not name its platform. It is wrong only if it belongs to none, so other platforms are tried one by one. */
+/**
+ * An `h1:` hash does not name its platform, so it is wrong only if it belongs to none. Other platforms are fetched one by one,
+ * but without `verifyAll` only while nothing shows that the mirror has the same release as the author of the lock file had.
+ */
 async function traceHashes(
   hashes: readonly string[],
-  parts: { entry: LockedProvider; mirror: MirrorHashes; packages: readonly LockHashes[]; result: Completion },
+  parts: {
+    entry: LockedProvider
+    mirror: MirrorHashes
+    packages: readonly LockHashes[]
+    verifyAll: boolean
+    result: Completion
+  },
 ): Promise<void> {
-  const { entry, mirror, packages, result } = parts
+  const { entry, mirror, packages, verifyAll, result } = parts
   const left = new Set(hashes)
   let failure: Error | undefined
   const noteFailure = (error: Error): undefined => {
@@ -69,14 +82,21 @@ async function traceHashes(
   const known = (await mirror.listKnown(entry).catch(noteFailure)) ?? new Map<string, string[]>()
   for (const hash of [...known.values()].flat()) left.delete(hash)
   const published = new Set([...known.keys(), ...packages.flatMap(({ platforms }) => platforms)])
-  for (const platform of new Set([...COMMON_PLATFORMS.filter((each) => published.has(each)), ...published])) {
+  const unfetched = [...new Set([...COMMON_PLATFORMS.filter((each) => published.has(each)), ...published])].filter(
+    (platform) => !known.get(platform)?.length,
+  )
+  const hasMatch = (): boolean => entry.hashes.some((each) => /^(?:zh|h1):/.test(each) && !left.has(each))
+  for (const [index, platform] of unfetched.entries()) {
     if (left.size === 0) return
-    if (!known.get(platform)?.length) left.delete((await mirror.get(entry, platform).catch(noteFailure))?.h1 ?? '')
+    if (!verifyAll && hasMatch()) {
+      if (left.size <= unfetched.length - index) result.unverified.push(...left)
+      else result.problems.push(`it has more h1: hashes than platforms. ${CONTRADICTION}`)
+      return
+    }
+    left.delete((await mirror.get(entry, platform).catch(noteFailure))?.h1 ?? '')
   }
   const [hash] = left
   if (hash === undefined) return
   if (failure === undefined) return void result.problems.push(`${hash} matches none of its platforms. ${CONTRADICTION}`)
-  // Without any match, nothing shows that the mirror has the same release as the author of the lock file had.
-  const hasMatch = entry.hashes.some((each) => /^(?:zh|h1):/.test(each) && !left.has(each))
-  result[hasMatch ? 'warnings' : 'problems'].push(`${hash} cannot be checked: ${failure.message}`)
+  result[hasMatch() ? 'warnings' : 'problems'].push(`${hash} cannot be checked: ${failure.message}`)
 }

@@ -8,6 +8,9 @@ import { errnoOf } from '../../store/disk/storage-error.ts'
 import { type CompletionOptions, completeEntry } from './complete-entry.ts'
 import type { MirrorHashes } from './mirror-hashes.ts'
 
+/** `exec` writes this among the hashes for the time of an `init`. It stays if `exec` is killed. */
+const PENDING = 'terramirror:pending'
+
 /** What happened to one lock file. Messages name the file. */
 export interface LockResult {
   readonly file: string
@@ -16,6 +19,8 @@ export interface LockResult {
   readonly providers: readonly { readonly address: string; readonly version: string; readonly hashes: string[] }[]
   readonly errors: readonly string[]
   readonly warnings: readonly string[]
+  /** The `h1:` hashes that only a download of other platforms could verify. */
+  readonly unverified: readonly string[]
 }
 
 /** Adds the missing hashes to a lock file, unless `check` is set. A file with an error is left as it is. */
@@ -24,7 +29,14 @@ export async function completeLockFile(
   mirror: MirrorHashes,
   options: CompletionOptions & { readonly check: boolean },
 ): Promise<LockResult> {
-  const fail = (error: string): LockResult => ({ file, status: 'failed', providers: [], errors: [error], warnings: [] })
+  const fail = (error: string): LockResult => ({
+    file,
+    status: 'failed',
+    providers: [],
+    errors: [error],
+    warnings: [],
+    unverified: [],
+  })
   try {
     const bytes = await readFile(file)
     const decoded = decodeText(bytes)
@@ -33,23 +45,38 @@ export async function completeLockFile(
     const completions = await Promise.all(
       entries.map(async (entry) => {
         const name = { address: formatProviderAddress(entry.address), version: entry.version }
-        return { entry, name, ...(await completeEntry(entry, mirror, options)) }
+        const completion = await completeEntry(entry, mirror, options)
+        if (entry.hashes.includes(PENDING)) {
+          const remedy = options.check ? 'run "terramirror lock" to remove it' : 'an update of the file removes it'
+          completion.warnings.push(`an interrupted "terramirror exec" left the hash "${PENDING}"; ${remedy}`)
+        }
+        return { entry, name, ...completion }
       }),
     )
     const listMessages = (kind: 'problems' | 'warnings'): string[] =>
       completions.flatMap(({ entry, name, [kind]: texts }) =>
         [...new Set(texts)].map((text) => `${file}:${entry.line}: ${name.address} ${name.version}: ${text}`),
       )
-    const result = { file, providers: [], errors: listMessages('problems'), warnings: listMessages('warnings') }
+    const result = {
+      file,
+      providers: [],
+      errors: listMessages('problems'),
+      warnings: listMessages('warnings'),
+      unverified: completions.flatMap(({ unverified }) => unverified),
+    }
     if (result.errors.length > 0) return { ...result, status: 'failed' }
     const providers = completions.flatMap(({ name, missing }) =>
       missing.length > 0 ? [{ ...name, hashes: missing }] : [],
     )
-    if (providers.length === 0) return { ...result, status: 'complete' }
+    const isPending = entries.some(({ hashes }) => hashes.includes(PENDING))
+    if (providers.length === 0 && !isPending) return { ...result, status: 'complete' }
     if (options.check) return { ...result, status: 'incomplete', providers }
     // The mirror may have taken minutes.
     if (!bytes.equals(await readFile(file))) return fail(`${file} was changed in the meantime; run the command again`)
-    const completed = completions.map(({ entry, missing }) => ({ ...entry, hashes: [...entry.hashes, ...missing] }))
+    const completed = completions.map(({ entry, missing }) => ({
+      ...entry,
+      hashes: [...entry.hashes.filter((hash) => hash !== PENDING), ...missing],
+    }))
     await replaceFile(await realpath(file), formatLockFile(completed, findWriter(decoded.text, entries)))
     return { ...result, status: 'updated', providers }
   } catch (error) {

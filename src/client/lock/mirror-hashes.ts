@@ -2,9 +2,14 @@ import { z } from 'zod'
 import { ConcurrencyLimit } from '../../concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../errors.ts'
 import type { LockedProvider } from '../../hcl/lock-file.ts'
+import type { Hostname } from '../../protocol/hostname.ts'
 import { LockHashes } from '../../protocol/lock-hashes.ts'
 import { parseJsonObject } from '../http-request.ts'
+import { findLocalConfigFile } from '../local-files.ts'
+import { connectToLocalMirror } from '../local-mirror.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
+import type { OpenMirror } from '../open-mirror.ts'
+import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
 
 const AT_ONCE = 8
 /** The mirror may first have to download the archive. */
@@ -15,30 +20,55 @@ const VersionDocument = z.object({ archives: z.record(z.string(), z.object({ has
 type Release = Pick<LockedProvider, 'address' | 'version'>
 
 /** The hashes of providers at a mirror. Each is requested once, however many lock files need it. Methods throw MirrorError. */
-export class MirrorHashes {
-  readonly #connection: MirrorConnection
+export class MirrorHashes implements AsyncDisposable {
+  readonly #mirror: OpenMirror
+  readonly #tokens = readRegistryTokens(process.env)
   readonly #limit = new ConcurrencyLimit(AT_ONCE)
   readonly #responses = new Map<string, Promise<Buffer>>()
+  #withTokens: Promise<MirrorConnection> | undefined
 
-  constructor(connection: MirrorConnection) {
-    this.#connection = connection
+  constructor(mirror: OpenMirror) {
+    this.#mirror = mirror
   }
 
   /** The verified hashes of a package. The mirror fetches its archive if necessary. */
   get(release: Release, platform: string): Promise<LockHashes> {
-    return this.#fetch(`v1/providers/${pathOf(release)}/hashes/${platform}`, LockHashes)
+    return this.#fetch(release, `v1/providers/${pathOf(release)}/hashes/${platform}`, LockHashes)
   }
 
   /** By platform, the `h1:` hashes that the mirror knows without fetching an archive. */
   async listKnown(release: Release): Promise<Map<string, string[]>> {
-    const { archives } = await this.#fetch(`providers/${pathOf(release)}.json`, VersionDocument)
+    const { archives } = await this.#fetch(release, `providers/${pathOf(release)}.json`, VersionDocument)
     const isH1 = (hash: string): boolean => hash.startsWith('h1:')
     return new Map(Object.entries(archives).map(([platform, { hashes }]) => [platform, hashes.filter(isH1)]))
   }
 
-  async #fetch<T>(path: string, schema: z.ZodType<T>): Promise<T> {
-    const response =
-      this.#responses.get(path) ?? this.#limit.run(() => this.#connection.fetch(path, undefined, LIMIT_MS))
+  async [Symbol.asyncDispose](): Promise<void> {
+    using _connection = await this.#withTokens?.catch(() => undefined)
+  }
+
+  /** The built-in mirror gets the user's tokens only if a lock file needs one, and then in a process of its own. */
+  async #connectFor(hostname: Hostname): Promise<MirrorConnection> {
+    if (!this.#mirror.isBuiltIn || !this.#tokens.has(hostname)) return this.#mirror.connection
+    this.#withTokens ??= connectToLocalMirror(
+      Object.fromEntries([...this.#tokens].map(([host, token]) => [nameTokenVariable(host), token])),
+    )
+    return await this.#withTokens
+  }
+
+  async #download(hostname: Hostname, path: string): Promise<Buffer> {
+    try {
+      return await (await this.#connectFor(hostname)).fetch(path, undefined, LIMIT_MS)
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
+      if (!this.#mirror.isBuiltIn || error.fields.detail !== 'ORIGIN_NOT_ALLOWED') throw error
+      const fix = `set ${nameTokenVariable(hostname)}, or add the host to "origins" in ${findLocalConfigFile()}`
+      throw new MirrorError('UPSTREAM_STATUS', `the built-in mirror does not serve ${hostname}; ${fix}`, error.fields)
+    }
+  }
+
+  async #fetch<T>({ address }: Release, path: string, schema: z.ZodType<T>): Promise<T> {
+    const response = this.#responses.get(path) ?? this.#limit.run(() => this.#download(address.hostname, path))
     this.#responses.set(path, response)
     const { data } = schema.safeParse(parseJsonObject(await response))
     if (data !== undefined) return data
