@@ -34,9 +34,11 @@ process.on('exit', () => ownClaims.forEach(removeClaim))
  * @throws an `AbortError` when `signal` fires; plain system errors
  */
 export async function lockDirectory(directory: string, signal: AbortSignal): Promise<AsyncDisposable> {
+  const create = () => mkdir(directory, { recursive: true, mode: 0o700 })
   for (;;) {
     using attempt = new DisposableStack()
-    // The directory may be removed at any time.
+    // The directory may be removed at any time, even while `mkdir` looks at it.
+    await create().catch(create)
     const own = await unlessMissing(placeClaim(resolve(directory), attempt), undefined)
     const rival = own === undefined ? undefined : await findRival(resolve(directory), own)
     // A rival that looked before we listened has removed our claim.
@@ -63,7 +65,6 @@ export function tryLockDirectory(directory: string): Promise<AsyncDisposable | u
 
 /** Resolves to the name of the claim. Disposing of `resources` withdraws it. */
 async function placeClaim(directory: string, resources: DisposableStack): Promise<string> {
-  await mkdir(directory, { recursive: true, mode: 0o700 })
   // A socket is reachable only in the same kernel, and not through a second mount of a network file system.
   const mount = hash('sha256', `${identifyKernel()} ${(await stat(directory)).dev}`).slice(0, 8)
   const base = `lock-${mount}-${randomBytes(8).toString('hex')}`

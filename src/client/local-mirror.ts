@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
-import { mkdir, open, readdir, readFile, rm, rmdir, stat } from 'node:fs/promises'
+import { access, constants, mkdir, open, readdir, readFile, rm, rmdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isMirrorError, MirrorError } from '../errors.ts'
@@ -131,13 +131,16 @@ export async function isResponding(mirror: LocalMirror): Promise<boolean> {
 }
 
 async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
-  await createCacheDirectory()
+  const cache = await createCacheDirectory()
   const signal = AbortSignal.timeout(WAIT_LIMIT_MS)
-  return await use(signal).catch((error: unknown) => {
+  try {
+    await access(cache, constants.W_OK)
+    return await use(signal)
+  } catch (error) {
     if (!signal.aborted) throw explainCacheError(error)
     const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
     throw new MirrorError('CONFIGURATION', message, {}, error)
-  })
+  }
 }
 
 function explainCacheError(error: unknown): MirrorError {

@@ -131,6 +131,15 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await run).toMatchObject({ code: 0 })
   })
 
+  test("lets an operator's command finish before it stops", async () => {
+    await using laptop = await configured()
+    stage.origin.fault({ kind: 'archive' }, { delayMs: 2_000 })
+    const warming = laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget`])
+    await stage.origin.until(() => stage.origin.count('archive') > 0)
+    expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
+    expect(await warming).toMatchObject({ code: 0, stderr: expect.not.stringContaining('Warning') })
+  })
+
   test.runIf(hasContainers && hasPrograms('ip'))(
     'serves containers that overlap, also one without a network, and loses nothing when they end',
     async () => {
@@ -181,7 +190,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     if (!runsAsRoot() || !hasContainers) return
     await chmod(laptop.cache, 0o775)
     const command = readOnly(laptop.cache, [...PROGRAM, 'exec', '--', 'true'])
-    expect(await finish(laptop.start(command))).toMatchObject(rejected('Cannot use the cache directory'))
+    expect(await finish(laptop.start(command))).toMatchObject(rejected('EROFS'))
     await chown(laptop.cache, 0, 2000)
     expect(await laptop.exec(['true'])).toMatchObject(rejected('other users can write'))
   })

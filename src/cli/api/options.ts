@@ -51,7 +51,8 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
     const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
     return new AdminClient({
-      endpoint: parseEndpoint(mirror.adminUrl),
+      // Node.js warns about an IP address as the name of a TLS server.
+      endpoint: { ...parseEndpoint(mirror.adminUrl), serverName: 'localhost' },
       token: { token: mirror.token, source: 'the built-in mirror' },
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
       version: versionOf(command),
