@@ -31,6 +31,8 @@ const BASICS = /^(errors|log|concurrency|runtime)\b/
 /** The parts of `server/` that start nothing. */
 const PASSIVE_SERVER =
   /^server\/(origin-upstreams|bucket-location|issuers|policies|admin-token|health-check|malformed-requests)\./
+/** `publish` reads a module as the mirror would. */
+const MODULE_UNPACKING = /^upstream\/module-source\/(tree-layout|archive\/unpack)\./
 const UPSTREAM_INTERFACES = /^upstream\/(provider-upstream|module-upstream|repository-copies)\./
 
 /** What the order of the layers cannot express: no file that matches `from` imports a file for which `denies` is true. */
@@ -55,6 +57,7 @@ const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: str
     from: /^cli\//,
     denies: (to) =>
       !BASICS.test(to) &&
+      !MODULE_UNPACKING.test(to) &&
       !/^(protocol|config|hcl|client|admin\/schema|doctor\/(examination|finding)|gateway\/gateway)\b/.test(to),
   },
   {

@@ -113,7 +113,7 @@ export interface Operations {
   readonly publish: (
     item: ItemScope,
     body: AsyncIterable<Uint8Array>,
-    options: { signal: AbortSignal; authorize: (address: string) => void },
+    options: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
   ) => Promise<PublishResult>
   /** Asks no origin. */
   readonly explain: {

@@ -44,7 +44,8 @@ export function createPublishRoutes(parts: Pick<Operations, 'publish'>): OpenAPI
     }
     authorize(address)
     const { signal } = context.req.raw
-    const result = await parts.publish({ ...item, version }, bodyOf(incoming), { signal, authorize })
+    const force = query.force === 'true'
+    const result = await parts.publish({ ...item, version }, bodyOf(incoming), { signal, authorize, force })
     context.var.change.target = `${address} ${result.version}`
     return context.json(result, 200)
   })

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
-import { isWorkingFile } from '../protocol/release-files.ts'
+import { findEnclosingPath, isWorkingFile } from '../protocol/release-files.ts'
 import { unlessMissing } from '../store/disk/storage-error.ts'
 import { openPackedModule } from '../upstream/module-source/packed-module.ts'
 import { invalidModule, layOutTree, type SourceEntry } from '../upstream/module-source/tree-layout.ts'
@@ -14,6 +14,12 @@ import { digestOf } from './directory.ts'
 export interface ModuleParts {
   readonly workspaces: Workspaces
   readonly limits: ModuleLimits
+}
+
+/** A module as it is served. */
+export interface ServedModule extends ModuleTree {
+  /** Sentences that say how it differs from its source. */
+  readonly changes: readonly string[]
 }
 
 /** The files and links below a directory. `content` is an absolute path. */
@@ -65,7 +71,7 @@ export async function openModuleArchive(
   read: () => AsyncIterable<Uint8Array>,
   parts: ModuleParts,
   signal: AbortSignal,
-): Promise<ModuleTree> {
+): Promise<ServedModule> {
   const bytes = { [Symbol.asyncIterator]: () => read()[Symbol.asyncIterator]() }
   await using opened = new AsyncDisposableStack()
   const tree = opened.use(await openPackedModule({ bytes, revision: { kind: 'archive', digest: '' } }, parts, signal))
@@ -80,25 +86,23 @@ export function isConfigurationFile(path: string): boolean {
 }
 
 /** Removes working files and enclosing directories. The revision is a digest of the files, however they were packed. */
-async function toModule(tree: Omit<ModuleTree, 'revision'>): Promise<ModuleTree> {
-  let files = [...tree.files].filter(([path]) => !path.split('/').some(isWorkingFile))
-  if (!files.some(([path]) => isConfigurationFile(path))) throw invalidModule('it has no .tf or .tofu file')
-  for (let top = findTopDirectory(files); top !== undefined; top = findTopDirectory(files)) {
-    const { length } = top
-    files = files.map(([path, file]) => [path.slice(length), file])
-  }
+async function toModule(tree: Omit<ModuleTree, 'revision'>): Promise<ServedModule> {
+  const kept = [...tree.files].filter(([path]) => !path.split('/').some(isWorkingFile))
+  if (!kept.some(([path]) => isConfigurationFile(path))) throw invalidModule('it has no .tf or .tofu file')
+  const top = findEnclosingPath(kept.map(([path]) => path))
+  const files = kept.map(([path, file]) => [path.slice(top.length), file] as const)
+  const working = new Set([...tree.files.keys()].flatMap((path) => path.split('/').find(isWorkingFile) ?? []))
+  const changes = [
+    ...(working.size === 0 ? [] : [`State and working files were left out: ${[...working].slice(0, 20).join(', ')}.`]),
+    ...(top === '' ? [] : [`The top directory ${top} was removed from all paths. To keep it, add a file beside it.`]),
+  ]
   const hash = createHash('sha256')
   for (const [path, file] of files) hash.update(`${await digestOf(file.read())} ${file.executable} ${path}\0`)
   return {
     revision: { kind: 'archive', digest: hash.digest('hex') },
     files: new Map(files),
     notes: tree.notes,
+    changes,
     [Symbol.asyncDispose]: () => tree[Symbol.asyncDispose](),
   }
-}
-
-/** With its slash. A package that has only submodules keeps its `modules/`, which callers name in their sources. */
-function findTopDirectory(files: readonly [string, ModuleFile][]): string | undefined {
-  const top = /^[^/]+\//.exec(files[0]?.[0] ?? '')?.[0]
-  return top !== undefined && top !== 'modules/' && files.every(([path]) => path.startsWith(top)) ? top : undefined
 }

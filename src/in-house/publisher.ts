@@ -6,11 +6,13 @@ import { createGzip } from 'node:zlib'
 import type { PublishResult } from '../admin/schema/publish.ts'
 import { SerialByKey } from '../concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../errors.ts'
+import { checkModule } from '../hcl/module-check.ts'
 import { formatItemAddress, type ItemScope, type ItemVersion } from '../protocol/item-address.ts'
 import type { ModuleAddress } from '../protocol/module-address.ts'
 import { formatPlatform } from '../protocol/platform.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
-import { PACKAGE_NAME, parseReleaseFile } from '../protocol/release-files.ts'
+import { listedFiles, PACKAGE_NAME, parseReleaseFile } from '../protocol/release-files.ts'
+import { checkPlatforms } from '../protocol/release-platforms.ts'
 import { comparePrecedence, type Version } from '../protocol/version.ts'
 import { packTar, type TarFile, unpackTar } from '../store/tar-file.ts'
 import type { ModuleTree } from '../upstream/module-upstream.ts'
@@ -36,6 +38,8 @@ export interface Upload {
   readonly item: ItemScope
   /** For a provider, a tar of its release files. For a module, a tar or zip of its directory. */
   readonly body: AsyncIterable<Uint8Array>
+  /** Publishes a release that looks broken, with warnings. */
+  readonly force: boolean
   /** What clients have already installed of a version, even if its files were deleted from the origin since. */
   readonly findInstalled: (item: ItemVersion) => Promise<Digests>
   readonly signal: AbortSignal
@@ -84,6 +88,13 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     const found = releases.map((each) => each.version).join(' and ')
     throw invalid([`the files belong to ${found}; upload only the files of ${upload.item.version ?? 'one version'}`])
   }
+  const overridden = assertWorks(
+    checkPlatforms(
+      files.map(({ name }) => name),
+      listedFiles(release.sums?.toString() ?? ''),
+    ),
+    upload,
+  )
   const paths = files.map(({ absolutePath }) => absolutePath)
   const digests = await packageDigests(release)
   const result = await addOnce(upload, {
@@ -95,7 +106,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     },
     add: () => store.addProvider(address, release, paths),
   })
-  return { ...result, platforms: [...digests.keys()], warnings: problems.map(formatProblem) }
+  return { ...result, platforms: [...digests.keys()], warnings: [...overridden, ...problems.map(formatProblem)] }
 }
 
 async function publishModule(address: ModuleAddress, upload: Staging, parts: PublisherParts) {
@@ -107,6 +118,8 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
     throw isMirrorError(error) && error.is('MODULE_INVALID') ? invalid([`the module: ${error.fields.reason}`]) : error
   })
   assertAcceptable(checkModuleTree('the module', tree))
+  const findings = await checkModule(tree.files, { signal })
+  const warnings = [...assertWorks(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(tarFilesOf(tree)), createGzip(), createWriteStream(archive), { signal })
   const result = await addOnce(upload, {
@@ -120,7 +133,7 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
     },
     add: () => store.addModule(address, version, archive),
   })
-  return { ...result, platforms: [], warnings: [] }
+  return { ...result, platforms: [], warnings }
 }
 
 /** Constraints treat `1.2.0`, `1.2.0+2` and `1.2.0.0` alike, so one could displace another. @throws MirrorError `VERSION_EXISTS` */
@@ -193,6 +206,12 @@ async function* tarFilesOf({ files }: ModuleTree): AsyncGenerator<TarFile> {
 function assertAcceptable(problems: readonly FileProblem[]): void {
   const errors = problems.filter(({ level }) => level !== 'advice')
   if (errors.length > 0) throw invalid(errors.map(formatProblem))
+}
+
+/** Returns the errors if `force` overrides them. */
+function assertWorks(errors: readonly string[], { force }: Upload): readonly string[] {
+  if (errors.length > 0 && !force) throw invalid([...errors, 'If you are sure, pass --force (in the API, force=true).'])
+  return errors
 }
 
 function invalid(problems: readonly string[]): MirrorError {

@@ -31,7 +31,25 @@ export function parseReleaseFile(name: string): ReleaseFile | undefined {
   return platform && { role, release, platform }
 }
 
+/** The file names in the text of a SHA256SUMS, which is not validated. */
+export function listedFiles(sums: string): string[] {
+  return sums.split('\n').flatMap((line) => /^\S+ +\*?(.+)/.exec(line.trim())?.[1] ?? [])
+}
+
 /** True for a file or directory that tools leave in a module, and that is never served. State files contain secrets. */
 export function isWorkingFile(name: string): boolean {
   return /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*|.*\.tfstate(?:\..*)?)$/.test(name)
+}
+
+/**
+ * The directories that enclose all files of a module, with a final slash; empty if there are none. The mirror serves a
+ * module without them. A package that has only submodules keeps its `modules/`, which callers name in their sources.
+ */
+export function findEnclosingPath(paths: readonly string[]): string {
+  let enclosing = ''
+  for (const name of paths[0]?.split('/').slice(0, -1) ?? []) {
+    if (name === 'modules' || !paths.every((path) => path.startsWith(`${enclosing}${name}/`))) break
+    enclosing += `${name}/`
+  }
+  return enclosing
 }

@@ -10,7 +10,7 @@ import type { UseCases } from './use-cases.ts'
 
 /** Publishes to in-house origins. This replica lists a new version before the request ends. */
 export function createPublish({ inHouse, useCases, shutdown, log }: OperationsParts): Operations['publish'] {
-  return async (item, body, { signal: leaving, authorize }) => {
+  return async (item, body, { signal: leaving, authorize, force }) => {
     const { hostname } = item.address
     const origin = inHouse.find(hostname)
     if (origin === undefined) {
@@ -21,7 +21,13 @@ export function createPublish({ inHouse, useCases, shutdown, log }: OperationsPa
       for (const hostname of origin.moduleHosts) authorize(formatModuleAddress({ ...item.address, hostname }))
     }
     const signal = AbortSignal.any([leaving, shutdown])
-    const result = await origin.publish({ item, body, signal, findInstalled: (id) => findInstalled(id, useCases) })
+    const result = await origin.publish({
+      item,
+      body,
+      force,
+      signal,
+      findInstalled: (id) => findInstalled(id, useCases),
+    })
     await forAddress(useCases.kinds, item)
       .fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))

@@ -6,6 +6,8 @@ export const PublishQuery = z.strictObject({
   address: z.string().max(600),
   /** Required for a module. The file names of a provider have it. */
   version: z.string().max(130).optional(),
+  /** Publishes a release that looks broken. */
+  force: z.enum(['true', 'false']).optional(),
 })
 
 /** `POST /publish`. `unchanged`: the version was already published with the same files. */

@@ -16,6 +16,8 @@ const SILENCE_LIMIT_MS = 60_000
 /** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
 const TRANSFER_SILENCE_MS = 300_000
 const MAX_BODY_BYTES = 64_000_000
+/** No reverse proxy has a size limit below this. */
+const SMALL_REQUEST_BYTES = 8_000
 
 /** Values of a query; undefined ones are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>
@@ -203,7 +205,9 @@ export class AdminClient {
     return new Promise((resolve, reject) => {
       const send = endpoint.isSecure ? httpsRequest : httpRequest
       const request = send(options, resolve)
-      request.on('error', (error) => reject(this.#explain(error)))
+      request.on('error', (error) =>
+        reject(this.#explain(error, (request.socket?.bytesWritten ?? 0) > SMALL_REQUEST_BYTES)),
+      )
       if (silenceMs !== undefined) {
         request.setTimeout(silenceMs, () => request.destroy(new Error(`silent for ${silenceMs} ms`)))
       }
@@ -213,9 +217,9 @@ export class AdminClient {
     })
   }
 
-  #explain(error: unknown): CommandError {
+  #explain(error: unknown, wasSending = false): CommandError {
     const { endpoint, trust } = this.#parts
-    return explainFailure(error, { endpoint, trusted: trust.trusted })
+    return explainFailure(error, { endpoint, trusted: trust.trusted, wasSending })
   }
 
   /** The body as JSON, or as text if it is none. */

@@ -31,15 +31,25 @@ export interface FailureContext {
   readonly endpoint: Endpoint
   /** What is trusted, where the endpoint is secure. */
   readonly trusted: string
+  /** True if so much was sent that a size limit may be the cause. */
+  readonly wasSending?: boolean
 }
 
 const NOT_LISTENING =
   'is the mirror running? Its address is admin.listen in its configuration: pass --config FILE or --server URL'
 
+const RAISE_LIMIT =
+  'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
+
 /** The words for a connection that failed: what, where, and what to do. */
-export function explainFailure(error: unknown, { endpoint, trusted }: FailureContext): CommandError {
+export function explainFailure(error: unknown, { endpoint, trusted, wasSending }: FailureContext): CommandError {
   const { code = '', message = String(error) } = error instanceof Error ? (error as NodeJS.ErrnoException) : {}
   const { name } = endpoint
+  // A proxy that closes the connection right after its 413 often keeps that response from arriving.
+  if (wasSending && (code === 'ECONNRESET' || code === 'EPIPE')) {
+    const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
+    return new Unreachable(`${name} closed the connection during the upload (${code}); ${advice}`, { cause: error })
+  }
   const reason = findReason(code, { endpoint, trusted })
   if (reason !== undefined) return new Unreachable(reason, { cause: error })
   if (isCertificateProblem(code)) {
@@ -89,6 +99,13 @@ function explainCertificate(code: string, message: string, { endpoint, trusted }
 /** Explains an answer that did not come from the admin API; `status` and `body` as they came. */
 export function explainForeignAnswer(endpoint: Endpoint, status: number, body: unknown): CommandError {
   const { name } = endpoint
+  if (status === 413) {
+    return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
+  }
+  if (status >= 502 && status <= 504) {
+    const advice = "check that the mirror is running, and the proxy's log and timeouts"
+    return new CommandError(`a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`)
+  }
   const problem = Object(body) as { code?: unknown; base_url?: unknown }
   if (problem.code !== 'ROUTE_NOT_FOUND' && problem.code !== 'METHOD_NOT_ALLOWED') {
     return new CommandError(
