@@ -115,7 +115,7 @@ async function upload(
   } catch (cause) {
     if (signal.aborted) throw new CommandError('interrupted; it is safe to publish again', { exitCode: 130, cause })
     // Otherwise it looks as if the mirror had closed the connection.
-    const isUnreadable = tar.errored !== null && 'path' in tar.errored
+    const isUnreadable = tar.errored !== null && ('path' in tar.errored || tar.errored.message === 'Size mismatch')
     throw isUnreadable ? new CommandError(`cannot read the files: ${tar.errored?.message}`, { cause }) : cause
   }
 }

@@ -1,5 +1,6 @@
+import { isUtf8 } from 'node:buffer'
 import { posix } from 'node:path'
-import { text } from 'node:stream/consumers'
+import { buffer } from 'node:stream/consumers'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
 import { kindOfFile } from './file-names.ts'
@@ -29,6 +30,9 @@ const MAX_TOTAL_BYTES = 32_000_000
 const MAX_FINDINGS = 20
 /** Callers do not use these directories, and test fixtures are often broken on purpose. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
+const BLOCK_TYPE =
+  /^(?:terraform|language|provider|variable|locals|output|module|resource|data|ephemeral|action|moved|removed|import|check)$/
+const NOT_UTF8 = '\ufffd'
 const ABSOLUTE_SOURCE = /^(?:\/|[a-z]:[/\\]|file:)/i
 
 /** True for a file that clients read as part of a module. */
@@ -61,9 +65,12 @@ export async function checkModule(files: PackageFiles, { leftOut = [], signal }:
     }
   }
   const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
-  for (const error of await findMissingFiles(tree, usedFiles, { files, leftOut, signal })) errors.add(error)
+  for (const error of await checkContents(tree, usedFiles, { files, leftOut, signal })) errors.add(error)
+  const inner = offered.find((top) => /^[^/]+$/.test(top) && offered.every((path) => `${path}/`.startsWith(`${top}/`)))
   if (usedFiles.every((path) => texts.get(path)?.trim() === '')) {
     errors.add('The module is empty: it has no configuration outside of examples and tests. Check the directory.')
+  } else if (inner !== undefined) {
+    errors.add(`There is no .tf file at the top, because the module is in ${inner}/. Publish that directory instead.`)
   } else if (!hasRoot) {
     warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${offered[0]}.`)
   }
@@ -78,9 +85,15 @@ async function readTexts(files: PackageFiles): Promise<Map<string, string | unde
     if (!isModuleFile(path)) continue
     const fits = file.size <= MAX_FILE_LENGTH && total + file.size <= MAX_TOTAL_BYTES
     total += fits ? file.size : 0
-    texts.set(path, fits ? await text(file.read()) : undefined)
+    texts.set(path, fits ? decode(await buffer(file.read())) : undefined)
   }
   return texts
+}
+
+/** Clients accept bytes that are not UTF-8 only in comments. Afterward, `NOT_UTF8` stands only for such bytes. */
+function decode(bytes: Buffer): string {
+  const text = new TextDecoder().decode(bytes)
+  return isUtf8(bytes) ? text.replaceAll(NOT_UTF8, '?') : text
 }
 
 function describe({ file, line, kind, reason, directory = '' }: Problem): string {
@@ -93,17 +106,26 @@ function describe({ file, line, kind, reason, directory = '' }: Problem): string
     : `${place} calls ${directory}, which has no .tf file in this release. Correct the source, or add the directory.`
 }
 
-/** Checks the paths that are written as `"${path.module}/…"`, except those that the module creates itself. */
-async function findMissingFiles(
+/** Checks what reading the calls passes over: the kinds of blocks, the encoding, and paths like `"${path.module}/…"`. */
+async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
   { files, leftOut = [], signal }: CheckOptions & { readonly files: PackageFiles },
 ): Promise<string[]> {
+  const errors: string[] = []
   const readers = new Map<string, string>()
   const created = new Set<string>()
   for (const file of usedFiles) {
     await pause({ signal })
-    for (const { suffix, line, isOutput } of pathsIn(parseOrSkip(tree, file))) {
+    const body = parseOrSkip(tree, file)
+    for (const line of file.endsWith('.json') ? [] : findForeignLines(body)) {
+      errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)
+    }
+    for (const { node, line, isOutput } of nodesIn(body)) {
+      if (typeof node === 'string' && node.includes(NOT_UTF8))
+        errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
+      const suffix = suffixOfModulePath(node)
+      if (suffix === undefined) continue
       const path = joinPath(parentOf(file), `.${suffix}`)
       if (isOutput) created.add(path)
       else readers.set(path, `${file}:${line}`)
@@ -111,11 +133,12 @@ async function findMissingFiles(
   }
   const published = withDirectories(files.keys())
   const absent = withDirectories(leftOut)
-  return [...readers].flatMap(([path, place]) => {
-    if (created.has(path) || published.has(path)) return []
-    if (isOutside(path)) return `${place} uses ${path}, which is outside the module. Move it into the module.`
-    return absent.has(path) ? `${place} uses ${path}, which is left out. Add it with --include.` : []
-  })
+  for (const [path, place] of readers) {
+    if (created.has(path) || published.has(path)) continue
+    if (isOutside(path)) errors.push(`${place} uses ${path}, which is outside the module. Move it into the module.`)
+    else if (absent.has(path)) errors.push(`${place} uses ${path}, which is left out. Add it with --include.`)
+  }
+  return errors
 }
 
 /** A file that does not parse has been reported already. */
@@ -128,21 +151,24 @@ function parseOrSkip(tree: SourceTree, file: string): HclBody {
   }
 }
 
-function* pathsIn(
+function findForeignLines({ attributes, blocks }: HclBody): number[] {
+  return [...attributes.values(), ...blocks.filter(({ type }) => !BLOCK_TYPE.test(type))].map(({ line }) => line)
+}
+
+/** Every part of every expression. `isOutput` is true in an argument that names a file to create. */
+function* nodesIn(
   { attributes, blocks }: HclBody,
   resourceType = '',
-): Generator<{ suffix: string; line: number; isOutput: boolean }> {
+): Generator<{ node: Expression; line: number; isOutput: boolean }> {
   for (const [name, { value, line }] of attributes) {
     const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(resourceType))
-    const nodes: unknown[] = [value]
+    const nodes = [value]
     for (const node of nodes) {
-      if (typeof node !== 'object' || node === null) continue
-      const suffix = suffixOfModulePath(node as Expression)
-      if (suffix !== undefined) yield { suffix, line, isOutput }
-      else for (const inner of Object.values(node)) nodes.push(inner)
+      yield { node, line, isOutput }
+      if (typeof node === 'object' && node !== null) for (const inner of Object.values(node)) nodes.push(inner)
     }
   }
-  for (const { type, labels, body } of blocks) yield* pathsIn(body, type === 'resource' ? labels[0] : '')
+  for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : '')
 }
 
 /** `/a` for `"${path.module}/a"`. */

@@ -149,7 +149,7 @@ describe.runIf(requires('terraform', clients.length > 0))('real clients', () => 
       if (client === undefined) return
       await using laptop = await Laptop.create(client)
       const main = `${hcl.replaceAll('tool', 'random')}resource "random_pet" "name" {}\n`
-      const cwd = await laptop.project({ 'main.tf': main, 'network/main.tf': '' })
+      const cwd = await laptop.project({ 'main.tf': main, 'network/main.tf': 'locals {}' })
       const program = await readFile(realProvider ?? '')
       await write(
         join(cwd, 'dist'),

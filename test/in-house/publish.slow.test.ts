@@ -2,6 +2,7 @@ import { hash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { glob, readdir, rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
+import { json } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { packTar } from '../../src/store/tar-file.ts'
 import { runCommand } from '../cli/run-command.ts'
@@ -76,20 +77,20 @@ test('a version is listed at once, can be published again, and is never replaced
   expect(await providerVersions(mirror)).toEqual(['1.0.0'])
   expect((await mirror.archive(TOOL, '1.0.0', 'linux_amd64')).status).toBe(200)
 
-  const module = { 'main.tf': 'first', 'terraform.tfstate': 'secret', '.git/config': '' }
+  const module = { 'main.tf': '# first', 'terraform.tfstate': 'secret', 'lib/.git/config': '' }
   expect(await publish(mirror, module, NETWORK, 'v1.2.0')).toBe(`0 Published ${NETWORK} 1.2.0\n`)
-  expect(await publish(mirror, { 'network/main.tf': 'first' }, NETWORK, '1.2.0')).toMatch(/^0 .* is already published/)
-  expect(await publish(mirror, { 'main.tf': 'other' }, `${HOST}/Team/Network/aws`, '1.2')).toMatch(
+  expect(await publish(mirror, { 'main.tf': '# first' }, NETWORK, '1.2.0')).toMatch(/^0 .* is already published/)
+  expect(await publish(mirror, { 'main.tf': '# other' }, `${HOST}/Team/Network/aws`, '1.2')).toMatch(
     /^1 .*already exists/,
   )
-  expect(await moduleFiles(mirror, '1.2.0')).toEqual({ 'main.tf': 'first' })
-  const archive = join(await directoryWith({ 'a.zip': zipOf({ 'main.tf': 'next' }) }), 'a.zip')
+  expect(await moduleFiles(mirror, '1.2.0')).toEqual({ 'main.tf': '# first' })
+  const archive = join(await directoryWith({ 'a.zip': zipOf({ 'main.tf': '# next' }) }), 'a.zip')
   expect((await runCommand(await publishing(mirror, [archive, NETWORK, '1.3.0']))).code).toBe(0)
   expect(await moduleVersions(mirror)).toEqual(['1.2.0', '1.3.0'])
 
   await rm(root, { recursive: true })
   expect(await publish(mirror, other, TOOL)).toMatch(/^1 .*clients have installed different files/)
-  expect(await publish(mirror, { 'main.tf': 'other' }, NETWORK, '1.2.0')).toMatch(/^1 .*clients have installed/)
+  expect(await publish(mirror, { 'main.tf': '# other' }, NETWORK, '1.2.0')).toMatch(/^1 .*clients have installed/)
   expect(await publish(mirror, dist, TOOL)).toMatch(/^0 Published/)
   expect(await publish(mirror, module, NETWORK, '1.2.0')).toMatch(/^0 Published/)
 })
@@ -108,20 +109,46 @@ test('an upload that is not valid says why, and leaves nothing', async () => {
     [good, [TOOL, '2.0.0'], 'only the files of 2.0.0'],
     [good, [`${HOST}/team/other`], 'belongs to the provider tool'],
     [good, ['registry.terraform.io/team/tool'], 'not an in-house origin'],
-    [{ 'README.md': '' }, [NETWORK, '1.0.0'], 'no .tf'],
-    [{ 'main.tf': '' }, [NETWORK, 'latest'], 'not a version'],
-    [{ 'main.tf': '' }, [NETWORK], 'needs a version'],
+    [{ 'README.md': '' }, [NETWORK, '1.0.0'], 'is empty'],
+    [{ 'main.tf': '# network' }, [NETWORK, 'latest'], 'not a version'],
+    [{ 'main.tf': '# network' }, [NETWORK], 'needs a version'],
   ]
   for (const [files, args, reason] of rejected) {
     const result = await publish(mirror, files, ...args)
     expect(result).toMatch(/^[12] /)
     expect(result).toContain(reason)
   }
-  const linking = await directoryWith({ 'main.tf': '' })
+  const linking = await directoryWith({ 'main.tf': '# network' })
   await symlink('../shared.tf', join(linking, 'shared.tf'))
   expect((await runCommand(await publishing(mirror, [linking, NETWORK, '1.0.0']))).stderr).toContain('Replace the link')
   expect(await uploadTogether([[mirror, { '../escape.zip': '' }]], `address=${TOOL}`)).toEqual([400])
   expect(await readdir(root)).toEqual([])
+})
+
+test('the API checks a release too, and says what it changes', async () => {
+  await using mirror = await serve(await directoryWith())
+  const post = async (files: Files, query: string) => {
+    const [response] = await once((await beginUpload(mirror, query)).end(await tarOf(files)), 'response')
+    return await json(response)
+  }
+  const broken = { 'top/main.tf': 'module "a" { source = "../../a" }', 'top/terraform.tfstate': '' }
+  const outside = expect.stringContaining('outside the module')
+  const query = `address=${NETWORK}&version=1.0.0`
+  expect(await post(broken, query)).toMatchObject({ code: 'REQUEST_INVALID', error: outside })
+  expect(await post(broken, `${query}&force=true`)).toMatchObject({
+    outcome: 'published',
+    warnings: [outside, expect.stringContaining('terraform.tfstate'), expect.stringContaining('top/ was removed')],
+  })
+  const misnamed = await release('1.0.0', { platforms: ['linux_aarch64'] })
+  expect(await post(misnamed, `address=${TOOL}`)).toMatchObject({ error: expect.stringContaining('linux_arm64') })
+  expect(await publish(mirror, misnamed, TOOL, '--force')).toMatch(/^0 Published.*\nWarning: [^\n]*no client[^\n]*\n$/)
+})
+
+test('a directory keeps its paths, even if it has only one entry', async () => {
+  await using mirror = await serve(await directoryWith())
+  const files = { 'aws/eks/main.tf': '# eks', 'aws/vpc/main.tf': '# vpc' }
+  expect(await publish(mirror, files, NETWORK, '1.0.0')).toMatch(/^0 /)
+  expect(await moduleFiles(mirror, '1.0.0')).toEqual({ ...files, '.terramirror-keep': '' })
 })
 
 test('a damaged zip is not published, however its SHA256SUMS spells the version', async () => {
@@ -145,7 +172,7 @@ test('the role publish allows its addresses and nothing else', async () => {
     reader: { sha256: hash('sha256', 'reader'), role: 'read' },
   }
   await using mirror = await serve(await directoryWith(), await trusting(key), { admin: { tokens } })
-  const module = await directoryWith({ 'main.tf': '' })
+  const module = await directoryWith({ 'main.tf': '# network' })
   const run = async (address: string, token: string) =>
     await runCommand(await publishing(mirror, [module, address, '1.0.0'], token))
   expect((await run(NETWORK, 'reader')).stderr).toContain('needs the role publish')
@@ -170,19 +197,19 @@ test('a token needs every address under which its module would be served', async
   await using mirror = await serve('', {}, { admin, origins: { [HOST]: origin, 'other.example': origin } })
   const run = async (files: Files, address: string, token: string) =>
     await runCommand(await publishing(mirror, [await directoryWith(files), address, '1.0.0'], token))
-  expect((await run({ 'main.tf': '' }, NETWORK, 'one')).stderr).toContain('not other.example/team/network/aws')
+  expect((await run({ 'main.tf': '# network' }, NETWORK, 'one')).stderr).toContain('not other.example/team/network/aws')
   expect(await readdir(origin.filesystem)).toEqual([])
-  expect((await run({ 'main.tf': '' }, NETWORK, 'all')).code).toBe(0)
+  expect((await run({ 'main.tf': '# network' }, NETWORK, 'all')).code).toBe(0)
   expect((await run(await release('1.0.0', { sums: key }), TOOL, 'one')).code).toBe(0)
 })
 
 test('a version that clients cannot tell from a published one is refused', async () => {
   await using mirror = await serve(await directoryWith(), await trusting(key))
-  expect(await publish(mirror, { 'main.tf': 'first' }, NETWORK, '1.2.0+b')).toMatch(/^0 /)
+  expect(await publish(mirror, { 'main.tf': '# first' }, NETWORK, '1.2.0+b')).toMatch(/^0 /)
   for (const version of ['1.2.0', '1.2.0+a', '1.2.0.0']) {
-    expect(await publish(mirror, { 'main.tf': 'other' }, NETWORK, version)).toMatch(/^1 .* 1\.2\.0\+b already exists/)
+    expect(await publish(mirror, { 'main.tf': '# other' }, NETWORK, version)).toMatch(/^1 .* 1\.2\.0\+b already exists/)
   }
-  expect(await publish(mirror, { 'main.tf': 'other' }, NETWORK, '1.2.0-rc1')).toMatch(/^0 /)
+  expect(await publish(mirror, { 'main.tf': '# other' }, NETWORK, '1.2.0-rc1')).toMatch(/^0 /)
   expect(await publish(mirror, await release('1.0.0', { sums: key }), TOOL)).toMatch(/^0 /)
   expect(await publish(mirror, await release('1.0.0+2', { sums: key }), TOOL)).toMatch(/^1 .* 1\.0\.0 already exists/)
 })
@@ -194,20 +221,20 @@ test('publishing neither writes nor deletes through a link that leaves the direc
   for (const name of ['.publishing', 'modules']) {
     await rm(join(root, name), { recursive: true, force: true })
     await symlink(outside, join(root, name))
-    const result = await publish(mirror, { 'main.tf': '' }, NETWORK, '1.0.0')
+    const result = await publish(mirror, { 'main.tf': '# network' }, NETWORK, '1.0.0')
     expect(await readdir(outside)).toEqual(['old'])
     expect(result).toMatch(/^1 .*is a link to something outside/)
     await rm(join(root, name))
   }
   await symlink('pool', join(root, 'modules'))
-  expect(await publish(mirror, { 'main.tf': '' }, NETWORK, '1.0.0')).toMatch(/^0 /)
+  expect(await publish(mirror, { 'main.tf': '# network' }, NETWORK, '1.0.0')).toMatch(/^0 /)
   expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
 })
 
 test('publishing does not use up archives.minFree', async () => {
   const root = await directoryWith()
   await using mirror = await serve(root, await trusting(key), { archives: { minFree: '1000TB' } })
-  expect(await publish(mirror, { 'main.tf': '' }, NETWORK, '1.0.0')).toMatch(/^1 .*archives\.minFree/)
+  expect(await publish(mirror, { 'main.tf': '# network' }, NETWORK, '1.0.0')).toMatch(/^1 .*archives\.minFree/)
   expect(await visibleIn(root)).toEqual([])
 })
 
@@ -228,10 +255,10 @@ describe('publishing is all or nothing', () => {
       expect((await second.archive(TOOL, '1.0.0', platform)).body).toEqual(winner)
     }
     const modules = (text: (index: number) => string) =>
-      mirrors.map((mirror, index) => [mirror, { 'main.tf': text(index) }] as const)
+      mirrors.map((mirror, index) => [mirror, { 'main.tf': `# ${text(index)}` }] as const)
     const different = await uploadTogether(modules(String), `address=${NETWORK}&version=1.0.0`)
     expect(different.toSorted()).toEqual([200, 409, 409])
-    expect(await moduleFiles(first, '1.0.0')).toEqual({ 'main.tf': String(different.indexOf(200)) })
+    expect(await moduleFiles(first, '1.0.0')).toEqual({ 'main.tf': `# ${different.indexOf(200)}` })
     const same = modules(() => 'same')
     expect(await uploadTogether(same, `address=${NETWORK}&version=2.0.0`)).toEqual([200, 200, 200])
   })
@@ -264,7 +291,7 @@ describe('publishing is all or nothing', () => {
     await using mirror = await serve(disk.path, await trusting(key))
     const large = await release('1.0.0', { sums: key, program: randomBytes(400_000) })
     expect(await publish(mirror, large, TOOL)).toMatch(/^1 .*the disk is full/)
-    const module = { 'main.tf': '', large: randomBytes(1_200_000) }
+    const module = { 'main.tf': '# network', large: randomBytes(1_200_000) }
     expect(await publish(mirror, module, NETWORK, '1.0.0')).toMatch(/^1 .*the disk is full/)
     expect(await readdir(disk.path, { recursive: true })).toEqual(['.publishing'])
     expect(await publish(mirror, await release('1.0.0', { sums: key }), TOOL)).toMatch(/^0 Published/)
@@ -284,9 +311,9 @@ describe('a fleet', () => {
     const statuses = await uploadTogether([[first, a] as const, [second, b] as const], `address=${TOOL}`)
     expect(statuses.toSorted()).toEqual([200, 409])
     for (const version of ['2.0.0', '3.0.0']) expect(await publish(first, await release(version), TOOL)).toMatch(/^0 /)
-    expect(await publish(first, { 'main.tf': 'first' }, NETWORK, '1.0.0')).toMatch(/^0 /)
+    expect(await publish(first, { 'main.tf': '# first' }, NETWORK, '1.0.0')).toMatch(/^0 /)
     await expect.poll(() => providerVersions(second)).toEqual(['1.0.0', '2.0.0', '3.0.0'])
-    expect(await moduleFiles(second, '1.0.0')).toEqual({ 'main.tf': 'first' })
+    expect(await moduleFiles(second, '1.0.0')).toEqual({ 'main.tf': '# first' })
     await expect.poll(() => keysAt(first, '1.0.0')).toBeDefined()
     const keys = await keysAt(first, '1.0.0')
     await expect.poll(() => keysAt(second, '2.0.0')).toEqual(keys)
@@ -304,7 +331,7 @@ describe('a fleet', () => {
     const replica = await fleet.start({
       config: { ...config, origins: { [HOST]: { filesystem: '.none', ...(await trusting(key)) } } },
     })
-    expect(await publish(replica, { 'main.tf': 'first' }, NETWORK, '1.0.0')).toMatch(/^0 /)
+    expect(await publish(replica, { 'main.tf': '# first' }, NETWORK, '1.0.0')).toMatch(/^0 /)
     expect(await publish(replica, await release('1.0.0', { sums: key }), TOOL)).toMatch(/^0 /)
     for (const name of await fleet.objects('published/files/')) await fleet.overwrite(name, 'altered')
     await expect(moduleFiles(replica, '1.0.0')).rejects.toThrow('missing or altered')

@@ -41,7 +41,7 @@ interface GitView {
 
 /** Credentials anywhere, and at the top, the files with which someone runs the module locally. */
 const SECRET =
-  /(?:^|\/)(?:\.env(?:\.local)?|\.envrc|\.netrc|\.terraformrc|\.tofurc|gha-creds-[^/]*\.json|tfplan|[^/]*\.tfplan)$|^(?:[^/]*\.tfvars|override\.tf)(?:\.json)?$/
+  /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.terraformrc|\.tofurc|gha-creds-[^/]*\.json|tfplan|[^/]*\.tfplan)$|^(?:[^/]*\.tfvars|override\.tf)(?:\.json)?$/
 const MAX_NAMED = 10
 
 /** Reads the ignore files of a source, and asks git about a directory. @throws CommandError */

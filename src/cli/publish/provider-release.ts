@@ -1,13 +1,12 @@
-import { hash } from 'node:crypto'
-import { createReadStream } from 'node:fs'
+import { createReadStream, existsSync } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
-import { basename, dirname, join } from 'node:path'
+import { basename, join } from 'node:path'
 import { listedFiles, PACKAGE_NAME, parseReleaseFile, type ReleaseFile } from '../../protocol/release-files.ts'
 import { checkPlatforms } from '../../protocol/release-platforms.ts'
 import { CommandError } from '../command-error.ts'
 import { type LeftOut, type Release, type ReleaseContent, reading } from './release.ts'
 
-/** The manifest's name in a repository. GoReleaser renames it in SHA256SUMS, but does not copy it to `dist/`. */
+/** The manifest's name at the top of a repository. GoReleaser does not copy it to `dist/`. */
 const MANIFEST = 'terraform-registry-manifest.json'
 
 /** The release files among `paths`, and directly in the directories among them. @throws CommandError */
@@ -34,21 +33,19 @@ export async function readProviderRelease(paths: readonly string[]): Promise<Rel
   if (packageName === undefined || packagePath === undefined) {
     throw new CommandError([`no file in ${paths.join(', ')} is named ${PACKAGE_NAME}`, ...errors].join('\n'))
   }
-  const manifest =
-    find('manifest')?.[1] ??
-    found.files.find((path) => basename(path) === MANIFEST) ??
-    (await findListedManifest(dirname(packagePath), sums))
+  const manifest = [...found.files, join(packagePath, '../..', MANIFEST)].find(
+    (path) => basename(path) === MANIFEST && existsSync(path),
+  )
   if (manifest !== undefined && find('manifest') === undefined) {
     sources.set(packageName.replace(/[^_]+_[^_]+$/, 'manifest.json'), manifest)
   }
-  const isManifestMissing = manifest === undefined && sums.includes('_manifest.json')
   return {
     files: await openFiles(sources),
     leftOut: [...found.directories, ...found.files]
       .filter((path) => ![...sources.values()].includes(path))
       .map((path): LeftOut => ({ path, reason: 'not part of a release', isRoutine: true })),
     errors,
-    warnings: isManifestMissing ? [`SHA256SUMS lists a manifest that is missing. Pass ${MANIFEST} too.`] : [],
+    warnings: [],
   }
 }
 
@@ -67,13 +64,6 @@ async function findFiles(paths: readonly string[]) {
     } else found.files.push(path)
   }
   return found
-}
-
-/** The manifest above `dist/`, if it is the one that SHA256SUMS lists. */
-async function findListedManifest(dist: string, sums: string): Promise<string | undefined> {
-  const path = join(dist, '..', MANIFEST)
-  const content = await readFile(path).catch(() => undefined)
-  return content && sums.includes(hash('sha256', content)) ? path : undefined
 }
 
 async function openFiles(sources: ReadonlyMap<string, string>): Promise<Map<string, ReleaseContent>> {

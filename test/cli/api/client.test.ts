@@ -187,6 +187,34 @@ describe('the connection', () => {
   })
 })
 
+describe('a reverse proxy', () => {
+  test.each([
+    [413, 'rejected the request as too large (status 413); raise its size limit'],
+    [504, 'got no response from the mirror (status 504)'],
+  ])('is named as the cause of its status %i', async (status, reason) => {
+    await using proxy = await listen(createServer((_request, response) => response.writeHead(status).end('<html>')))
+    expect((await run(['--server', `http://localhost:${proxy.port}/`, '--token', TOKEN])).stderr).toContain(reason)
+  })
+
+  test('is suspected if the connection is closed during an upload', async () => {
+    await using folder = await makeTempFolder()
+    const file = join(folder.path, 'export.tar')
+    await writeFile(file, Buffer.alloc(1_000_000))
+    await using proxy = await listen(
+      createServer((request) => request.resume().on('end', () => request.socket.destroy())),
+    )
+    const { stderr } = await runCommand([
+      'import',
+      file,
+      '--server',
+      `http://localhost:${proxy.port}/`,
+      '--token',
+      TOKEN,
+    ])
+    expect(stderr).toMatch(/closed the connection during the upload.*raise its size limit/)
+  })
+})
+
 describe('an answer', () => {
   test('of the public listener is told from one of the admin API', async () => {
     api.route('GET origins', () => ({
