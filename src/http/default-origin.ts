@@ -7,10 +7,11 @@ const BASES_WITHOUT_ORIGIN = [
 ]
 
 /**
- * Adds the default origin to a registry path that names none, such as `/v1/providers/acme/widget/versions`. Tools ask for
+ * Adds an origin to a registry path that names none, such as `/v1/providers/acme/widget/versions`. Tools ask for
  * these if they know a registry only by its address and do no service discovery. All other paths stay as they are.
  */
-export function addDefaultOrigin(path: string, defaultOrigin: Hostname): string {
+export function addDefaultOrigin(path: string, findOrigin: () => Hostname | undefined): string {
   const [base] = BASES_WITHOUT_ORIGIN.flatMap((pattern) => pattern.exec(path)?.[0] ?? [])
-  return base === undefined ? path : `${base}${encodeURIComponent(defaultOrigin)}/${path.slice(base.length)}`
+  const origin = base && findOrigin()
+  return !origin ? path : `${base}${encodeURIComponent(origin)}/${path.slice(base.length)}`
 }

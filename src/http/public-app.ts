@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
 import { getPath } from 'hono/utils/url'
 import { MirrorError } from '../errors.ts'
@@ -32,19 +33,22 @@ export interface PublicAppParts extends PageParts {
   readonly documents: HotDocuments
   readonly lifecycle: () => Lifecycle
   readonly metrics: Metrics
-  /** The origin that is meant where a request names none. */
-  readonly defaultOrigin: Hostname
+  /** The origin that is meant where a path names none. */
+  readonly originOf: (incoming: IncomingMessage) => Hostname
   /** Undefined unless git repositories are served. */
   readonly git?: { readonly base: string; readonly routes: Hono<HttpEnv> } | undefined
 }
 
 /** Everything that the public listener answers. */
 export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
-  const { everything, defaultOrigin } = parts
+  const { everything, originOf } = parts
   const app = new Hono<HttpEnv>({
     strict: true,
-    getPath: (request) =>
-      everything.allowsOrigin(defaultOrigin) ? addDefaultOrigin(getPath(request), defaultOrigin) : getPath(request),
+    getPath: (request, options) =>
+      addDefaultOrigin(getPath(request), () => {
+        const origin = options?.env && originOf(options.env.incoming)
+        return origin && everything.allowsOrigin(origin) ? origin : undefined
+      }),
   })
   app.route(NETWORK_MIRROR_BASE, createNetworkMirrorRoutes(parts))
   app.route(PROVIDER_REGISTRY_BASE, createProviderRegistryRoutes(parts))

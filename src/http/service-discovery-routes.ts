@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { assertOriginAllowed, type View } from '../mirror/view.ts'
 import { CLIENT_PROFILE_PATH, type ClientProfile } from '../protocol/client-profile.ts'
@@ -24,14 +25,14 @@ export interface ServiceDiscoveryParts {
   readonly login: () => LoginOffer | undefined
   /** All configured origins: discovery is the same for every caller. */
   readonly everything: View
-  readonly defaultOrigin: Hostname
+  readonly originOf: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
   readonly profileOf: (view: View) => ClientProfile
 }
 
 /**
- * Service discovery for source addresses that begin with the mirror's own host: both services are those of the default
- * origin. 404 if that origin is not served and there is no login, which tells clients that the host has no services.
+ * Service discovery for source addresses that begin with the mirror's own host: both services are those of
+ * `findOwnOrigin`. 404 if that origin is not served and there is no login, which tells clients that the host has no services.
  *
  * Below the name of an origin, the same document leads to the services of that origin, for tools that take one registry URL.
  * It is the same for every host name, so that nobody learns from it which origins are served.
@@ -39,15 +40,16 @@ export interface ServiceDiscoveryParts {
  * The client profile does tell that, so it needs credentials like any other metadata.
  */
 export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono<HttpEnv> {
-  const { everything, defaultOrigin, publicUrl } = parts
+  const { everything, originOf, publicUrl } = parts
   const routes = new Hono<HttpEnv>()
   routes.get('/.well-known/terraform.json', async (context) => {
     accountForRoute(context)
     const service = await parts.login()?.findService()
     const login = service && { 'login.v1': service }
-    if (login && !everything.allowsOrigin(defaultOrigin)) return sendDocument(context, { value: login, outcome: 'hit' })
-    assertOriginAllowed(everything, defaultOrigin)
-    return sendServices(context, defaultOrigin, rootFor(context, { publicUrl, relative: '../' }), login)
+    const origin = originOf(context.env.incoming)
+    if (login && !everything.allowsOrigin(origin)) return sendDocument(context, { value: login, outcome: 'hit' })
+    assertOriginAllowed(everything, origin)
+    return sendServices(context, origin, rootFor(context, { publicUrl, relative: '../' }), login)
   })
   routes.get('/:hostname/.well-known/terraform.json', (context) => {
     accountForRoute(context)

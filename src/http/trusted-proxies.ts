@@ -50,14 +50,15 @@ export function unmapIpv4(peer: string): string {
 }
 
 /** Whether a proxy says that its client requested `url`'s host. The port may be missing: nginx leaves it out of `$host`. */
-export function isForwardedFrom(url: URL, { 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): boolean {
+export function isForwardedFrom(url: URL, headers: IncomingHttpHeaders): boolean {
+  const host = forwardedHostOf(headers)
+  return host === url.hostname || host === `${url.hostname}:${url.port || (url.protocol === 'http:' ? 80 : 443)}`
+}
+
+/** The host that the first proxy says its client requested, in lower case. */
+export function forwardedHostOf({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
   const first = list?.toString().split(',', 1)[0] ?? (forwarded && /(?:^|;)\s*host="?([^";,]*)/i.exec(forwarded)?.[1])
-  return (
-    !!first &&
-    [url.hostname, `${url.hostname}:${url.port || (url.protocol === 'http:' ? 80 : 443)}`].includes(
-      first.trim().toLowerCase(),
-    )
-  )
+  return first?.trim().toLowerCase() || undefined
 }
 
 /** Most proxies write `X-Forwarded-For` and pass a client's `Forwarded` on unchanged, so the former counts if both exist. */

@@ -2,6 +2,7 @@ import { ConnectionFront } from '../http/connection-front.ts'
 import { createFrontPath } from '../http/front-path.ts'
 import type { Lifecycle } from '../http/health-routes.ts'
 import { HotDocuments } from '../http/hot-documents.ts'
+import { findOwnOrigin } from '../http/own-origin.ts'
 import { createDenialApp } from '../http/page-routes.ts'
 import { createPublicApp } from '../http/public-app.ts'
 import { createPublicListener } from '../http/public-listener.ts'
@@ -43,6 +44,12 @@ export async function openPublicServer(parts: PublicServerParts): Promise<Listen
   const page = await createPageParts({ config, version, mirror, identity })
   // Loaded only if git repositories are served.
   const git = mirror.repositories === undefined ? undefined : await import('../http/git-routes.ts')
+  const ownOrigin = {
+    origins: () => config.origins,
+    defaultOrigin: config.defaultOrigin,
+    publicUrl: config.publicUrl,
+    proxies,
+  }
   const app = createPublicApp({
     git: git && mirror.repositories && { base: git.GIT_BASE, routes: git.createGitRoutes(mirror.repositories) },
     ...page,
@@ -56,7 +63,7 @@ export async function openPublicServer(parts: PublicServerParts): Promise<Listen
     documents,
     lifecycle,
     metrics,
-    defaultOrigin: config.defaultOrigin,
+    originOf: (incoming) => findOwnOrigin(incoming, ownOrigin),
   })
   const maxConnections = fitOpenFiles(config.listen.maxConnections, log)
   return await openListener({

@@ -22,11 +22,11 @@ const MODULE_PATHS = [
 
 describe.each([...PROVIDER_PATHS, ...MODULE_PATHS])('%s%s', (base, path) => {
   it('gets the default origin', () => {
-    expect(addDefaultOrigin(base + path, ORIGIN)).toBe(`${base}registry.example.test%3A8443/${path}`)
+    expect(addDefaultOrigin(base + path, () => ORIGIN)).toBe(`${base}registry.example.test%3A8443/${path}`)
   })
 
   it.each(['registry.terraform.io', 'localhost', 'host.example:8443'])('stays as it is below %s', (host) => {
-    expect(addDefaultOrigin(`${base}${host}/${path}`, ORIGIN)).toBe(`${base}${host}/${path}`)
+    expect(addDefaultOrigin(`${base}${host}/${path}`, () => ORIGIN)).toBe(`${base}${host}/${path}`)
   })
 })
 
@@ -38,5 +38,5 @@ it.each([
   '/v1/modules/acme/net/aws',
   '/v1/modules/acme/net/aws/1.0.0',
 ])('%s is no question of a registry protocol, and stays as it is', (path) => {
-  expect(addDefaultOrigin(path, ORIGIN)).toBe(path)
+  expect(addDefaultOrigin(path, () => ORIGIN)).toBe(path)
 })
