@@ -12,7 +12,7 @@ import { clientOf } from './audited.ts'
 import type { Operators, TokenRefusal } from './operators.ts'
 
 /** What the listener needs besides the app. */
-export interface AdminRequestListenerParts {
+export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {
   readonly operators: Operators
   readonly audit: AuditLog
   readonly observer: AdminObserver
@@ -25,17 +25,18 @@ export interface AdminRequestListenerParts {
  */
 export function createAdminRequestListener(
   app: Pick<Hono<AdminEnv>, 'fetch'>,
-  { operators, audit, observer, log }: AdminRequestListenerParts,
+  { operators, audit, observer, proxies, log }: AdminRequestListenerParts,
 ): RequestListener {
   return createRequestListener(app, {
     account: accountForAdmin({ observer, log }),
+    proxies,
     findRefusal(incoming) {
       const { id: requestId, fields } = exchangeOf(incoming)
       const caller = operators.authenticate(incoming)
       if ('name' in caller) fields.operator = caller.name
       if (!('refusal' in caller)) return findHostileTarget(incoming.url ?? '')
       observer.tokenRefused(caller.refusal)
-      void audit.recordUnauthorized({ client: clientOf(incoming.socket.remoteAddress), requestId })
+      void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
       return unauthorized(incoming.url ?? '', caller)
     },
   })

@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http'
 import type { MiddlewareHandler } from 'hono'
 import { isMirrorError } from '../errors.ts'
 import { exchangeOf } from '../http/exchange.ts'
@@ -35,7 +36,7 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
     try {
       await audit.record({
         who: operatorOf(incoming).name,
-        client: clientOf(incoming.socket.remoteAddress),
+        client: clientOf(incoming),
         action,
         target: change.target,
         result: status < 400 ? 'done' : status < 500 ? 'refused' : 'failed',
@@ -52,7 +53,7 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
   }
 }
 
-/** The name of the peer in the audit log. */
-export function clientOf(remoteAddress: string | undefined): string {
-  return unmapIpv4(remoteAddress ?? SOCKET)
+/** The caller's address in the audit log. */
+export function clientOf(incoming: IncomingMessage): string {
+  return unmapIpv4(exchangeOf(incoming).client ?? SOCKET)
 }

@@ -7,22 +7,25 @@ import { errorAnswer } from './error-response.ts'
 import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { findHostility } from './hostile-target.ts'
 import type { RequestAccount } from './request-account.ts'
+import type { TrustedProxies } from './trusted-proxies.ts'
 
 /** What a request listener needs besides its app. */
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
   /** Why a request is refused before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
   readonly findRefusal?: (incoming: IncomingMessage) => MirrorError | undefined
+  /** The proxies that may name the client. A reload changes them. Default: none. */
+  readonly proxies?: (() => TrustedProxies) | undefined
 }
 
 /** A Node request listener around an app. It refuses hostile requests before their path is parsed, and accounts for all. */
 export function createRequestListener<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
-  { account, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
+  { account, proxies, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
 ): RequestListener {
   const dispatch = createDispatch(app, account)
   return (incoming, outgoing) => {
-    beginExchange(incoming, outgoing)
+    beginExchange(incoming, outgoing, proxies?.().clientOf(incoming.socket.remoteAddress, incoming.headers))
     dispatch(incoming, outgoing, findRefusal(incoming))
   }
 }

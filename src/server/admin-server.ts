@@ -9,6 +9,7 @@ import { Operators, operatorOf } from '../admin/operators.ts'
 import type { AdminConfig } from '../config/admin-schema.ts'
 import type { HttpEnv } from '../http/exchange.ts'
 import { sendMetrics } from '../http/health-routes.ts'
+import type { TrustedProxies } from '../http/trusted-proxies.ts'
 import type { Log } from '../log.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { StateStore } from '../store/state-store.ts'
@@ -27,6 +28,7 @@ export interface AdminServerParts extends Pick<ConsoleParts, 'catalog' | 'sessio
   readonly stateDir: string
   readonly state: StateStore
   readonly operations: Operations
+  readonly proxies: () => TrustedProxies
   /** Requests wait for this, so that no job of the previous process is reported as unknown. Must not reject. */
   readonly ready: Promise<void>
   /** Undefined for plain http. */
@@ -67,7 +69,7 @@ export async function openAdminServer(parts: AdminServerParts): Promise<AdminSer
   const stopping = new AbortController()
   const observer = metrics.admin
   const app = openLater({ ...operations, audit, observer, version, stopping: stopping.signal }, parts.ready)
-  const api = createAdminRequestListener(withMetrics(app, metrics), { operators, audit, observer, log })
+  const api = createAdminRequestListener(withMetrics(app, metrics), { ...parts, operators, audit, observer })
   const isSocket = 'socket' in config.listen
   const listener = await openListener({
     address: config.listen,

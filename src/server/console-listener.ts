@@ -2,7 +2,7 @@ import type { IncomingMessage, RequestListener } from 'node:http'
 import type { Hono } from 'hono'
 import type { AdminEnv } from '../admin/admin-env.ts'
 import { accountForAdmin } from '../admin/admin-request-listener.ts'
-import { createRequestListener, findHostileTarget } from '../http/request-listener.ts'
+import { createRequestListener, findHostileTarget, type RequestListenerParts } from '../http/request-listener.ts'
 import type { Log } from '../log.ts'
 import type { ConsoleParts } from '../ui/console/console-app.ts'
 
@@ -12,7 +12,7 @@ import type { ConsoleParts } from '../ui/console/console-app.ts'
  */
 export function withConsole(
   api: RequestListener,
-  parts: ConsoleParts & { readonly log: Log; readonly ready: Promise<void> },
+  parts: ConsoleParts & Pick<RequestListenerParts, 'proxies'> & { readonly log: Log; readonly ready: Promise<void> },
 ): RequestListener {
   let app: Promise<Pick<Hono<AdminEnv>, 'fetch'>> | undefined
   const fetch: Hono<AdminEnv>['fetch'] = async (...request) => {
@@ -21,7 +21,10 @@ export function withConsole(
     return (await app).fetch(...request)
   }
   const findRefusal = ({ url = '' }: IncomingMessage) => findHostileTarget(url)
-  const pages = createRequestListener<AdminEnv>({ fetch }, { account: accountForAdmin(parts), findRefusal })
+  const pages = createRequestListener<AdminEnv>(
+    { fetch },
+    { account: accountForAdmin(parts), proxies: parts.proxies, findRefusal },
+  )
   return (incoming, outgoing) => (isForConsole(incoming) ? pages : api)(incoming, outgoing)
 }
 

@@ -127,7 +127,7 @@ function showState(
 /** Undefined if the admin API is off. */
 async function openAdmin(
   { config: { admin, stateDir, defaultOrigin }, version, now = Date.now, log }: ServerParts,
-  { storage: { state }, operations, metrics, useCases, catalog }: OpenMirror,
+  { storage: { state }, operations, metrics, useCases, catalog, access }: OpenMirror,
   listening: Pick<AdminServerParts, 'identity' | 'onHandshakeFailure' | 'ready'>,
   lastReload: () => ReloadResult | undefined,
 ): Promise<AdminServer | undefined> {
@@ -141,6 +141,7 @@ async function openAdmin(
     metrics,
     catalog,
     defaultOrigin,
+    proxies: () => access.proxies,
     sessionKey: useCases.fleet?.sessionKey,
     onAudit: useCases.fleet?.audit,
     ...listening,

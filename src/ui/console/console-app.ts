@@ -159,7 +159,7 @@ async function signIn(
   const operator = operators.identify(form.get('token')?.trim() ?? '')
   if ('refusal' in operator) {
     observer.tokenRefused(operator.refusal)
-    void audit.recordUnauthorized({ client: clientOf(incoming.socket.remoteAddress), requestId })
+    void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
     const message =
       operator.refusal === 'expired'
         ? 'this token has expired; ask for a new one'
