@@ -67,6 +67,12 @@ function toHttpsPath(host: string, path: string): string {
   return host.endsWith('.visualstudio.com') ? path.replace(AZURE_SSH_PATH, '$2/_git/$3') : path
 }
 
+/** The directories below `https://HOST/` that the start of a path leads to. Only Azure DevOps has other ones over ssh. */
+export function httpsPrefixOf(host: string, prefix: string): string {
+  if (host === 'dev.azure.com') return prefix.replace(/^v3\//, '')
+  return host.endsWith('.visualstudio.com') ? prefix.replace(/^v3\/(?:[^/]+\/)?/, '') : prefix
+}
+
 function toHttpsHost({ protocol, host, hostname, pathname }: URL): string {
   if (protocol !== 'ssh:') return host
   if (hostname === 'vs-ssh.visualstudio.com') return `${pathname.split('/')[2]}.visualstudio.com`

@@ -1,8 +1,8 @@
 import type { Config } from '../config/schema.ts'
 import type { View } from '../mirror/view.ts'
-import { matchesRepository } from '../policy/repository-patterns.ts'
+import { matchesRepository, narrowToPath } from '../policy/repository-patterns.ts'
 import type { ClientProfile } from '../protocol/client-profile.ts'
-import type { GitHostUrls } from '../protocol/git-rules.ts'
+import type { GitAlias, GitHostUrls } from '../protocol/git-rules.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { policiesOf } from './policies.ts'
 
@@ -19,7 +19,11 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
       .flatMap((pattern) => (pattern.startsWith(`${host}/`) ? [pattern.slice(host.length + 1)] : []))
       .filter((path) => matchesRepository(include, { host, path }) && !matchesRepository(whole, { host, path }))
     const patterns = [...whole, ...narrower.filter(isAllowed)]
-    const others = [...aliases, ...(url === undefined ? [] : [{ prefix: url }])]
+    const leadsToAllowed = ({ path }: GitAlias): boolean =>
+      !path ||
+      view.filter === undefined ||
+      patterns.flatMap((pattern) => narrowToPath(pattern, { host, path }) ?? []).some(isAllowed)
+    const others = [...aliases.filter(leadsToAllowed), ...(url === undefined ? [] : [{ prefix: url }])]
     return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
   })
   const origins = Object.keys(config.origins).filter((origin) => view.allowsOrigin(origin as Hostname))
