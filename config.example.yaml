@@ -177,6 +177,7 @@ verification:
   #git: { include: ["github.com/acme/*"], exclude: [] } # and for git repositories
   #versions: { hashicorp/aws: ">= 5.0, != 5.90.0" } # other versions are hidden
   #minimumAge: 3d # a version is hidden until it is this old
+  #minimumAgeFor: { "hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions
   #preReleases: false # hides versions such as 6.0.0-beta1
   #signers: { "hashicorp/*": ["34365D9472D7468F"] } # these providers must be signed by one of these keys
   #enforce: false # hides nothing, and reports what it would hide

@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { formatAgeRule } from '../policy/policy.ts'
 import { describeConfig } from './describe.ts'
 import { type Config, createSections } from './schema.ts'
 import { findSchema } from './schema-path.ts'
@@ -16,7 +17,7 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
   if (schema === undefined) return value
   const kind = kindOf(schema)
   if (typeof value === 'number') {
-    if (kind.startsWith('time')) return value === 0 ? '0s' : formatTime(value)
+    if (kind.startsWith('time')) return toTime(value)
     if (kind.startsWith('size')) return formatSize(value)
     return kind.startsWith('date') ? new Date(value).toISOString() : value
   }
@@ -27,7 +28,12 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
     )
   }
   if (!kind.startsWith('pattern:')) return value.map((item) => toSetting(item, findSchema(schema, [0])))
+  if (kind === 'pattern: time') return Object.fromEntries(value.map((rule) => [formatAgeRule(rule), toTime(rule.age)]))
   return Object.fromEntries(value.map(({ pattern, keys, constraint }) => [pattern, keys ?? constraint]))
+}
+
+function toTime(ms: number): string {
+  return ms === 0 ? '0s' : formatTime(ms)
 }
 
 /** The kind of value that the reference shows for a setting, such as `time`. */

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { isMirrorError } from '../errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../protocol/address-pattern.ts'
 import { REPOSITORY_PATTERN } from '../protocol/repository-address.ts'
+import { parseModuleVersion, parseVersion, type Version } from '../protocol/version.ts'
 import { parseVersionConstraint } from '../protocol/version-constraint.ts'
 import { readHost } from './host-key.ts'
 import type { KeyPath } from './schema-path.ts'
@@ -20,7 +21,7 @@ export function policyRules() {
     providers: selection(providers, 'providers', ['hashicorp/*', '*/*/abandoned']),
     modules: selection(modules, 'registry modules', ['terraform-aws-modules/*/*', 'acme/legacy/aws']),
     git: selection(repositories, 'git repositories', ['github.com/acme/*', 'github.com/acme/secrets']),
-    versions: byPattern(parseAnyPattern, `${PROVIDERS}, or ${MODULES}`, constraint()).meta({
+    versions: byPattern((text) => keyOf(parseAnyPattern(text)), `${PROVIDERS}, or ${MODULES}`, constraint()).meta({
       kind: 'pattern: constraint',
       description: 'The allowed versions of providers and modules. Every entry that matches applies.',
       example: { 'hashicorp/aws': '>= 5.0, != 5.90.0' },
@@ -28,8 +29,14 @@ export function policyRules() {
     minimumAge: time(0, 10 * YEAR)
       .prefault('0s')
       .meta({ description: 'A version is hidden until it is this old.', example: '3d' }),
+    minimumAgeFor: byPattern(parseAgeKey, `${PROVIDERS}, or ${MODULES}, optionally with one version`, age()).meta({
+      kind: 'pattern: time',
+      description:
+        'Replaces `minimumAge` for these providers and modules. A pattern can be followed by one version. [The most specific entry wins](policies.md#exceptions).',
+      example: { 'tf.acme.example/*/*': '0s', 'hashicorp/aws 5.90.1': '0s' },
+    }),
     preReleases: flag().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
-    signers: byPattern((text) => parseAddressPattern(text, 'provider'), PROVIDERS, signingKeys()).meta({
+    signers: byPattern((text) => keyOf(parseAddressPattern(text, 'provider')), PROVIDERS, signingKeys()).meta({
       kind: 'pattern: list of keys',
       description: 'These providers must be signed by one of these keys, given as long ids or fingerprints.',
       example: { 'hashicorp/*': ['34365D9472D7468F'] },
@@ -56,7 +63,7 @@ export function listIdleRules(
 ): { path: KeyPath; problem: string }[] {
   const named = Object.entries(policies).map(([name, rules]) => ({ path: ['policies', name], rules }))
   return [...(policy ? [{ path: ['policy'], rules: policy }] : []), ...named].flatMap(({ path, rules }) =>
-    (['providers', 'modules', 'git', 'versions', 'signers'] as const).flatMap((key) => {
+    (['providers', 'modules', 'git', 'versions', 'minimumAgeFor', 'signers'] as const).flatMap((key) => {
       const rule = rules[key] ?? []
       const patterns =
         'exclude' in rule ? [...(rule.include ?? []), ...rule.exclude] : rule.map(({ pattern }) => pattern)
@@ -93,20 +100,37 @@ function selection<Pattern extends z.ZodType>(pattern: Pattern, what: string, [i
 }
 
 /** A map from patterns to rules, as a list: two spellings of one pattern must both apply. */
-function byPattern<Rule extends object>(
-  parse: (text: string) => AddressPattern | undefined,
+function byPattern<Key extends { pattern: AddressPattern }, Rule extends object>(
+  parse: (text: string) => Key | undefined,
   expected: string,
   rule: z.ZodType<Rule>,
 ) {
   const rules = z.record(z.string(), rule).transform((all, context) =>
     Object.entries(all).flatMap(([key, value]) => {
-      const pattern = parse(key)
-      if (pattern !== undefined) return [{ pattern, ...value }]
+      const parsedKey = parse(key)
+      if (parsedKey !== undefined) return [{ ...parsedKey, ...value }]
       context.addIssue({ code: 'custom', path: [key], message: `expected ${expected}` })
       return []
     }),
   )
   return entry(rules).prefault({})
+}
+
+function keyOf(pattern: AddressPattern | undefined) {
+  return pattern && { pattern }
+}
+
+/** One exact version, because a range would also exempt releases that nobody has looked at yet. */
+function parseAgeKey(text: string): { pattern: AddressPattern; version?: Version } | undefined {
+  const [, address = '', written] = /^(\S+)(?: +v?(\S+))?$/.exec(text) ?? []
+  const pattern = parseAnyPattern(address)
+  if (pattern === undefined || written === undefined) return keyOf(pattern)
+  const version = /^\d+\.\d+\.\d/.test(written) ? (parseVersion(written) ?? parseModuleVersion(written)) : undefined
+  return version && { pattern, version }
+}
+
+function age() {
+  return time(0, 10 * YEAR).transform((ms) => ({ age: ms }))
 }
 
 function constraint() {

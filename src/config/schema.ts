@@ -109,7 +109,7 @@ export function createSections(folder: string) {
       ),
     defaultOrigin: host(readRegistryHost).exactOptional().meta({
       description:
-        'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',
+        'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code, unless that host is an origin itself. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',
       example: 'registry.terraform.io',
     }),
     origins: originsSchema(path),

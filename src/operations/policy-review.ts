@@ -23,7 +23,7 @@ export interface PolicyReviewParts {
   readonly now: () => number
 }
 
-/** Tells operators what policies hide and why, by what is known. Only `findHiding` may ask an origin. */
+/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may ask an origin. */
 export class PolicyReview {
   readonly #parts: PolicyReviewParts
 
@@ -106,6 +106,33 @@ export class PolicyReview {
         ? []
         : await judge(filter, name, asksOrigin ? { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] } : undefined)
     return objection && `it ${verdictOf(objection)}`
+  }
+
+  /**
+   * Warnings about the policies that hide a version that was just published. A named policy that leaves out the whole address
+   * usually belongs to another team, so it is mentioned only if all of them do. @throws MirrorError `STORAGE_FAILED`
+   */
+  async reviewPublished(address: string, version: string): Promise<string[]> {
+    const name = `${address} ${version}`
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
+    const views = [...this.#parts.views()]
+    const judged = await Promise.all(
+      views.map(async ([policy, { filter }]) => {
+        const all = filter === undefined ? [] : await judge(filter, name, call)
+        const own = policy === undefined ? all : all.filter((each) => each.policy === `policies.${policy}`)
+        const isOutside = policy !== undefined && own.some(({ rule }) => rule === 'providers' || rule === 'modules')
+        return { policy, own, isOutside }
+      }),
+    )
+    const named = judged.filter(({ policy }) => policy !== undefined)
+    const warnings = judged
+      .flatMap(({ own, isOutside }) => (isOutside ? [] : own))
+      .map((objection) => {
+        const remedy = `; to release it now, add "${name}": 0s to ${objection.policy}.minimumAgeFor`
+        return `${name} ${verdictOf(objection)}${objection.rule === 'minimumAge' ? remedy : ''}`
+      })
+    const isInNoPolicy = named.length > 0 && named.every(({ isOutside }) => isOutside)
+    return isInNoPolicy ? [...warnings, `no named policy includes ${address}`] : warnings
   }
 
   async #explainList(

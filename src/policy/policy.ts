@@ -14,6 +14,13 @@ export interface Selection<Pattern> {
   readonly exclude: readonly Pattern[]
 }
 
+/** A minimum age in milliseconds that replaces the policy's own for some items, or for one version of them. */
+export interface AgeRule {
+  readonly pattern: AddressPattern
+  readonly version?: Version
+  readonly age: number
+}
+
 /** Rules that hide providers, modules, repositories and versions. A kind without a selection is hidden as a whole. */
 export interface Policy {
   /** Its key in the configuration: `policy` or `policies.NAME`. */
@@ -25,6 +32,7 @@ export interface Policy {
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
+  readonly minimumAgeFor: readonly AgeRule[]
   readonly preReleases: boolean
   /** Keys are long ids or fingerprints in upper case. */
   readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
@@ -84,11 +92,36 @@ export function judgeVersion(policy: Policy, address: string, facts: VersionFact
     const signed = others[0] === undefined ? 'it is not signed' : `it is signed by ${others[0].keyId}, not`
     found.push(objection(policy, 'signers', `${signed} by ${keys.join(' or ')}`))
   }
-  if (policy.minimumAge > 0 && releasedAt !== undefined && now < releasedAt + policy.minimumAge) {
-    const until = releasedAt + policy.minimumAge
+  const age = minimumAgeOf(policy, address, version)
+  if (age > 0 && releasedAt !== undefined && now < releasedAt + age) {
+    const until = releasedAt + age
     found.push({ ...objection(policy, 'minimumAge', `it is too new until ${new Date(until).toISOString()}`), until })
   }
   return found
+}
+
+/**
+ * How old a version of the item with this full address must be. The most specific rule wins: one with a version, then the
+ * one with the fewest wildcards, then the longest age. Without `version`, it is the longest age that any version needs.
+ */
+export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: string, version?: Version): number {
+  const matching = minimumAgeFor.filter(({ pattern }) => matchesAddress(pattern, address))
+  const ageOf = (wanted: Version | undefined): number | undefined =>
+    matching
+      .filter((rule) => rule.version === wanted)
+      .sort((a, b) => countWildcards(a) - countWildcards(b) || b.age - a.age)[0]?.age
+  const usual = ageOf(undefined) ?? minimumAge
+  if (version !== undefined) return ageOf(version) ?? usual
+  return Math.max(usual, ...matching.filter((rule) => rule.version !== undefined).map(({ age }) => age))
+}
+
+/** The key of a rule in `minimumAgeFor`. */
+export function formatAgeRule({ pattern, version }: AgeRule): string {
+  return version === undefined ? pattern : `${pattern} ${version}`
+}
+
+function countWildcards({ pattern }: AgeRule): number {
+  return pattern.split('*').length - 1
 }
 
 /** The rules that say who must have signed the provider with this full address. */

@@ -74,7 +74,9 @@ export class Access {
     const gate = auth
       ? await this.#createGate(auth, stateDir, viewOf)
       : { anonymous: { fields: {}, view: viewOf(undefined) } }
-    const countsAge = [policy, ...Object.values(policies)].some((each) => (each?.minimumAge ?? 0) > 0)
+    const countsAge = [policy, ...Object.values(policies)].some(
+      (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
+    )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
     const login = auth?.login && (await this.#loadIssuers()).offerLogin(auth)
     return () => {

@@ -1,6 +1,8 @@
+import type { PublishResult } from '../admin/schema/publish.ts'
 import { PolicyReview } from '../operations/policy-review.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
 import type { Access } from './access.ts'
+import type { OperationsParts } from './operations-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
 const INVENTORY_MS = 60_000
@@ -24,4 +26,15 @@ export function createPolicyReview(parts: {
     },
     now,
   })
+}
+
+/** Adds the policies that hide a published version to its warnings. Never rejects, because the version is published by now. */
+export async function withPolicyWarnings(result: PublishResult, parts: OperationsParts): Promise<PublishResult> {
+  const warnings = await createPolicyReview(parts)
+    .reviewPublished(result.address, result.version)
+    .catch((err: unknown) => {
+      parts.log.warn({ err }, 'could not apply the policies to a published version')
+      return ['the policies could not be checked; terramirror explain shows whether clients can use this version']
+    })
+  return { ...result, warnings: [...result.warnings, ...warnings] }
 }

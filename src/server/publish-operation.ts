@@ -6,10 +6,12 @@ import { DOCUMENT_LIMIT_MS } from '../protocol/document-limit.ts'
 import { forAddress, type ItemVersion } from '../protocol/item-address.ts'
 import { formatModuleAddress } from '../protocol/module-address.ts'
 import type { OperationsParts } from './operations-parts.ts'
+import { withPolicyWarnings } from './policy-review.ts'
 import type { UseCases } from './use-cases.ts'
 
 /** Publishes to in-house origins. This replica lists a new version before the request ends. */
-export function createPublish({ inHouse, useCases, shutdown, log }: OperationsParts): Operations['publish'] {
+export function createPublish(parts: OperationsParts): Operations['publish'] {
+  const { inHouse, useCases, shutdown, log } = parts
   return async (item, body, { signal: leaving, authorize, force }) => {
     const { hostname } = item.address
     const origin = inHouse.find(hostname)
@@ -31,7 +33,7 @@ export function createPublish({ inHouse, useCases, shutdown, log }: OperationsPa
     await forAddress(useCases.kinds, item)
       .fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
-    return result
+    return await withPolicyWarnings(result, parts)
   }
 }
 

@@ -1,6 +1,6 @@
 import { formatTime } from '../../config/units.ts'
 import { findOriginKey } from '../../policy/origin-key.ts'
-import { formatObjection, judgeAddress, type Policy, type Selection } from '../../policy/policy.ts'
+import { formatAgeRule, formatObjection, judgeAddress, type Policy, type Selection } from '../../policy/policy.ts'
 import { showsOrigin } from '../../policy/visible-origin.ts'
 import { parseProviderAddressText } from '../../protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../protocol/version-constraint.ts'
@@ -71,11 +71,14 @@ function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules'
   return `${included ? `the ${noun} ${included}` : `all ${noun}`}${excluded && ` except ${excluded}`}`
 }
 
-function describeVersionRules({ versions, minimumAge, preReleases, signers }: Policy): string[] {
+function describeVersionRules({ versions, minimumAge, minimumAgeFor, preReleases, signers }: Policy): string[] {
   return [
     ...versions.map(({ pattern, constraint }) => `${pattern} only in versions ${formatVersionConstraint(constraint)}`),
     ...signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
     ...(minimumAge > 0 ? [`no version younger than ${formatTime(minimumAge)}`] : []),
+    ...minimumAgeFor.map(
+      (rule) => `${formatAgeRule(rule)} ${rule.age > 0 ? `after ${formatTime(rule.age)}` : 'at any age'}`,
+    ),
     ...(preReleases ? [] : ['no pre-releases']),
   ]
 }

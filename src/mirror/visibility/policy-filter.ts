@@ -5,6 +5,7 @@ import {
   judgeAddress,
   judgeRepository,
   judgeVersion,
+  minimumAgeOf,
   type Objection,
   type Policy,
   signerRules,
@@ -127,7 +128,7 @@ export class PolicyFilter implements Filter {
    */
   async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
     const known =
-      needsOf(this.#policies, item) === undefined
+      needsOf(this.#policies, wholeOf(item)) === undefined
         ? versions.map((version) => ({ version }))
         : await this.#parts.research.find(item, versions)
     return new Map(known.map((facts) => [facts.version, this.#judge(item, facts)]))
@@ -135,7 +136,8 @@ export class PolicyFilter implements Filter {
 
   /** The versions that pass a minimum age only because no date is known. @throws MirrorError `STORAGE_FAILED` */
   async listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
-    const known = needsOf(this.#policies, item)?.age ? await this.#parts.research.find(item, versions) : []
+    const dated = versions.filter((version) => needsOf(this.#policies, { ...item, version })?.age)
+    const known = dated.length > 0 ? await this.#parts.research.find(item, dated) : []
     return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
   }
 
@@ -147,12 +149,12 @@ export class PolicyFilter implements Filter {
   /** False if the time did not suffice. */
   async #research(item: ItemAddress, versions: readonly Version[], call: Call): Promise<boolean> {
     const { research, sources } = this.#parts
-    const needs = needsOf(this.#enforced, item)
-    if (needs === undefined || sources.isSealed(item.address.hostname)) return true
+    if (needsOf(this.#enforced, wholeOf(item)) === undefined || sources.isSealed(item.address.hostname)) return true
     const candidates = versions.filter((version) => !this.#judge(item, { version }).some(isEnforced))
     const waiting = findWaiting(await this.judgeVersions(item, candidates)).map(({ version }) => version)
     return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
-      const facts = await research.get({ ...item, version }, needs, call)
+      const needs = needsOf(this.#enforced, { ...item, version })
+      const facts = needs === undefined ? { version } : await research.get({ ...item, version }, needs, call)
       return this.#judge(item, facts).some(isEnforced) ? 'hidden' : 'passes'
     })
   }
@@ -176,10 +178,16 @@ export class PolicyFilter implements Filter {
 }
 
 /** Undefined if the number of a version is enough to judge it. */
-function needsOf(policies: readonly Policy[], item: ItemAddress): Needs | undefined {
-  const age = policies.some(({ minimumAge }) => minimumAge > 0)
-  const signers = policies.some((policy) => signerRules(policy, formatItemAddress(item)).length > 0)
+function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefined {
+  const address = formatItemAddress(item)
+  const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
+  const signers = policies.some((policy) => signerRules(policy, address).length > 0)
   return age || signers ? { age, signers } : undefined
+}
+
+/** Callers may pass an item with a version, and ask about other versions. */
+function wholeOf(item: ItemAddress): ItemScope {
+  return { ...item, version: undefined }
 }
 
 function isEnforced({ enforced }: Objection): boolean {
