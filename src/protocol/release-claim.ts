@@ -52,9 +52,15 @@ export type PlatformClaim =
   | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
   /**
    * No usable answer (in time). Says nothing about whether the platform exists. `isDeferred`: the origin was not asked for
-   * this platform yet.
+   * this platform yet. `isLeftOut`: the other platforms are served without it.
    */
-  | { readonly kind: 'failed'; readonly platform: Platform; readonly error: MirrorError; readonly isDeferred?: true }
+  | {
+      readonly kind: 'failed'
+      readonly platform: Platform
+      readonly error: MirrorError
+      readonly isDeferred?: true
+      readonly isLeftOut?: true
+    }
 
 /** One SHA256SUMS with its signature, byte for byte, or why they could not be had. */
 export interface ChecksumsClaim {

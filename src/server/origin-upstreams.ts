@@ -33,6 +33,8 @@ const DISCOVERY_GRACE_MS = 1_500
 const MAX_MATCHED_ORIGINS = 256
 /** How long downloads may use the connections of a configuration that was replaced. */
 const RETIRE_MS = 6 * 3_600_000
+/** Archives of a network mirror that wait for their client take space from the cache. */
+const MAX_KEPT_BYTES = 256_000_000
 /** More than any real module has, and few enough to handle at once. */
 const MAX_MODULE_FILES = 50_000
 
@@ -144,11 +146,19 @@ export class OriginUpstreams implements AsyncDisposable {
       log,
     })
     const { networkMirror, services } = settings
-    const { maxArchiveSize: maxArchiveBytes } = config.archives
+    const { maxArchiveSize: maxArchiveBytes, maxSize = Number.POSITIVE_INFINITY } = config.archives
+    const maxKeptBytes = Math.min(MAX_KEPT_BYTES, Math.ceil(maxSize / 10))
     const upstream =
       networkMirror === undefined
         ? new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes })
-        : networkMirrorProviders({ baseUrl: new URL(networkMirror), client, maxArchiveBytes, workspaces, memory })
+        : networkMirrorProviders({
+            baseUrl: new URL(networkMirror),
+            client,
+            maxArchiveBytes,
+            maxKeptBytes,
+            workspaces,
+            memory,
+          })
     const modules =
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })

@@ -45,6 +45,10 @@ export interface ArchiveStream extends AsyncIterable<ArchivePiece> {
   readonly size: number | undefined
 }
 
+/** An archive as a release record names it. Most origins need only its URL. */
+export type WantedArchive = Pick<PublishedPlatform, 'archiveUrl'> &
+  Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
+
 /**
  * Where providers come from. Answers are claims; nothing is verified here. Only if the upstream itself says that
  * something does not exist, the error is one that `isNotFound` recognizes.
@@ -74,5 +78,5 @@ export interface ProviderUpstream {
    * Opens the archive that `published` names. Failed transfers are resumed or retried. The caller checks the digest.
    * @throws MirrorError `UPSTREAM_*`, also while iterating
    */
-  openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream>
+  openArchive(published: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream>
 }

@@ -44,6 +44,8 @@ export interface UnansweredPlatform {
   readonly inferred?: InferredPackage
   /** The origin was not asked for this platform yet. */
   readonly isDeferred?: true
+  /** The other platforms are served without it. */
+  readonly isLeftOut?: true
 }
 
 /** One line for the log. */
@@ -214,9 +216,9 @@ function unansweredPlatforms(
   accepted: readonly AcceptedChecksums[],
 ): UnansweredPlatform[] {
   const unanswered = platforms.filter((platform) => platform.kind === 'failed')
-  return unanswered.map(({ platform, error, isDeferred }) => {
-    const inferred = inferPackage(platform, accepted)
-    return { platform, error, ...(inferred && { inferred }), ...(isDeferred && { isDeferred }) }
+  return unanswered.map(({ kind: _, ...failed }) => {
+    const inferred = inferPackage(failed.platform, accepted)
+    return { ...failed, ...(inferred && { inferred }) }
   })
 }
 

@@ -45,6 +45,8 @@ test('a directory on a web server is an origin, and its hashes are enforced', as
   }
   expect(requests.filter((name) => name === 'wrong.zip')).toHaveLength(1)
 
+  // Until then, the copy that was downloaded for its hashes would be served.
+  await mirror.restart()
   files['plain.zip'] = zipOf({ [PROGRAM]: 'rebuilt before anyone installed it' })
   await expect.poll(async () => (await mirror.archive(TOOL, '1.1.0', LINUX)).body).toEqual(files['plain.zip'])
 
@@ -70,4 +72,35 @@ test('another mirror is an origin, and no archive is fetched for metadata', asyn
     (await first.archive(widget, '1.0.0', LINUX)).body,
   )
   expect((await second.version(widget, '9.0.0')).json()).toEqual({ archives: {} })
+})
+
+test('every archive that a client could install directly is served, whatever is wrong with the other platforms', async () => {
+  const good = ['linux_amd64', 'linux_arm64', 'linux_386']
+  const bad = { darwin_arm64: 403, darwin_amd64: 500, windows_amd64: 200, windows_386: 'hangs' }
+  const zipFor = (platform: string) => zipOf({ [PROGRAM]: platform })
+  const entry = (platform: string) => ({
+    URL: `/download?platform=${platform}`,
+    Hashes: [h1Of(platform), ...(platform === 'linux_386' ? [`zh:${'0'.repeat(64)}`] : [])],
+  })
+  const listed = Object.fromEntries([...good, ...Object.keys(bad)].map((platform) => [platform, entry(platform)]))
+  const downloads: string[] = []
+  await using web = await serveLocally(({ url = '' }, response) => {
+    const [, platform] = url.split('=')
+    if (platform === undefined) {
+      return void response.end(JSON.stringify({ Versions: { '1.0.0': {} }, Archives: { ...listed, plan9_amd64: {} } }))
+    }
+    downloads.push(platform)
+    const status = Reflect.get(bad, platform)
+    if (status === 'hangs') return
+    response.writeHead(status ?? 200).end(status === undefined ? zipFor(platform) : 'not a zip')
+  })
+  const origins = { [HOST]: { networkMirror: `http://127.0.0.1:${web.port}/`, allowHttp: true, ...UNSIGNED } }
+  await using mirror = await startMirror({ origin: NO_ORIGIN, config: { origins, upstream: { retries: 0 } } })
+  const platforms = async () => Object.keys((await mirror.version(TOOL, '1.0.0')).json().archives ?? {})
+  await expect.poll(platforms).toEqual(good.toSorted())
+  for (const platform of good.toReversed()) {
+    expect((await mirror.archive(TOOL, '1.0.0', platform)).body).toEqual(zipFor(platform))
+  }
+  expect(downloads.filter((platform) => platform === LINUX)).toHaveLength(1)
+  expect((await mirror.archive(TOOL, '1.0.0', 'darwin_arm64')).json()).toMatchObject({ upstream_status: 403 })
 })

@@ -42,7 +42,7 @@ export function releaseWithGaps(
   let unanswered: MirrorError | undefined
   for (const platform of offered.unanswered) {
     const name = formatPlatform(platform.platform)
-    if (release.platforms[name] !== undefined) continue
+    if (release.platforms[name] !== undefined || platform.isLeftOut) continue
     if (platform.inferred === undefined) unanswered ??= platform.error
     else inferred.set(name, platform.inferred)
   }

@@ -1,16 +1,22 @@
 import { untilAborted } from '../../concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError, redactUrl } from '../../errors.ts'
-import { isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../protocol/json.ts'
+import { goField, isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../protocol/json.ts'
 import { mirrorFileName } from '../../protocol/mirror-folder.ts'
 import { assertSha256, type PackageHash, parsePackageHash, type Sha256 } from '../../protocol/package-hash.ts'
 import { formatPlatform, type Platform, parsePlatformName } from '../../protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../protocol/provider-address.ts'
 import { type ProviderVersions, parseProviderVersions } from '../../protocol/provider-versions.ts'
-import type { PlatformClaim, PublishedPlatform, ReleaseClaim } from '../../protocol/release-claim.ts'
+import type { PlatformClaim, ReleaseClaim } from '../../protocol/release-claim.ts'
 import { assertVersion } from '../../protocol/version.ts'
 import { invalid, placeOf } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
-import type { ArchiveStream, ProviderUpstream, ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
+import type {
+  ArchiveStream,
+  ProviderUpstream,
+  ReleaseQuery,
+  UpstreamRequest,
+  WantedArchive,
+} from '../provider-upstream.ts'
 import { parseJsonAnswer, statusError } from '../registry/origin-answer.ts'
 import { ArchiveDigests, type ArchiveDigestsParts } from './archive-digests.ts'
 
@@ -30,7 +36,9 @@ export interface NetworkMirrorParts extends Omit<ArchiveDigestsParts, 'openArchi
 interface ListedArchive {
   readonly platform: Platform
   readonly entry: JsonValue
-  readonly documentUrl: URL
+  /** Where the document was requested, and where redirects led. */
+  readonly documentUrl: string
+  readonly base: URL
 }
 
 /** An origin that speaks the provider network mirror protocol, which has hashes but no signatures. */
@@ -65,7 +73,9 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     const upstreamUrl = redactUrl(url)
     const listed = Object.entries(members).flatMap(([name, entry]) => {
       const platform = parsePlatformName(name)
-      return platform === undefined ? [] : [{ platform, entry, documentUrl: url }]
+      return platform === undefined
+        ? []
+        : [{ platform, entry, documentUrl: this.#urlOf(address, spelling).href, base: url }]
     })
     if (listed.length > MAX_PLATFORMS) throw invalid(url, `it lists more than ${MAX_PLATFORMS} platforms`)
     if (listed.length === 0) {
@@ -79,52 +89,56 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     return { platforms: [...claims, ...absent], checksums: [] }
   }
 
-  async openArchive(
-    { archiveUrl }: Pick<PublishedPlatform, 'archiveUrl'>,
-    request: UpstreamRequest,
-  ): Promise<ArchiveStream> {
-    const url = new URL(archiveUrl)
-    const archive = await this.#open(url, request)
-    return {
-      get size() {
-        return archive.size
-      },
-      [Symbol.asyncIterator]: () => this.#digests.watch(url, archive),
-    }
+  openArchive(wanted: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
+    return this.#digests.open(wanted, request)
   }
 
   async #claim(archive: ListedArchive, query: ReleaseQuery, { hops, signal }: UpstreamRequest): Promise<PlatformClaim> {
-    const { platform, entry, documentUrl } = archive
-    const { url: link, hashes } = isJsonObject(entry) ? entry : ({} as JsonObject)
-    const url = typeof link === 'string' && link !== '' ? URL.parse(link, documentUrl.href) : null
+    const { platform, entry, documentUrl, base } = archive
+    const [link, hashes] = isJsonObject(entry) ? [goField(entry, 'url'), goField(entry, 'hashes')] : []
+    const url = typeof link === 'string' && link !== '' ? URL.parse(link, base.href) : null
     if (url === null || !/^https?:$/.test(url.protocol)) {
-      return { kind: 'failed', platform, error: invalid(documentUrl, `${formatPlatform(platform)} has no usable URL`) }
+      return failedClaim(platform, base, invalid(base, `${formatPlatform(platform)} has no usable URL`))
     }
     const statedHashes = stringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
     const filename = mirrorFileName({ address: query.address, version: assertVersion(query.spelling), platform })
+    const source = { filename, archiveUrl: url.href, documentUrl }
     const waiting = AbortSignal.any([query.patience, signal])
     try {
       const shasum =
-        statedDigest(statedHashes) ?? (await untilAborted(this.#measure(url, filename, statedHashes, hops), waiting))
-      const archiveUrl = url.href
-      const document = { ...platform, filename, shasum, download_url: archiveUrl }
+        (await this.#statedDigest(source, statedHashes)) ??
+        (await untilAborted(this.#measure(source, statedHashes, hops), waiting))
+      const document = { ...platform, filename, shasum, download_url: url.href }
       const unsigned = { protocols: [], signingKeys: [], checksums: undefined, statedHashes }
-      const source = { archiveUrl, document, documentUrl: documentUrl.href }
-      return { kind: 'published', platform, filename, shasum, ...unsigned, ...source }
+      return { kind: 'published', platform, shasum, document, ...unsigned, ...source }
     } catch (error) {
-      if (isMirrorError(error)) {
-        const isGone = error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404
-        return isGone ? { kind: 'absent', platform, upstreamUrl: redactUrl(url) } : { kind: 'failed', platform, error }
-      }
+      if (isMirrorError(error)) return failedClaim(platform, url, error)
       if (!waiting.aborted) throw error
+      if (this.#digests.isStalled(source)) {
+        const message = `the download of ${redactUrl(url)} has stalled; try again later`
+        return failedClaim(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)))
+      }
       const message = `${redactUrl(url)} has no zh: hash, and is still being downloaded to compute one; try again shortly`
       return { kind: 'failed', platform, error: new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)) }
     }
   }
 
+  /** Clients accept an archive that has any of its hashes. So several `zh:` say nothing certain, and an `h1:` can outvote one. */
+  async #statedDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
+    const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
+    if (only === undefined || others.length > 0) return undefined
+    if (hashes.some((hash) => hash !== only) && (await this.#digests.isInDoubt(source))) return undefined
+    return assertSha256(only.slice('zh:'.length))
+  }
+
   /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the stated hashes */
-  async #measure(url: URL, filename: string, stated: readonly PackageHash[], hops: readonly string[]): Promise<Sha256> {
-    const { digest, h1 } = await this.#digests.get(url, stated, hops)
+  async #measure(
+    source: WantedArchive & { filename: string },
+    stated: readonly PackageHash[],
+    hops: readonly string[],
+  ): Promise<Sha256> {
+    const { filename, archiveUrl: url } = source
+    const { digest, h1 } = await this.#digests.get(source, stated, hops)
     const actual = [...h1, `zh:${digest}`]
     if (stated.length === 0 || stated.some((hash) => actual.includes(hash))) return digest
     const fields = { filename, expected: stated.join(', '), actual: actual.join(', '), upstreamUrl: redactUrl(url) }
@@ -137,17 +151,19 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     return client.openArchive({ url, signal, hops, maxBytes, trusted: url.origin === baseUrl.origin })
   }
 
+  #urlOf({ hostname, namespace, type }: ProviderAddress, name: string): URL {
+    return new URL(`./${[hostname, namespace, type, name].join('/')}.json`, this.#parts.baseUrl)
+  }
+
   /** The object under `key` in `NAME.json`. `members` is undefined after a 404. */
   async #fetch(
-    { hostname, namespace, type }: ProviderAddress,
+    address: ProviderAddress,
     name: string,
     key: string,
     { signal, hops, memory }: UpstreamRequest,
   ): Promise<{ url: URL; members?: JsonObject }> {
-    const { client, baseUrl } = this.#parts
-    const url = new URL(`./${[hostname, namespace, type, name].join('/')}.json`, baseUrl)
-    const answer = await client.fetchDocument({
-      url,
+    const answer = await this.#parts.client.fetchDocument({
+      url: this.#urlOf(address, name),
       signal,
       hops,
       memory,
@@ -157,14 +173,20 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     if (answer.status === 404) return { url: answer.url }
     if (answer.status !== 200) throw statusError(answer, 'the network mirror returned status')
     const document = parseJsonAnswer(answer)
-    const members = isJsonObject(document) ? document[key] : undefined
+    const members = isJsonObject(document) ? goField(document, key) : undefined
     if (!isJsonObject(members)) throw invalid(answer.url, `it is not from a network mirror: it has no object "${key}"`)
     return { url: answer.url, members }
   }
 }
 
-/** Clients accept an archive that has any of its hashes, so several `zh:` say nothing certain. */
-function statedDigest(hashes: readonly PackageHash[]): Sha256 | undefined {
-  const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
-  return only === undefined || others.length > 0 ? undefined : assertSha256(only.slice('zh:'.length))
+/**
+ * A client needs only its own platform, so an archive that cannot be had is left out. That does not apply to a rate limit or
+ * to the mirror's own trouble, which say nothing about this archive.
+ */
+function failedClaim(platform: Platform, url: URL, error: MirrorError): PlatformClaim {
+  if (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404) {
+    return { kind: 'absent', platform, upstreamUrl: redactUrl(url) }
+  }
+  const isOfArchive = /^(?:UPSTREAM|CHECKSUM)_/.test(error.code) && !error.is('UPSTREAM_RATE_LIMITED')
+  return { kind: 'failed', platform, error, ...(isOfArchive && { isLeftOut: true }) }
 }
