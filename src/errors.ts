@@ -91,6 +91,8 @@ export interface ErrorFields {
   SIGNATURE_REQUIRED: { reason: string }
   /** Every listed key that could have made the signature is one that we cannot read. */
   KEY_UNREADABLE: { reason: string }
+  /** The key file of an in-house origin has expired, is revoked or cannot be read. */
+  ORIGIN_KEY_UNUSABLE: { host: string }
   /** The bytes are the published ones, but they are not signed, and unpacking them could do harm. */
   ARCHIVE_UNSAFE: { filename: string; reason: string; upstreamUrl?: string }
   /** The origin re-released a frozen version with other bytes. */

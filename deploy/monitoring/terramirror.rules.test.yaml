@@ -39,6 +39,7 @@ tests:
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="authority"}',
           values: "5300000x200",
         }
+      - { series: 'terramirror_origin_key_expiry_timestamp_seconds{instance="m", origin="a"}', values: "2700000x200" }
       - { series: 'terramirror_jobs_ended_total{instance="m", kind="warm", state="done"}', values: "0+1x200" }
       - { series: 'terramirror_jobs_ended_total{instance="m", kind="warm", state="failed"}', values: "1x200" }
       - { series: 'terramirror_admin_refused_tokens_total{instance="m", reason="wrong"}', values: "0+1x200" }
@@ -104,6 +105,7 @@ tests:
           series: 'terramirror_certificate_expiry_timestamp_seconds{instance="m", certificate="authority"}',
           values: "5100000x200",
         }
+      - { series: 'terramirror_origin_key_expiry_timestamp_seconds{instance="m", origin="a"}', values: "2500000x200" }
       - { series: 'terramirror_jobs_ended_total{instance="m", kind="warm", state="failed"}', values: "0x170 1x30" }
       - { series: 'terramirror_admin_refused_tokens_total{instance="m", reason="wrong"}', values: "0+10x200" }
       - { series: 'terramirror_audit_failures_total{instance="m"}', values: "0x170 1x30" }
@@ -124,6 +126,7 @@ tests:
           - { labels: '{alertname="TerramirrorDamagedBlobs"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="server"}', value: 1 }
           - { labels: '{alertname="TerramirrorCertificateExpires", certificate="authority"}', value: 1 }
+          - { labels: '{alertname="TerramirrorOriginKeyExpires", origin="a"}', value: 1 }
           - { labels: '{alertname="TerramirrorJobsFail", kind="warm"}', value: 1 }
           - { labels: '{alertname="TerramirrorTokensRefused"}', value: 1 }
           - { labels: '{alertname="TerramirrorAuditFails"}', value: 1 }

@@ -115,6 +115,15 @@ groups:
           description: "The {{ $labels.certificate }} certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}."
           runbook: docs/monitoring.md#terramirrorcertificateexpires
 
+      - alert: TerramirrorOriginKeyExpires
+        expr: terramirror_origin_key_expiry_timestamp_seconds - time() < 30 * 86400
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: The key of an in-house origin expires soon or is unusable
+          description: "Without a usable key, {{ $labels.instance }} cannot serve new provider versions of {{ $labels.origin }}."
+          runbook: docs/monitoring.md#terramirrororiginkeyexpires
+
       - alert: TerramirrorJobsFail
         expr: sum by (instance, kind) (increase(terramirror_jobs_ended_total{state="failed"}[1h])) > 0
         labels: { severity: warning }

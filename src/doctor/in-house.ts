@@ -21,16 +21,25 @@ export async function checkInHouseOrigin(
   const findings: Finding[] = []
   const report = ({ path, level, text, remedy }: FileProblem): void =>
     void findings.push((level === 'rejected' ? about.problem : about.warning)(`${path} ${text}`, remedy))
-  const parts = { config, report, workspaces: new DiskWorkspaces(tmpdir()), limits: moduleLimits(config) }
+  const parts = {
+    config,
+    report,
+    hasWorked: async () => true,
+    workspaces: new DiskWorkspaces(tmpdir()),
+    limits: moduleLimits(config),
+  }
   const root = config.origins[hostname]?.filesystem
   const counts = { provider: 0, module: 0 }
   try {
-    const { store, rules, survey } = await openOriginDirectory(hostname, parts)
+    const { store, rules, survey, originKeys } = await openOriginDirectory(hostname, parts)
+    const { warning, isUsable, expiresAt } = originKeys.describe() ?? {}
+    const remedy = `${expiresAt ? 'Extend it with gpg --quick-set-expire and export it again' : 'Replace the file'}, then send SIGHUP to the mirror.`
+    if (warning) findings.push((isUsable ? about.warning : about.problem)(warning, remedy))
     for (const item of await survey(signal)) {
       const checks =
         item.kind === 'provider'
           ? (await store.providers(item.address))
-              .filter(({ packages }) => packages.length > 0)
+              .filter(({ packages }) => packages.length > 0 && rules.keys?.length !== 0)
               .map((release) => () => checkProviderRelease(release, rules))
           : (await store.modules(item.address))
               .filter(({ isComplete }) => isComplete)
@@ -49,11 +58,13 @@ export async function checkInHouseOrigin(
     if (errno === undefined) throw error
     if (errno !== 'ENOENT') {
       return [
+        ...findings,
         about.problem(`${root} cannot be read (${errno})`, "Make it a directory that the mirror's user can read."),
       ]
     }
-    if (config.shared !== undefined) return [about.skipped(`${root} does not exist; only the bucket is used`)]
-    return [about.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')]
+    if (config.shared !== undefined)
+      return [...findings, about.skipped(`${root} does not exist; only the bucket is used`)]
+    return [...findings, about.warning(`${root} does not exist`, 'Create or mount it, or publish a first version.')]
   }
 }
 

@@ -19,7 +19,7 @@ import { loadOpenPgp } from '../verify/openpgp-config.ts'
 import { digestOf } from './directory.ts'
 import { type ModuleParts, openModuleArchive } from './module-trees.ts'
 import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
-import { createKey } from './signing.ts'
+import { CLOCK_SKEW_MS, createKey } from './signing.ts'
 
 /** Purges and eviction never touch this prefix. */
 const PREFIX = 'published'
@@ -27,6 +27,8 @@ const PREFIX = 'published'
 const Published = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
 const PublishedModule = Published.extend({ digest: sha256 })
 const PublishedProvider = Published.extend({
+  /** When it was really published. Replicas of every release sign as of `publishedAt`, which is therefore backdated. */
+  acceptedAt: z.number().optional(),
   protocols: z.array(z.string()),
   packages: z.array(z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: sha256 })),
   /** Base64, like `signature`. */
@@ -53,6 +55,8 @@ export class BucketStore implements ReleaseStore {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
     return (await this.#list(providerKey(address), PublishedProvider)).map((record) => ({
       ...record,
+      publishedAt: record.acceptedAt ?? record.publishedAt,
+      signedAt: record.publishedAt,
       sums: decode(record.sums),
       signature: decode(record.signature),
       packages: record.packages.map(({ platform, digest, ...file }) => ({
@@ -82,7 +86,9 @@ export class BucketStore implements ReleaseStore {
       packages.push({ platform: formatPlatform(platform), filename, size, digest })
     }
     const proof = { sums: sums?.toString('base64'), signature: signature?.toString('base64') }
-    return await this.#create(providerKey(address), version, { protocols, packages, ...proof })
+    const acceptedAt = Math.floor(this.#store.bucket.now())
+    const times = { acceptedAt, publishedAt: acceptedAt - CLOCK_SKEW_MS }
+    return await this.#create(providerKey(address), version, { protocols, packages, ...proof, ...times })
   }
 
   async addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {

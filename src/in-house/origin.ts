@@ -2,7 +2,6 @@ import { mkdir } from 'node:fs/promises'
 import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../admin/schema/publish.ts'
 import type { Config } from '../config/schema.ts'
-import { formatKeyPath } from '../config/schema-path.ts'
 import type { Log } from '../log.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { unlessMissing, withStorageErrors } from '../store/disk/storage-error.ts'
@@ -11,9 +10,10 @@ import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { Directory } from './directory.ts'
 import { DirectoryStore } from './directory-store.ts'
 import type { ModuleParts } from './module-trees.ts'
+import { type OriginKeys, readOriginKeys } from './origin-keys.ts'
 import { publish, type Upload } from './publisher.ts'
 import { type FileProblem, formatProblem, type ReleaseStore, type ReportProblem } from './releases.ts'
-import { readPublisherKeys, readSigningKeyFile } from './signing.ts'
+import { CLOCK_SKEW_MS } from './signing.ts'
 import { surveyDirectory } from './survey.ts'
 import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
 
@@ -27,6 +27,8 @@ export interface InHouseParts extends ModuleParts {
   readonly bucket: ReleaseStore | undefined
   /** The key for origins that configure none. */
   readonly ownKey: () => Promise<PrivateKey>
+  /** As in `readOriginKeys`. */
+  readonly hasWorked: (keyFile: string) => Promise<boolean>
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -37,7 +39,8 @@ export interface InHouseOrigin {
   readonly modules: ModuleUpstream
   /** The origins that serve a module that is published to this one. */
   readonly moduleHosts: readonly Hostname[]
-  /** @throws MirrorError as `publish` */
+  readonly keys: Pick<OriginKeys, 'describe'>
+  /** @throws MirrorError as `publish`; `ORIGIN_KEY_UNUSABLE` */
   publish(upload: Upload): Promise<PublishResult>
   /** Opens the signing key, and logs what is wrong in the directory. Never rejects. */
   start(): Promise<void>
@@ -46,21 +49,25 @@ export interface InHouseOrigin {
 /** Reads the keys of an origin, and opens its directory for reading. @throws MirrorError `CONFIGURATION` */
 export async function openOriginDirectory(
   hostname: Hostname,
-  { config: { origins, archives }, report, ...parts }: ModuleParts & { config: Config; report: ReportProblem },
+  {
+    config: { origins, archives },
+    report,
+    hasWorked,
+    ...parts
+  }: ModuleParts & Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem },
 ) {
   const settings = origins[hostname]
   if (settings?.filesystem === undefined) throw new Error(`${hostname} has no directory`)
-  const { filesystem, keys: keysFile, signingKeyFile, verification } = settings
-  const keyOf = (name: string): string => formatKeyPath(['origins', hostname, name])
-  const keys = keysFile === undefined ? undefined : await readPublisherKeys(keysFile, keyOf('keys'))
+  const { filesystem, verification } = settings
+  const originKeys = await readOriginKeys(hostname, settings, hasWorked)
+  const keys = originKeys.publishers
   const directory = new Directory(filesystem, report)
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   return {
     root: filesystem,
     hosts,
     rules: { keys, expiredKeys: verification.expiredKeys },
-    signingKey:
-      signingKeyFile === undefined ? undefined : await readSigningKeyFile(signingKeyFile, keyOf('signingKeyFile')),
+    originKeys,
     store: new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree: archives.minFree }),
     survey: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
   }
@@ -70,9 +77,9 @@ export async function openOriginDirectory(
 export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts): Promise<InHouseOrigin> {
   const { bucket, ownKey, limits, shutdown, log } = parts
   const directory = await openOriginDirectory(hostname, { ...parts, report: logOnce(hostname, log) })
-  const { root, rules } = directory
+  const { root, rules, originKeys } = directory
   const store = bucket === undefined ? directory.store : combine(bucket, directory.store)
-  const signingKey = async (): Promise<PrivateKey> => directory.signingKey ?? (await ownKey())
+  const signingKey = async (): Promise<PrivateKey> => originKeys.signingKey ?? (await ownKey())
   const warn = (what: string) => (err: unknown) => {
     if (!shutdown.aborted) log.warn({ origin: hostname, err }, `could not ${what} of an in-house origin`)
   }
@@ -96,6 +103,9 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     source: store,
     keys: rules.keys,
     signingKey,
+    assertKeysUsable: originKeys.assertUsable,
+    // Replicas of every release must sign alike, so in a fleet only the bucket's record backdates a signature.
+    backdateMs: bucket === undefined ? CLOCK_SKEW_MS : 0,
     maxArchiveBytes: limits.downloadBytes,
     onNotFound: () => void survey().catch(warn('read the directory')),
   }
@@ -103,7 +113,13 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     providers: createProviderUpstream(upstreamParts),
     modules: createModuleUpstream(upstreamParts),
     moduleHosts: bucket === undefined ? directory.hosts : [hostname],
+    keys: originKeys,
     async publish(upload) {
+      if (upload.item.kind === 'provider') {
+        // Otherwise a version would be published that no client can install.
+        originKeys.assertUsable(Date.now())
+        if (rules.keys === undefined) await signingKey()
+      }
       if (bucket === undefined) await withStorageErrors('create', root, () => mkdir(root, { recursive: true }))
       return await publish(upload, { ...parts, ...rules, store })
     },
@@ -112,8 +128,10 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
         const keyId = (await signingKey()).getKeyID().toHex().toUpperCase()
         log.info({ origin: hostname, keyId }, 'the mirror signs the providers of this origin')
       }
+      const { warning, isUsable = true } = originKeys.describe() ?? {}
+      if (warning) log.warn({ origin: hostname, problem: warning }, 'the key of an in-house origin needs attention')
       await Promise.all([
-        rules.keys ?? logKey().catch(warn('open the signing key')),
+        isUsable && (rules.keys ?? logKey().catch(warn('open the signing key'))),
         survey().catch(warn('read the directory')),
       ])
     },

@@ -22,6 +22,8 @@ export interface ProviderRelease {
   readonly version: Version
   /** Milliseconds since 1970. */
   readonly publishedAt: number
+  /** The time in the mirror's signature, if the store has fixed it for all replicas. */
+  readonly signedAt?: number
   readonly protocols: readonly string[]
   /** Empty if the version has files, but none that can be served. */
   readonly packages: readonly ProviderPackage[]

@@ -6,11 +6,14 @@ import type { SignedChecksums, SigningKey } from '../protocol/release-claim.ts'
 import { errnoOf } from '../store/disk/storage-error.ts'
 import { AtomicFolder } from '../tls/atomic-folder.ts'
 import { loadOpenPgp } from '../verify/openpgp-config.ts'
+import { expiryOf } from '../verify/signature.ts'
 import { readSigningKeys } from '../verify/signing-keys.ts'
 
 const KEY_FILE = 'signing-key.asc'
 /** A new key is backdated, because clients whose clock is behind would reject it. */
 const BACKDATE_MS = 86_400_000
+/** How far the signature of a release is backdated, for the same reason. */
+export const CLOCK_SKEW_MS = 3_600_000
 
 /** Reads the publishers' public keys. `key` names the setting. @throws MirrorError `CONFIGURATION` */
 export async function readPublisherKeys(file: string, key: string): Promise<SigningKey[]> {
@@ -21,19 +24,44 @@ export async function readPublisherKeys(file: string, key: string): Promise<Sign
   throw new MirrorError('CONFIGURATION', message, { key })
 }
 
-/** Reads a private key that can sign now. `key` names the setting. @throws MirrorError `CONFIGURATION` */
+/**
+ * Reads a private key that can sign, or could until it expired or was revoked. `key` names the setting.
+ * @throws MirrorError `CONFIGURATION`
+ */
 export async function readSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
   const armoredKey = await readKeyFile(file, key)
   const { openpgp } = await loadOpenPgp()
   try {
     const privateKey = await openpgp.readPrivateKey({ armoredKey })
-    await sign(Buffer.from('test'), privateKey, Date.now())
+    if ((await signsUntil(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
     return privateKey
   } catch (error) {
     const advice = 'export a key without a passphrase with gpg --armor --export-secret-keys'
     const message = `${key}: ${file} cannot sign (${error instanceof Error ? error.message : error}); ${advice}`
     throw new MirrorError('CONFIGURATION', message, { key }, error)
   }
+}
+
+/**
+ * When the last part of a key that can sign expires, in milliseconds since 1970. Infinity for never, and 0 if it is revoked.
+ * @throws Error if the key was never able to sign
+ */
+export async function signsUntil(key: PrivateKey): Promise<number> {
+  const ends: number[] = []
+  let failure: unknown
+  for (const part of key.getKeys()) {
+    try {
+      // Without a date, expiry is not checked, and every revocation counts.
+      const { keyPacket } = await key.getSigningKey(part.getKeyID(), null)
+      // An offline primary key is exported without its secret.
+      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await expiryOf(key, part))
+    } catch (error) {
+      if (part.revocationSignatures.length > 0) ends.push(0)
+      failure = error
+    }
+  }
+  if (ends.length === 0) throw failure
+  return Math.max(...ends)
 }
 
 /** The mirror's own key in `stateDir`. It is created if it is missing. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
@@ -59,7 +87,7 @@ export async function createKey(): Promise<PrivateKey> {
 }
 
 /**
- * Writes a SHA256SUMS from digests by file name, and signs it as of `atMs`, if the key was valid then. Equal input gives equal
+ * Writes a SHA256SUMS from digests by file name, and signs it as close to `atMs` as the key allows. Equal input gives equal
  * bytes, so that restarts and other replicas do not change a release.
  */
 export async function signChecksums(
@@ -83,9 +111,18 @@ async function sign(data: Uint8Array, key: PrivateKey, atMs: number): Promise<Ui
       date: new Date(ms),
       config: { nonDeterministicSignaturesViaNotation: false },
     })
-  const validFrom = (await key.getSigningKey()).getCreationTime().getTime()
+  const latest = Math.min(Date.now(), (await signsUntil(key)) - 1_000)
+  const part = await key.getSigningKey(undefined, new Date(latest))
+  const from = (ms: number): number => Math.min(latest, Math.max(atMs, ms))
   // A renewed key is valid only from its renewal on.
-  return await signAt(Math.min(Date.now(), Math.max(atMs, validFrom))).catch(() => signAt(Date.now()))
+  const selfSignatures = [
+    key.users.map((user) => user.selfCertifications),
+    key.subkeys.map((each) => each.bindingSignatures),
+  ]
+  const renewedAt = Math.max(...selfSignatures.flat(2).map(({ created }) => Number(created)))
+  return await signAt(from(part.getCreationTime().getTime()))
+    .catch(() => signAt(from(renewedAt)))
+    .catch(() => signAt(latest))
 }
 
 /** The public part of a key, as the provider registry protocol lists it. */

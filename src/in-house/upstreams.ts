@@ -27,6 +27,10 @@ export interface UpstreamParts {
   /** The publishers' keys; undefined if the mirror signs. */
   readonly keys: readonly SigningKey[] | undefined
   readonly signingKey: () => Promise<PrivateKey>
+  /** As `OriginKeys.assertUsable`. */
+  readonly assertKeysUsable: (publishedAt: number) => void
+  /** How long before its publication a release without `signedAt` is signed. */
+  readonly backdateMs: number
   readonly maxArchiveBytes: number
   /** Called when a client requests an address that has no release. */
   readonly onNotFound: () => void
@@ -135,12 +139,14 @@ async function claimRelease(
 }
 
 /** The publisher's files, or else the mirror's. These are regenerated, because clients read only the plainest form. */
-async function signedChecksums(release: ProviderRelease, { keys, signingKey }: UpstreamParts) {
-  const { version, publishedAt, packages, sums: given, signature } = release
+async function signedChecksums(release: ProviderRelease, parts: UpstreamParts) {
+  const { keys, signingKey, backdateMs } = parts
+  const { version, publishedAt, signedAt = publishedAt - backdateMs, packages, sums: given, signature } = release
+  parts.assertKeysUsable(publishedAt)
   if (keys !== undefined && given !== undefined) return { keys, sums: given, signature }
   const digests = given === undefined ? new Map<string, string>() : digestsOfVersion(given, version)
   for (const { filename, digest } of packages) digests.set(filename, await digest())
-  return await signChecksums(digests, await signingKey(), publishedAt)
+  return await signChecksums(digests, await signingKey(), signedAt)
 }
 
 async function* piecesOf({ read }: ProviderPackage, hostname: Hostname): AsyncGenerator<ArchivePiece> {

@@ -17,6 +17,7 @@ export class UpstreamMetrics implements UpstreamObserver {
   readonly #failing: Gauge<'origin'>
   readonly #lastAnswer: Gauge<'origin'>
   readonly #lastError: Gauge<'origin'>
+  readonly #keyExpiry: Gauge<'origin'>
   #origins: readonly string[]
   readonly #hosts = new Set<string>()
 
@@ -24,6 +25,12 @@ export class UpstreamMetrics implements UpstreamObserver {
   constructor(registry: Registry, origins: Iterable<string>) {
     const registers = [registry]
     this.#origins = [...origins]
+    this.#keyExpiry = new Gauge({
+      name: 'terramirror_origin_key_expiry_timestamp_seconds',
+      help: "When the signing key of an in-house origin expires, in seconds since 1970. 0 if the origin's key file is revoked or unreadable. Missing if the key never expires.",
+      labelNames: ['origin'],
+      registers,
+    })
     this.#requests = new Counter({
       name: 'terramirror_upstream_requests_total',
       help: 'Requests sent to origins, by host and HTTP status ("error" if there was no response). Git requests are not counted.',
@@ -106,7 +113,10 @@ export class UpstreamMetrics implements UpstreamObserver {
 
   /** Sets the current health of each configured origin. */
   showOrigins(states: readonly OriginState[]): void {
-    for (const { host: origin, health, lastAnswerAt, lastError } of states) {
+    this.#keyExpiry.reset()
+    for (const { host: origin, health, lastAnswerAt, lastError, key } of states) {
+      if (key?.expiresAt) this.#keyExpiry.set({ origin }, Date.parse(key.expiresAt) / 1_000)
+      else if (key?.isUsable === false) this.#keyExpiry.set({ origin }, 0)
       this.#failing.set({ origin }, health === 'failing' || health === 'backingOff' ? 1 : 0)
       if (lastAnswerAt !== null) this.#lastAnswer.set({ origin }, Date.parse(lastAnswerAt) / 1_000)
       if (lastError !== null) this.#lastError.set({ origin }, Date.parse(lastError.at) / 1_000)

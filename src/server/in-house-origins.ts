@@ -1,3 +1,4 @@
+import { hash } from 'node:crypto'
 import type { PrivateKey } from 'openpgp'
 import type { Config } from '../config/schema.ts'
 import type { InHouseOrigin } from '../in-house/origin.ts'
@@ -5,6 +6,7 @@ import type { Log } from '../log.ts'
 import type { SignerFor } from '../mirror/upstreams.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
@@ -14,6 +16,8 @@ import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
 export interface InHouseOriginsParts {
   /** A reload replaces its sections. */
   readonly config: Config
+  /** In `stateDir`. They remember which key files have worked. */
+  readonly records: RecordStore
   readonly workspaces: Workspaces
   /** Undefined without other replicas. */
   readonly sharedStore: SharedStore | undefined
@@ -64,7 +68,7 @@ export class InHouseOrigins {
           providers: watchProviders(providers, watch),
           modules: watchModules(modules, watch),
         })
-        this.#starting = this.#starting.then(() => origin.start())
+        this.#starting = this.#starting.then(() => Promise.all([origin.start(), this.#rememberKeyFile(host, config)]))
       }
       this.#origins = opened
       if (Object.values(config.origins).some(({ networkMirror }) => networkMirror !== undefined)) {
@@ -80,10 +84,21 @@ export class InHouseOrigins {
   }
 
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
-    const { sharedStore, ...shared } = this.#parts
-    const parts = { ...shared, config, limits: moduleLimits(config), ownKey: () => this.#openOwnKey() }
+    const { sharedStore, records, ...shared } = this.#parts
+    const hasWorked = async (file: string) => (await records.get(recordOf(file))) !== undefined
+    const parts = { ...shared, config, hasWorked, limits: moduleLimits(config), ownKey: () => this.#openOwnKey() }
     const bucket = sharedStore && new (await import('../in-house/bucket-store.ts')).BucketStore(sharedStore, parts)
     return await (await import('../in-house/origin.ts')).openInHouseOrigin(hostname, { ...parts, bucket })
+  }
+
+  /** Never rejects. */
+  async #rememberKeyFile(host: Hostname, { origins }: Config): Promise<void> {
+    const { records, log } = this.#parts
+    const file = origins[host]?.keys ?? origins[host]?.signingKeyFile
+    if (file === undefined) return
+    await records.put(recordOf(file), { file }).catch((err: unknown) => {
+      log.warn({ origin: host, err }, 'could not record that a key file works')
+    })
   }
 
   /** After a failure, such as a full disk, the next call tries again. */
@@ -99,4 +114,8 @@ export class InHouseOrigins {
     })
     return this.#ownKey
   }
+}
+
+function recordOf(keyFile: string): RecordKey {
+  return ['key-files', hash('sha256', keyFile)]
 }

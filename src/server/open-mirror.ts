@@ -68,12 +68,21 @@ export async function openMirror(parts: ServerParts): Promise<OpenMirror> {
       ).openSharedStore(config.shared, { config, storage, metrics, shutdown, log })),
   )
   const keyOf = (hostname: string): string | undefined => findOriginKey(originKeys, hostname)
-  const origins = new OriginStates({ origins: config.origins, keyOf, now })
+  const keyStateOf = (hostname: string) => inHouse.find(hostname)?.keys.describe()
+  const origins: OriginStates = new OriginStates({ origins: config.origins, keyOf, keyStateOf, now })
   const upstreams =
     config.mode === 'sealed'
       ? undefined
       : opened.use(await openUpstreams(parts, { storage, metrics, origins, instanceId }))
-  const inHouse = new InHouseOrigins({ config, workspaces, sharedStore, states: origins, shutdown, log })
+  const inHouse: InHouseOrigins = new InHouseOrigins({
+    config,
+    records: state.records,
+    workspaces,
+    sharedStore,
+    states: origins,
+    shutdown,
+    log,
+  })
   const sources = createSources(upstreams, { hasBucket: sharedStore !== undefined, inHouse })
   const stored = { folder, state, blobs, checked, space, workspaces, pins, sharedStore }
   const shared = { ...stored, config, upstreams, sources, origins, metrics, shutdown, now, log }

@@ -9,6 +9,16 @@ export interface OriginWatch {
   failed(error: unknown): void
 }
 
+/** The state of an in-house origin's `keys` or `signingKeyFile`. */
+export interface KeyState {
+  /** False if new versions of providers cannot be served. */
+  readonly isUsable: boolean
+  /** Null if the key never expires, is revoked or cannot be read, and for `keys`. */
+  readonly expiresAt: string | null
+  /** Set if the key is unusable or expires soon. */
+  readonly warning: string | null
+}
+
 /** The health of one configured origin, as the admin API shows it. Times are RFC 3339 texts. */
 export interface OriginState {
   /** As configured; may be a pattern. */
@@ -23,6 +33,7 @@ export interface OriginState {
   /** What failed last is not requested again before this time. */
   readonly retryAt: string | null
   readonly signatures: 'required' | 'whenListed'
+  readonly key?: KeyState | undefined
   /** Number of cached provider archives and module versions of this origin. */
   readonly packages: number
   readonly modules: number
@@ -39,6 +50,7 @@ export interface OriginStatesParts {
   readonly origins: Readonly<Record<string, { readonly verification: Pick<OriginState, 'signatures'> }>>
   /** The configured origin of a host; undefined if it has none. */
   readonly keyOf: (hostname: string) => string | undefined
+  readonly keyStateOf?: (hostname: string) => KeyState | undefined
   /** Milliseconds since 1970. */
   readonly now: () => number
 }
@@ -81,6 +93,7 @@ export class OriginStates {
       host,
       ...(this.#records.get(host) ?? new OriginRecord(this.#parts.now)).read(),
       signatures: verification.signatures,
+      key: this.#parts.keyStateOf?.(host),
       packages: counts.get(`provider ${host}`) ?? 0,
       modules: counts.get(`module ${host}`) ?? 0,
     }))

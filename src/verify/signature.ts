@@ -144,7 +144,7 @@ async function assertMadeBy(data: Uint8Array, packet: SignaturePacket, key: Key)
 }
 
 /** When the primary key or the sub-key ends, whichever is first, in milliseconds; may be Infinity. */
-async function expiryOf(key: Key, issuer: Key | Subkey): Promise<number> {
+export async function expiryOf(key: Key, issuer: Key | Subkey): Promise<number> {
   const { openpgp, config } = await loadOpenPgp()
   const ends = [await key.getExpirationTime(undefined, config)]
   // @ts-expect-error The declaration leaves out the null that means "no date".

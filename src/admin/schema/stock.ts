@@ -142,6 +142,8 @@ export const OriginState = z.object({
   lastError: z.object({ at: time, error: z.string(), code: z.string() }).nullable(),
   retryAt: time.nullable(),
   signatures: z.enum(['required', 'whenListed']),
+  /** Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires soon. */
+  key: z.object({ isUsable: z.boolean(), expiresAt: time.nullable(), warning: z.string().nullable() }).optional(),
   ...perCollection(z.int()),
 })
 export type OriginState = z.infer<typeof OriginState>

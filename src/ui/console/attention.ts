@@ -36,6 +36,14 @@ export async function findConcerns(
       link: { label: 'See origins', href: '#origins' },
     })
   }
+  for (const { host, key } of origins) {
+    if (!key?.warning) continue
+    concerns.push({
+      severity: key.isUsable ? 'warn' : 'bad',
+      title: key.isUsable ? `The signing key of ${host} expires soon` : `${host} cannot serve new provider versions`,
+      text: `${key.warning}. Renew or replace the key, then send SIGHUP to the mirror.`,
+    })
+  }
   const recent = rejections.filter(({ lastAt }) => visit.now - lastAt < RECENT_MS)
   const storage = recent.findLast(({ code }) => /^(?:STORAGE|BUCKET)_/.test(code))
   if (storage !== undefined)
