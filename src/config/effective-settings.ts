@@ -1,5 +1,4 @@
 import { z } from 'zod'
-import { formatAgeRule } from '../policy/policy.ts'
 import { describeConfig } from './describe.ts'
 import { type Config, createSections } from './schema.ts'
 import { findSchema } from './schema-path.ts'
@@ -28,7 +27,10 @@ function toSetting(value: unknown, schema: z.core.$ZodType | undefined): unknown
     )
   }
   if (!kind.startsWith('pattern:')) return value.map((item) => toSetting(item, findSchema(schema, [0])))
-  if (kind === 'pattern: time') return Object.fromEntries(value.map((rule) => [formatAgeRule(rule), toTime(rule.age)]))
+  if (kind === 'pattern: time')
+    return Object.fromEntries(
+      value.map(({ pattern, version = '', age }) => [`${pattern} ${version}`.trim(), toTime(age)]),
+    )
   return Object.fromEntries(value.map(({ pattern, keys, constraint }) => [pattern, keys ?? constraint]))
 }
 

@@ -115,11 +115,6 @@ export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: str
   return Math.max(usual, ...matching.filter((rule) => rule.version !== undefined).map(({ age }) => age))
 }
 
-/** The key of a rule in `minimumAgeFor`. */
-export function formatAgeRule({ pattern, version }: AgeRule): string {
-  return version === undefined ? pattern : `${pattern} ${version}`
-}
-
 function countWildcards({ pattern }: AgeRule): number {
   return pattern.split('*').length - 1
 }

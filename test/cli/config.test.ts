@@ -31,7 +31,7 @@ describe('terramirror config', () => {
         identities: [{ name: staff, issuer: "https://sso.example", audience: mirror }]
         login: { identity: staff, clientId: mirror }
       policy: { versions: { hashicorp/aws: ">= 5.0, != 5.90.0" }, signers: { "hashicorp/*": [34365D9472D7468F] } }
-      policies: { team: { providers: { include: [hashicorp/*] }, minimumAge: 36h } }`
+      policies: { team: { providers: { include: [hashicorp/*] }, minimumAge: 36h, minimumAgeFor: { "hashicorp/aws 5.90.1": 0s, "acme/*": 1d } } }`
     await writeFile(file, yaml)
     const load = () => loadConfig({ file, set: [], cwd: folder.path, env: {} })
     const before = await load()

@@ -1,6 +1,6 @@
 import { formatTime } from '../../config/units.ts'
 import { findOriginKey } from '../../policy/origin-key.ts'
-import { formatAgeRule, formatObjection, judgeAddress, type Policy, type Selection } from '../../policy/policy.ts'
+import { formatObjection, judgeAddress, type Policy, type Selection } from '../../policy/policy.ts'
 import { showsOrigin } from '../../policy/visible-origin.ts'
 import { parseProviderAddressText } from '../../protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../protocol/version-constraint.ts'
@@ -77,7 +77,8 @@ function describeVersionRules({ versions, minimumAge, minimumAgeFor, preReleases
     ...signers.map(({ pattern, keys }) => `${pattern} only if signed by ${keys.join(' or ')}`),
     ...(minimumAge > 0 ? [`no version younger than ${formatTime(minimumAge)}`] : []),
     ...minimumAgeFor.map(
-      (rule) => `${formatAgeRule(rule)} ${rule.age > 0 ? `after ${formatTime(rule.age)}` : 'at any age'}`,
+      ({ pattern, version, age }) =>
+        `${pattern}${version ? ` ${version}` : ''} ${age > 0 ? `after ${formatTime(age)}` : 'at any age'}`,
     ),
     ...(preReleases ? [] : ['no pre-releases']),
   ]
