@@ -21,6 +21,7 @@ import { createRepositoryRoutes } from './repository-routes.ts'
 import { limitBodies, limitTransfers } from './request-limits.ts'
 import { createStockRoutes } from './stock-routes.ts'
 import { createTransferRoutes } from './transfer-routes.ts'
+import { createUnpublishRoutes } from './unpublish-routes.ts'
 import { createUsageRoutes } from './usage-routes.ts'
 
 const PUBLISH = `${ADMIN_BASE}/publish`
@@ -54,6 +55,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
     createChangeRoutes(parts),
     createTransferRoutes(parts),
     createPublishRoutes(parts),
+    createUnpublishRoutes(parts),
   ]) {
     app.route(ADMIN_BASE, routes)
   }

@@ -4,14 +4,14 @@ import type { Rows } from '../operations/kinds/kind.ts'
 import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
 import type { FleetPage, StockQuery } from '../operations/stock.ts'
 import type { ExportSelection, PreparedExport } from '../operations/transfer/export.ts'
-import type { ItemKind, ItemScope } from '../protocol/item-address.ts'
+import type { ItemKind, ItemScope, ItemVersion } from '../protocol/item-address.ts'
 import type { RepositoryAddress } from '../protocol/repository-address.ts'
 import type { PinRequest, PinSet, PurgeResult, RefreshRequest, RefreshResult, VerifyRequest } from './schema/changes.ts'
 import type { Fixed } from './schema/common.ts'
 import type { Explanation } from './schema/explain.ts'
 import type { Job, JobEvent, JobItem, JobOutcome } from './schema/jobs.ts'
 import type { HiddenItem } from './schema/policy.ts'
-import type { PublishResult } from './schema/publish.ts'
+import type { PublishResult, UnpublishPreview, UnpublishResult } from './schema/publish.ts'
 import type {
   CachedModule,
   CachedPackage,
@@ -19,6 +19,7 @@ import type {
   FleetStatistics,
   OriginState,
   Statistics,
+  UncachedItem,
 } from './schema/stock.ts'
 import type { ImportedItem } from './schema/transfer.ts'
 import type { WarmPlan, WarmRequest } from './schema/warm.ts'
@@ -69,6 +70,11 @@ export interface Operations {
     listPackages(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedPackage>>>
     listModules(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedModule>>>
   }
+  /** Adds what in-house origins have beyond the cache to a page of `stock` or `fleet`. */
+  readonly withPublished: <Row extends { readonly item: string }>(
+    page: ListPage<Row>,
+    query: StockQuery & { readonly kind: ItemKind },
+  ) => Promise<ListPage<Row | UncachedItem> & { readonly warnings: readonly string[] }>
   readonly repositories: {
     list(query: RepositoryQuery): Promise<ListPage<Fixed<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
@@ -115,6 +121,11 @@ export interface Operations {
     body: AsyncIterable<Uint8Array>,
     options: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
   ) => Promise<PublishResult>
+  /** Both methods throw MirrorError `ITEM_NOT_FOUND`, and `REQUEST_INVALID` if the origin is not in-house. */
+  readonly unpublish: {
+    preview(item: ItemVersion): Promise<UnpublishPreview>
+    run(item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult>
+  }
   /** Asks no origin. */
   readonly explain: {
     explain(address: string, version: string | undefined, policy?: string): Promise<Fixed<Explanation>>

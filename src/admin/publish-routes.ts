@@ -6,6 +6,7 @@ import { assertItemVersion, formatItemAddress, parseFullAddress } from '../proto
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { operatorOf } from './operators.ts'
+import { atMinimumRate } from './request-limits.ts'
 import { answer, createRoute, createRoutes, failure } from './route.ts'
 import { PublishQuery, PublishResult } from './schema/publish.ts'
 import { bodyOf } from './transfer-routes.ts'
@@ -45,7 +46,8 @@ export function createPublishRoutes(parts: Pick<Operations, 'publish'>): OpenAPI
     authorize(address)
     const { signal } = context.req.raw
     const force = query.force === 'true'
-    const result = await parts.publish({ ...item, version }, bodyOf(incoming), { signal, authorize, force })
+    const body = atMinimumRate(bodyOf(incoming))
+    const result = await parts.publish({ ...item, version }, body, { signal, authorize, force })
     context.var.change.target = `${address} ${result.version}`
     return context.json(result, 200)
   })

@@ -2,6 +2,7 @@ import { addAbortSignal } from 'node:stream'
 import { text as readText } from 'node:stream/consumers'
 import type { MiddlewareHandler } from 'hono'
 import { Budget } from '../concurrency/budget.ts'
+import { settledWithin } from '../concurrency/deadline.ts'
 import { measureJson } from '../protocol/json-size.ts'
 import type { AdminEnv } from './admin-env.ts'
 import { requestInvalid } from './request-problems.ts'
@@ -19,6 +20,9 @@ const BODY_WAIT_MS = 30_000
 const RECEIVE_MS = 300_000
 /** Commands wait five minutes for a transfer to move. */
 const TRANSFER_WAIT_MS = 240_000
+/** An upload may fall this far behind `MIN_BYTES_PER_SECOND`. */
+const MAX_LAG_MS = 20_000
+const MIN_BYTES_PER_SECOND = 10_000
 
 /**
  * Reads the JSON body of a request once it fits into the total, and holds its share until the handler returns. Rejects a body
@@ -56,5 +60,32 @@ export function limitTransfers(name: string, total: number): MiddlewareHandler<A
       if (outgoing.destroyed) share[Symbol.dispose]()
       else outgoing.once('close', () => share[Symbol.dispose]())
     }
+  }
+}
+
+/**
+ * Passes on a body as long as it arrives at a minimum rate, so that a stalled client cannot keep its turn from the others. Only
+ * the time spent waiting for the client counts. @throws MirrorError `REQUEST_INVALID`
+ */
+export async function* atMinimumRate(body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let creditMs = MAX_LAG_MS
+  try {
+    for (;;) {
+      const [next, startedAt] = [body.next(), performance.now()]
+      if (!(await settledWithin(next, creditMs))) {
+        const rate = `${MIN_BYTES_PER_SECOND / 1_000} kB/s`
+        throw requestInvalid([
+          `body: the upload stalled, or was slower than ${rate}; check the connection and try again`,
+        ])
+      }
+      const { done, value } = await next
+      if (done) return
+      const earnedMs = (1_000 * value.length) / MIN_BYTES_PER_SECOND
+      creditMs = Math.min(MAX_LAG_MS, creditMs - (performance.now() - startedAt) + earnedMs)
+      yield value
+    }
+  } finally {
+    // Not awaited: after a stall, it waits until the connection closes.
+    body.return?.().catch(() => undefined)
   }
 }

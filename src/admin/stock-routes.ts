@@ -1,16 +1,15 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { z } from 'zod'
+import type { ListPage } from '../cache/list-page.ts'
 import type { StockQuery } from '../operations/stock.ts'
 import type { ItemKind } from '../protocol/item-address.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { fleetPageOf, pageOf, pageRequest } from './paging.ts'
+import { pageOf, pageRequest } from './paging.ts'
 import { answer, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
 import { ExplainQuery, Explanation } from './schema/explain.ts'
 import { type HiddenItem, HiddenPage, PolicyQuery } from './schema/policy.ts'
 import {
-  type CachedModule,
-  type CachedPackage,
   ModulePage,
   ModuleQuery,
   OriginList,
@@ -85,30 +84,36 @@ const hidden = createRoute({
   responses: { 200: answer(HiddenPage, 'A page of items.'), default: failure },
 })
 
-type Parts = Pick<Operations, 'replica' | 'fleet' | 'stock' | 'statistics' | 'origins' | 'explain' | 'policy'>
+type ListQuery = z.output<typeof PackageQuery | typeof ModuleQuery>
+type Parts = Pick<
+  Operations,
+  'replica' | 'fleet' | 'stock' | 'withPublished' | 'statistics' | 'origins' | 'explain' | 'policy'
+>
 
 /** What is cached, and why: `/packages`, `/modules`, `/stats`, `/origins`, `/explain`, `/policy`. */
 export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   const scope = parts.replica === undefined ? {} : { replica: parts.replica }
   const fleetFor = (query: z.output<typeof StatisticsQuery>) => (query.scope === 'fleet' ? parts.fleet : undefined)
+  const list = async (kind: ItemKind, query: ListQuery, signal: AbortSignal) => {
+    const selection = queryOf(query)
+    const shared = await fleetFor(query)?.list(kind, selection, signal)
+    const cached: ListPage<{ item: string }> =
+      shared ?? (await parts.stock[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
+    const all = query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind }) : undefined
+    return {
+      ...pageOf(all ?? cached),
+      ...(shared === undefined ? scope : { indexedAt: shared.indexedAt }),
+      ...(all?.warnings.length && { warnings: all.warnings }),
+    }
+  }
   routes.openapi(lists.provider, async (context) => {
-    const [query, { signal }] = [context.req.valid('query'), context.req.raw]
-    const shared = await fleetFor(query)?.list('provider', queryOf(query), signal)
-    if (shared !== undefined) return context.json(fleetPageOf(shared), 200)
-    return context.json(
-      { ...pageOf<CachedPackage>(await parts.stock.listPackages(queryOf(query), signal)), ...scope },
-      200,
-    )
+    const page = await list('provider', context.req.valid('query'), context.req.raw.signal)
+    return context.json(page as z.infer<typeof PackagePage>, 200)
   })
   routes.openapi(lists.module, async (context) => {
-    const [query, { signal }] = [context.req.valid('query'), context.req.raw]
-    const shared = await fleetFor(query)?.list('module', queryOf(query), signal)
-    if (shared !== undefined) return context.json(fleetPageOf(shared), 200)
-    return context.json(
-      { ...pageOf<CachedModule>(await parts.stock.listModules(queryOf(query), signal)), ...scope },
-      200,
-    )
+    const page = await list('module', context.req.valid('query'), context.req.raw.signal)
+    return context.json(page as z.infer<typeof ModulePage>, 200)
   })
   routes.openapi(statistics, async (context) => {
     const fleet = await fleetFor(context.req.valid('query'))?.statistics(context.req.raw.signal)
@@ -130,12 +135,7 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
 }
 
 /** Without what is not asked for. */
-function queryOf({
-  scope: _,
-  cursor,
-  limit,
-  ...filters
-}: z.output<typeof PackageQuery | typeof ModuleQuery>): StockQuery {
+function queryOf({ scope: _scope, published: _published, cursor, limit, ...filters }: ListQuery): StockQuery {
   const given = Object.entries(filters).filter(([, value]) => value !== undefined)
   return { ...pageRequest({ cursor, limit }), ...Object.fromEntries(given) }
 }

@@ -11,6 +11,8 @@ import { answer, createRoute, createRoutes, failure, plain } from './route.ts'
 import { ExportQuery, type ImportedItem, ImportQuery, ImportResult } from './schema/transfer.ts'
 
 const TAR = 'application/x-tar'
+/** Reverse proxies often allow only 4 kB of headers. */
+const MAX_WARNING_LENGTH = 3_000
 const tags = ['transfer']
 const archive = { [TAR]: { schema: z.string().meta({ format: 'binary' }) } }
 
@@ -18,7 +20,7 @@ const exporting = createRoute({
   method: 'get',
   path: '/export',
   operationId: 'export',
-  summary: 'Exports cached items, with their checksums and signatures, as a tar for another mirror.',
+  summary: 'Exports cached and in-house items, with their checksums and signatures, as a tar for another mirror.',
   tags,
   request: { query: ExportQuery },
   responses: {
@@ -32,6 +34,10 @@ const exporting = createRoute({
         'Terramirror-Bytes': z
           .string()
           .meta({ description: 'The size of their archives; the tar is a little larger.' }),
+        'Terramirror-Warning': z
+          .string()
+          .optional()
+          .meta({ description: 'Which in-house items are left out and why, percent-encoded.' }),
       }),
     },
     default: failure,
@@ -66,6 +72,7 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
         'Content-Type': TAR,
         'Terramirror-Items': String(prepared.items),
         'Terramirror-Bytes': String(prepared.bytes),
+        ...(prepared.warnings.length > 0 && { 'Terramirror-Warning': formatWarnings(prepared.warnings) }),
       },
     })
   })
@@ -76,6 +83,16 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
     return context.json({ items: plain<ImportedItem[]>(items), next: null }, 200)
   })
   return routes
+}
+
+function formatWarnings(warnings: readonly string[]): string {
+  let text = ''
+  for (const [index, warning] of warnings.entries()) {
+    const line = encodeURI(`${warning.toWellFormed()}\n`)
+    if (text.length + line.length <= MAX_WARNING_LENGTH) text += line
+    else return text + encodeURI(`the log of the mirror has ${warnings.length - index} more warnings about this export`)
+  }
+  return text
 }
 
 /** A request's body as a stream. @throws MirrorError `REQUEST_INVALID` if the client leaves before its end */

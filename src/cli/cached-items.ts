@@ -1,21 +1,44 @@
+import type { z } from 'zod'
 import { COLLECTIONS, ItemPage } from '../admin/schema/stock.ts'
 import { SYNTAX } from '../protocol/item-address.ts'
-import type { AdminClient } from './api/client.ts'
+import type { AdminClient, Page, Query } from './api/client.ts'
+import { Refusal } from './api/failure.ts'
 import { CommandError } from './command-error.ts'
 import { formatItem, type Item } from './item.ts'
+import { note } from './terminal/output.ts'
 
 /** Everything cached that an item names. `replica` is set if these are the items of one replica of a fleet. */
 export type CachedItems = Omit<ItemPage, 'next'>
 
-/** Asks the mirror for everything it has cached of an item. @throws CommandError */
+/** The pages of a list of packages or modules, with the in-house items that are not cached. @throws CommandError */
+export async function* pagesWithPublished<P extends Page<unknown> & Pick<ItemPage, 'warnings'>>(
+  client: AdminClient,
+  request: { path: readonly string[]; query: Query; schema: z.ZodType<P> },
+): AsyncGenerator<P> {
+  const warned = new Set<string>()
+  const read = (query: Query) => client.pages({ ...request, query }) as AsyncIterable<P>
+  try {
+    for await (const page of read({ ...request.query, published: 'true' })) {
+      for (const warning of page.warnings ?? []) if (!warned.has(warning) && warned.add(warning)) note(warning)
+      yield page
+    }
+  } catch (error) {
+    // An older mirror lists only its cache.
+    if (!(error instanceof Refusal) || !error.problem.problems?.includes('query.published: unknown')) throw error
+    yield* read(request.query)
+  }
+}
+
+/** Asks the mirror for everything it has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
 export async function findCached(
   client: AdminClient,
   { kind, origin, path, version, platform }: Item,
-  scope?: 'fleet',
+  { scope, published }: { scope?: 'fleet' | undefined; published?: boolean } = {},
 ): Promise<CachedItems> {
   const segments = SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
   const query = { ...Object.fromEntries(segments), scope, version, platform, limit: 500 }
-  const pages = await Array.fromAsync(client.pages({ path: [COLLECTIONS[kind]], query, schema: ItemPage }))
+  const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
+  const pages = await Array.fromAsync(published ? pagesWithPublished(client, request) : client.pages(request))
   return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
 }
 

@@ -12,7 +12,7 @@ import { parseWholeRepository } from './repository.ts'
 export async function findPrefix(
   client: AdminClient,
   words: readonly string[],
-  { inFleet = false } = {},
+  { inFleet = false, published = false } = {},
 ): Promise<string> {
   const text = words.join(' ').replace('@', ' ').trim()
   const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(words)
@@ -20,9 +20,9 @@ export async function findPrefix(
   const [host = ''] = text.split('/', 1)
   if (text === '' || /[.:]/.test(host)) return text
   const item = parseItem(words)
-  let cached = await findCached(client, item)
+  let cached = await findCached(client, item, { published })
   if (inFleet && cached.replica !== undefined)
-    cached = { items: [...cached.items, ...(await findCached(client, item, 'fleet')).items] }
+    cached = { items: [...cached.items, ...(await findCached(client, item, { scope: 'fleet' })).items] }
   const name = formatItem({ ...item, origin: soleOrigin(item, cached) })
   // A version follows after a space: `hashicorp/aws` is not `hashicorp/awscc`.
   return item.version === undefined ? `${name} ` : name

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto'
+import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { parseTime } from '../config/units.ts'
@@ -13,7 +14,7 @@ import { note, print, printJson } from './terminal/output.ts'
 import { TransferProgress } from './transfer-progress.ts'
 
 const EXAMPLES = [
-  'terramirror export mirror.tar                                          everything cached',
+  'terramirror export mirror.tar                                          everything cached or published',
   'terramirror export aws.tar hashicorp/aws                               one provider or module',
   'terramirror export hashicorp.tar registry.terraform.io/hashicorp/      names with this prefix',
   'terramirror export release.tar --pins release                          what a pin set includes',
@@ -64,7 +65,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
   const write = await openOutput(file)
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words, { inFleet: !options.replica })
+  const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
   const scope = options.replica ? 'replica' : undefined
   const exported = await receive(client, { query: { scope, prefix, pins, since }, write, quiet })
   if (json) return await printJson({ file, ...exported })
@@ -78,7 +79,7 @@ async function exportFolder(command: Command, folder: string, options: Options &
   const { words, pins, since, quiet, json, layout } = options
   if (folder === '-') throw wrongUse('--layout mirror writes a directory: give its path')
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words, { inFleet: !options.replica })
+  const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
   const scope = options.replica ? 'replica' : undefined
   const write: Write = (bytes) => unpackMirrorFolder(folder, bytes)
   const { items, bytes } = await receive(client, { query: { scope, prefix, pins, since, layout }, write, quiet })
@@ -102,6 +103,8 @@ async function receive(
       AbortSignal.any([signal, leaving.signal]),
     )
     const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
+    const warning = headers['terramirror-warning']
+    if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
     if (items === 0) throw nothingFits(query)
     using progress = new TransferProgress({ what: 'exporting', total, quiet })
     const watched = async function* () {

@@ -1,9 +1,9 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import {
-  type CachedModule,
-  type CachedPackage,
   type CachedRepository,
+  type ListedModule,
+  type ListedPackage,
   ModulePage,
   PackagePage,
   RepositoryPage,
@@ -11,6 +11,7 @@ import {
 } from '../admin/schema/stock.ts'
 import type { AdminClient } from './api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
+import { pagesWithPublished } from './cached-items.ts'
 import { wrongUse } from './command-error.ts'
 import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
 import { formatAge } from './terminal/age.ts'
@@ -42,22 +43,22 @@ interface Options extends AdminOptions, FleetOption {
   readonly all: boolean
 }
 
-const usage: readonly Column<CachedPackage | CachedModule | CachedRepository>[] = [
+const usage: readonly Column<ListedPackage | ListedModule | CachedRepository>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
-  { title: 'CACHED', cell: ({ cachedAt }) => formatAge(cachedAt) },
+  { title: 'CACHED', cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatAge(cachedAt)) },
   { title: 'LAST USED', cell: ({ lastUsedAt }) => formatAge(lastUsedAt) },
   { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
   { title: 'PINS', cell: ({ pins }) => pins.join(',') },
 ]
 
-const packageColumns: readonly Column<CachedPackage>[] = [
+const packageColumns: readonly Column<ListedPackage>[] = [
   { title: 'PROVIDER', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.type}` },
   { title: 'VERSION', cell: ({ version }) => version },
   { title: 'PLATFORM', cell: ({ platform }) => platform },
   ...usage,
 ]
 
-const moduleColumns: readonly Column<CachedModule>[] = [
+const moduleColumns: readonly Column<ListedModule>[] = [
   { title: 'MODULE', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.name}/${cached.targetSystem}` },
   { title: 'VERSION', cell: ({ version }) => version },
   ...usage,
@@ -69,7 +70,7 @@ const repositoryColumns: readonly Column<CachedRepository>[] = [
   ...usage,
 ]
 
-/** `terramirror list`: cached packages, modules or git repositories, as a table or as JSON. */
+/** `terramirror list`: cached and in-house packages, modules or git repositories, as a table or as JSON. */
 export function defineList(command: Command): void {
   addAdminOptions(
     command
@@ -111,10 +112,10 @@ async function list(command: Command, text: string | undefined, options: Options
     const pages = client.pages({ path: ['repositories'], query, schema: RepositoryPage })
     await printPages(pages, { json, all, table: new Table(repositoryColumns), empty: 'no such repository is cached' })
   } else if (modules) {
-    const pages = client.pages({ path: ['modules'], query, schema: ModulePage })
+    const pages = pagesWithPublished(client, { path: ['modules'], query, schema: ModulePage })
     await printPages(pages, { json, all, table: new Table(moduleColumns), empty: 'no such module is cached' })
   } else {
-    const pages = client.pages({ path: ['packages'], query, schema: PackagePage })
+    const pages = pagesWithPublished(client, { path: ['packages'], query, schema: PackagePage })
     await printPages(pages, { json, all, table: new Table(packageColumns), empty: 'no such package is cached' })
     if (!json) await noteOtherKinds(client, options)
   }

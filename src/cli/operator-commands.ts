@@ -16,7 +16,7 @@ const COMMANDS: readonly OperatorCommand[] = [
   },
   {
     name: 'list',
-    description: 'list what is cached',
+    description: 'list what is cached or published',
     load: async () => (await import('./list.ts')).defineList,
   },
   {
@@ -58,6 +58,11 @@ const COMMANDS: readonly OperatorCommand[] = [
     name: 'publish',
     description: 'upload a version of an in-house provider or module',
     load: async () => (await import('./publish.ts')).definePublish,
+  },
+  {
+    name: 'unpublish',
+    description: 'delete every copy of a version of an in-house provider or module',
+    load: async () => (await import('./unpublish.ts')).defineUnpublish,
   },
   {
     name: 'explain',

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import type { CachedModule, CachedPackage, CachedRepository } from '../admin/schema/stock.ts'
+import type { CachedModule, CachedPackage, CachedRepository, UncachedItem } from '../admin/schema/stock.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatAuthentication } from './authentication-text.ts'
 import { findCached, nothingCached } from './cached-items.ts'
@@ -20,7 +20,7 @@ const EXAMPLES = [
   "terramirror show 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64' --json",
 ]
 
-/** `terramirror show`: the details of a cached provider, module or git repository. */
+/** `terramirror show`: the details of a cached or in-house provider, module or git repository. */
 export function defineShow(command: Command): void {
   addAdminOptions(
     command.argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several').addOption(fleetOption()),
@@ -33,13 +33,15 @@ async function show(command: Command, words: readonly string[], options: AdminOp
   if (repository !== undefined) return await showRepository(command, repository, options)
   const item = parseItem(words)
   const client = await openAdminClient(command, options)
-  const { items, replica } = await findCached(client, item, scopeOf(options))
+  const { items, replica } = await findCached(client, item, { scope: scopeOf(options), published: true })
   if (items.length === 0) {
     if (replica !== undefined) throw nothingCached(item, replica)
     throw new CommandError(`nothing is cached for ${formatItem(item)}; terramirror explain has the details`)
   }
   if (options.json) return printJson({ items, next: null })
-  const texts = items.map((each) => ('platform' in each ? formatPackage(each) : formatModule(each)))
+  const texts = items.map((each) =>
+    each.cachedAt === null ? formatUncached(each) : 'platform' in each ? formatPackage(each) : formatModule(each),
+  )
   await print(texts.join('\n'))
 }
 
@@ -92,9 +94,22 @@ function formatModule(cached: CachedModule): string {
   ])
 }
 
+function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string {
+  return formatFacts([
+    ['item', item],
+    ['size', `${prettyBytes(size)} (${size} bytes)`],
+    ['published', moment(publishedAt)],
+    ['cached', 'no; the mirror serves it from its in-house origin'],
+    ['pins', pins],
+  ])
+}
+
+function moment(time: string | null): string {
+  return time === null ? 'never' : `${time} (${formatAge(time)})`
+}
+
 function usageFacts(cached: CachedPackage | CachedModule | CachedRepository): Fact[] {
   const { cachedAt, lastUsedAt, hits, pins } = cached
-  const moment = (time: string | null) => (time === null ? 'never' : `${time} (${formatAge(time)})`)
   return [
     ['first seen', 'firstSeenAt' in cached ? moment(cached.firstSeenAt) : undefined],
     ['cached', moment(cachedAt)],

@@ -3,118 +3,140 @@ import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
 import { PassThrough } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { LRUCache } from 'lru-cache'
 import type { PrivateKey } from 'openpgp'
 import { z } from 'zod'
-import { sha256, version as storedVersion } from '../cache/stored-record.ts'
-import { inBatches } from '../concurrency/in-batches.ts'
 import { MirrorError } from '../errors.ts'
+import type { PublishedItem } from '../operations/published.ts'
+import type { Hostname } from '../protocol/hostname.ts'
 import type { ModuleAddress } from '../protocol/module-address.ts'
 import { formatPlatform, parsePlatform } from '../protocol/platform.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import type { Version } from '../protocol/version.ts'
+import type { UploadSource } from '../store/bucket/bucket.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
-import { skipInvalid } from '../store/bucket/signed-records.ts'
 import { loadOpenPgp } from '../verify/openpgp-config.ts'
+import {
+  addressKey,
+  FILES,
+  nameOfKey,
+  PREFIX,
+  PublishedModule,
+  PublishedProvider,
+  RecordLister,
+} from './bucket-records.ts'
+import { BucketRemoval } from './bucket-removal.ts'
 import { digestOf } from './directory.ts'
 import { type ModuleParts, openModuleArchive } from './module-trees.ts'
 import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
 import { CLOCK_SKEW_MS, createKey } from './signing.ts'
 
-/** Purges and eviction never touch this prefix. */
-const PREFIX = 'published'
-
-const Published = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
-const PublishedModule = Published.extend({ digest: sha256 })
-const PublishedProvider = Published.extend({
-  /** When it was really published. Replicas of every release sign as of `publishedAt`, which is therefore backdated. */
-  acceptedAt: z.number().optional(),
-  protocols: z.array(z.string()),
-  packages: z.array(z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: sha256 })),
-  /** Base64, like `signature`. */
-  sums: z.string().optional(),
-  signature: z.string().optional(),
-})
-
 /** What was published to a fleet: files by their digest, and one signed record for each version, which is written last. */
 export class BucketStore implements ReleaseStore {
+  readonly removal: BucketRemoval
   readonly #store: SharedStore
   readonly #parts: ModuleParts
-  /** By name and ETag. */
-  readonly #records = new LRUCache<string, object>({
-    maxSize: 16_000_000,
-    sizeCalculation: (record) => JSON.stringify(record).length,
-  })
+  readonly #lister: RecordLister
 
   constructor(store: SharedStore, parts: ModuleParts) {
     this.#store = store
     this.#parts = parts
+    this.#lister = new RecordLister(store.records)
+    this.removal = new BucketRemoval(store, this.#lister)
   }
 
   async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
     const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
-    return (await this.#list(providerKey(address), PublishedProvider)).map((record) => ({
-      ...record,
-      publishedAt: record.acceptedAt ?? record.publishedAt,
-      signedAt: record.publishedAt,
-      sums: decode(record.sums),
-      signature: decode(record.signature),
-      packages: record.packages.map(({ platform, digest, ...file }) => ({
-        ...file,
-        platform: parsePlatform(platform),
-        digest: async () => digest,
-        read: () => this.#download(digest),
-      })),
-    }))
+    const records = await this.#lister.valid(addressKey({ kind: 'provider', address }), PublishedProvider)
+    return records
+      .filter(({ packages }) => packages.length > 0)
+      .map((record) => ({
+        ...record,
+        publishedAt: record.acceptedAt ?? record.publishedAt,
+        signedAt: record.publishedAt,
+        sums: decode(record.sums),
+        signature: decode(record.signature),
+        packages: record.packages.map(({ platform, digest, ...file }) => ({
+          ...file,
+          platform: parsePlatform(platform),
+          digest: async () => digest,
+          read: () => this.#download(digest),
+        })),
+      }))
   }
 
   async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
-    return (await this.#list(moduleKey(address), PublishedModule)).map(({ version, publishedAt, digest }) => ({
-      version,
-      publishedAt,
-      isComplete: true,
-      open: (signal) => openModuleArchive(() => this.#download(digest), this.#parts, signal),
-    }))
+    const records = await this.#lister.valid(addressKey({ kind: 'module', address }), PublishedModule)
+    return records.flatMap(({ version, publishedAt, digest }) => {
+      if (digest === null) return []
+      const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)
+      return { version, publishedAt, isComplete: true, open }
+    })
+  }
+
+  /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
+  async listItems(hostname: Hostname): Promise<PublishedItem[]> {
+    const [providers, modules, files] = await Promise.all([
+      this.#lister.list([PREFIX, 'providers', hostname], PublishedProvider),
+      this.#lister.list([PREFIX, 'modules', hostname], PublishedModule),
+      Array.fromAsync(this.#store.bucket.list(FILES)),
+    ])
+    const sizes = new Map(files.map(({ name, size }) => [name, size]))
+    const items: PublishedItem[] = []
+    for (const { key, record } of providers) {
+      const { packages = [], publishedAt = 0 } = record ?? {}
+      for (const { platform, size } of packages) {
+        items.push({ name: `${nameOfKey(key)} ${platform}`, kind: 'provider', size, publishedAt })
+      }
+    }
+    for (const { key, record } of modules) {
+      if (!record?.digest) continue
+      const size = sizes.get(fileName(record.digest)) ?? 0
+      items.push({ name: nameOfKey(key), kind: 'module', size, publishedAt: record.publishedAt })
+    }
+    return items
   }
 
   async addProvider(address: ProviderAddress, release: ProviderRelease): Promise<boolean> {
     const { version, protocols, sums, signature } = release
     const packages: z.infer<typeof PublishedProvider>['packages'] = []
+    const files = new Map<string, UploadSource>()
     for (const { platform, filename, size, read, ...file } of release.packages) {
       const digest = await file.digest()
-      await this.#store.bucket.upload(fileName(digest), { size, read })
+      files.set(fileName(digest), { size, read })
       packages.push({ platform: formatPlatform(platform), filename, size, digest })
     }
     const proof = { sums: sums?.toString('base64'), signature: signature?.toString('base64') }
     const acceptedAt = Math.floor(this.#store.bucket.now())
     const times = { acceptedAt, publishedAt: acceptedAt - CLOCK_SKEW_MS }
-    return await this.#create(providerKey(address), version, { protocols, packages, ...proof, ...times })
+    return await this.#create(
+      addressKey({ kind: 'provider', address }),
+      { version, protocols, packages, ...proof, ...times },
+      files,
+    )
   }
 
   async addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
     const read = () => createReadStream(archive)
     const digest = await digestOf(read())
-    await this.#store.bucket.upload(fileName(digest), { size: (await stat(archive)).size, read })
-    return await this.#create(moduleKey(address), version, { digest })
+    const files = new Map([[fileName(digest), { size: (await stat(archive)).size, read }]])
+    return await this.#create(addressKey({ kind: 'module', address }), { version, digest }, files)
   }
 
-  async #create(prefix: readonly string[], version: Version, content: object): Promise<boolean> {
-    const record = { format: 1, version, publishedAt: Math.floor(this.#store.bucket.now()), ...content }
-    const stored = await this.#store.records.update([...prefix, version], z.unknown(), (first) =>
+  async #create<Content extends { version: Version }>(
+    prefix: readonly string[],
+    content: Content,
+    files: ReadonlyMap<string, UploadSource>,
+  ): Promise<boolean> {
+    const { bucket, records } = this.#store
+    for (const [name, source] of files) await bucket.upload(name, source)
+    const record = { format: 1, publishedAt: Math.floor(bucket.now()), ...content }
+    const stored = await records.update([...prefix, content.version], z.unknown(), (first) =>
       first === undefined ? record : undefined,
     )
-    return stored === record
-  }
-
-  async #list<T extends object>(prefix: readonly string[], schema: z.ZodType<T>): Promise<T[]> {
-    const { records } = this.#store
-    const found = inBatches(await records.list(prefix), async ({ key, etag }) => {
-      const name = [...key, etag].join('/')
-      const record = (this.#records.get(name) as T | undefined) ?? (await records.read(key, schema).catch(skipInvalid))
-      if (record !== undefined) this.#records.set(name, record)
-      return record
-    })
-    return (await Array.fromAsync(found)).filter((record) => record !== undefined)
+    if (stored !== record) return false
+    // A version with the same bytes may have been unpublished before this record named them.
+    for (const [name, source] of files) if ((await bucket.stat(name)) === undefined) await bucket.upload(name, source)
+    return true
   }
 
   /** Anyone who can write to the bucket can replace a file, so its digest is checked at the end. */
@@ -165,14 +187,6 @@ export async function openSharedKey({ records, keys, bucket }: SharedStore): Pro
   return await decrypt(stored ?? '')
 }
 
-function providerKey({ hostname, namespace, type }: ProviderAddress): string[] {
-  return [PREFIX, 'providers', hostname, namespace, type]
-}
-
-function moduleKey({ hostname, namespace, name, targetSystem }: ModuleAddress): string[] {
-  return [PREFIX, 'modules', hostname, namespace.toLowerCase(), name.toLowerCase(), targetSystem]
-}
-
 function fileName(digest: string): string {
-  return `${PREFIX}/files/${digest}`
+  return FILES + digest
 }

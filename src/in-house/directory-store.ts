@@ -1,4 +1,4 @@
-import { randomUUID } from 'node:crypto'
+import { hash, randomUUID } from 'node:crypto'
 import { copyFile, link, mkdir, open, readdir, realpath, rename, rm, stat, statfs } from 'node:fs/promises'
 import { basename, dirname, join } from 'node:path'
 import { MirrorError } from '../errors.ts'
@@ -8,17 +8,20 @@ import type { ProviderAddress } from '../protocol/provider-address.ts'
 import type { Version } from '../protocol/version.ts'
 import { DurableFolders, syncFolder } from '../store/disk/durable-folders.ts'
 import { errnoOf, unlessMissing, withStorageErrors } from '../store/disk/storage-error.ts'
-import type { Directory } from './directory.ts'
+import type { Directory, Entry } from './directory.ts'
 import { readModuleReleases } from './module-files.ts'
 import type { ModuleParts } from './module-trees.ts'
 import { readProviderReleases } from './provider-files.ts'
 import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
 
 /** Allows `TYPE/1.2.0/dist/…`. */
-const PROVIDER_DEPTH = 2
+export const PROVIDER_DEPTH = 2
 const STAGING = '.publishing'
-/** Another mirror may be publishing to the same directory, so only old leftovers are deleted. */
+/** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
 const ABANDONED_MS = 3_600_000
+
+/** The staging directories that this process is filling. */
+const inUse = new Set<string>()
 
 export interface DirectoryStoreParts extends ModuleParts {
   readonly directory: Directory
@@ -26,22 +29,25 @@ export interface DirectoryStoreParts extends ModuleParts {
   readonly needsSignature: boolean
   /** `archives.minFree`. Bytes. */
   readonly minFree: number | undefined
+  /** Tells this mirror from others with the same directory, also after a restart. */
+  readonly dataDir: string
 }
 
 /** The releases in an origin's directory: `HOST/NAMESPACE/TYPE/…` and `modules/NAMESPACE/NAME/SYSTEM/VERSION`. */
 export class DirectoryStore implements ReleaseStore {
   readonly #parts: DirectoryStoreParts
+  /** Begins the names of this mirror's staging directories. */
+  readonly #owner: string
 
   constructor(parts: DirectoryStoreParts) {
     this.#parts = parts
+    this.#owner = `${hash('sha256', parts.dataDir).slice(0, 16)}-`
   }
 
-  async providers({ hostname, namespace, type }: ProviderAddress): Promise<ProviderRelease[]> {
+  async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
     const { directory, needsSignature } = this.#parts
-    const hosts = [...new Set([hostname, displayHostname(hostname)])]
-    const entries = await Promise.all(hosts.map((host) => directory.listAt([host, namespace, type])))
-    const files = await directory.files(entries.flat(), PROVIDER_DEPTH)
-    return await readProviderReleases(files, { directory, type, needsSignature })
+    const files = await directory.files(await listProviderEntries(directory, address), PROVIDER_DEPTH)
+    return await readProviderReleases(files, { directory, type: address.type, needsSignature })
   }
 
   async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
@@ -65,6 +71,22 @@ export class DirectoryStore implements ReleaseStore {
     })
   }
 
+  /** Deletes the partial copies that a killed mirror left. @throws MirrorError `STORAGE_FAILED`; system errors */
+  async deleteAbandoned(): Promise<void> {
+    const staging = join(this.#parts.directory.root, STAGING)
+    await this.#assertInside([STAGING])
+    for (const name of await unlessMissing(readdir(staging), [])) {
+      const path = join(staging, name)
+      const stats = await unlessMissing(stat(path), undefined)
+      if (stats === undefined || inUse.has(path)) continue
+      if (!name.startsWith(this.#owner) && Date.now() - stats.mtimeMs <= ABANDONED_MS) continue
+      // Two containers can have the same `dataDir`. If the other one is still copying, it must fail, not publish a part.
+      const trash = join(staging, this.#owner + randomUUID())
+      await unlessMissing(rename(path, trash), undefined)
+      await rm(trash, { recursive: true, force: true })
+    }
+  }
+
   /** Copies the files to a hidden directory on the same file system, and lets `reveal` give them their name in one step. */
   #add(
     files: readonly string[],
@@ -72,13 +94,13 @@ export class DirectoryStore implements ReleaseStore {
     reveal: (staged: string, target: string) => Promise<void>,
   ): Promise<boolean> {
     const { root } = this.#parts.directory
-    const staged = join(root, STAGING, randomUUID())
+    const staged = join(root, STAGING, this.#owner + randomUUID())
     const target = join(root, ...names)
     return withStorageErrors('publish to', root, async () => {
-      await this.#assertInside([STAGING])
+      await this.deleteAbandoned()
       await this.#assertInside(names.slice(0, -1))
-      await deleteAbandoned(dirname(staged))
       await this.#assertRoomFor(files)
+      inUse.add(staged)
       try {
         await mkdir(staged, { recursive: true })
         for (const file of files) await copyDurably(file, join(staged, basename(file)))
@@ -91,6 +113,7 @@ export class DirectoryStore implements ReleaseStore {
         if (errnoOf(error) === 'EEXIST' || errnoOf(error) === 'ENOTEMPTY') return false
         throw error
       } finally {
+        inUse.delete(staged)
         await rm(staged, { recursive: true, force: true })
       }
     })
@@ -122,7 +145,15 @@ export class DirectoryStore implements ReleaseStore {
   }
 }
 
-function moduleNames({ namespace, name, targetSystem }: ModuleAddress): string[] {
+/** What is directly in the directories of a provider. */
+export async function listProviderEntries(directory: Directory, address: ProviderAddress): Promise<Entry[]> {
+  const { hostname, namespace, type } = address
+  const hosts = [...new Set([hostname, displayHostname(hostname)])]
+  return (await Promise.all(hosts.map((host) => directory.listAt([host, namespace, type])))).flat()
+}
+
+/** The path of a module's directory. */
+export function moduleNames({ namespace, name, targetSystem }: ModuleAddress): string[] {
   return ['modules', namespace.toLowerCase(), name.toLowerCase(), targetSystem]
 }
 
@@ -130,12 +161,4 @@ async function copyDurably(from: string, to: string): Promise<void> {
   await copyFile(from, to)
   await using file = await open(to, 'r+')
   await file.sync()
-}
-
-async function deleteAbandoned(staging: string): Promise<void> {
-  for (const name of await unlessMissing(readdir(staging), [])) {
-    const path = join(staging, name)
-    const stats = await unlessMissing(stat(path), undefined)
-    if (stats && Date.now() - stats.mtimeMs > ABANDONED_MS) await rm(path, { recursive: true, force: true })
-  }
 }

@@ -33,10 +33,12 @@ export async function readModuleReleases(
     [...chooseEntries(entries, directory)],
     async ([version, entry]): Promise<ModuleRelease> => {
       const { absolutePath, stats } = entry
+      const size = await measureComplete(entry, directory, parts.limits)
       return {
         version,
         publishedAt: Math.floor(stats.mtimeMs),
-        isComplete: await isComplete(entry, directory, parts.limits),
+        isComplete: size !== undefined,
+        size,
         open: async (signal) =>
           stats.isDirectory()
             ? await openModuleDirectory(await listSettled(absolutePath, parts.limits), parts.limits)
@@ -49,20 +51,18 @@ export async function readModuleReleases(
 
 /** One entry for each version. The canonical spelling wins, then a directory, then a `.tar.gz`. */
 function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Version, Entry> {
-  const spellingOf = ({ name, stats }: Entry): string => (stats.isDirectory() ? name : name.replace(ARCHIVE, ''))
   const isCanonical = (entry: Entry): boolean => parseModuleVersion(spellingOf(entry)) === spellingOf(entry)
   const chosen = new Map<Version, Entry>()
   for (const entry of entries.toSorted((a, b) => Number(isCanonical(b)) - Number(isCanonical(a)))) {
-    const { path, name, stats } = entry
-    const isCandidate = stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
-    const version = isCandidate ? parseModuleVersion(spellingOf(entry).replace(/^V/, 'v')) : undefined
+    const { path, name } = entry
+    const version = moduleVersionOf(entry)
     const first = version && chosen.get(version)
     if (first !== undefined) {
       const text = `has the same version as ${first.name}, which is served instead`
       report({ path, level: 'rejected', text, remedy: 'Delete one of the two.' })
     } else if (version !== undefined) {
       chosen.set(version, entry)
-    } else if (isCandidate || isConfigurationFile(name) || /^v?\d/.test(name)) {
+    } else if (isCandidate(entry) || isConfigurationFile(name) || /^v?\d/.test(name)) {
       const remedy = 'Put each version into a directory such as 1.2.0, or into 1.2.0.zip or 1.2.0.tar.gz.'
       report({ path, level: 'rejected', text: 'is not a version of the module', remedy })
     }
@@ -70,19 +70,34 @@ function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Ve
   return chosen
 }
 
-async function isComplete(entry: Entry, directory: Directory, limits: ModuleLimits): Promise<boolean> {
+/** The version that an entry of `modules/NAMESPACE/NAME/SYSTEM` is named after. */
+export function moduleVersionOf(entry: Entry): Version | undefined {
+  return isCandidate(entry) ? parseModuleVersion(spellingOf(entry).replace(/^V/, 'v')) : undefined
+}
+
+function isCandidate({ name, stats }: Entry): boolean {
+  return stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
+}
+
+function spellingOf({ name, stats }: Entry): string {
+  return stats.isDirectory() ? name : name.replace(ARCHIVE, '')
+}
+
+/** The size of a version in bytes; undefined if it is incomplete. */
+async function measureComplete(entry: Entry, directory: Directory, limits: ModuleLimits): Promise<number | undefined> {
   const { path, absolutePath, stats } = entry
-  const check = async (): Promise<true> => {
-    await (stats.isDirectory() ? listSettled(absolutePath, limits) : assertWholeArchive(entry, limits))
-    return true
+  const check = async (): Promise<number> => {
+    if (!stats.isDirectory()) return await assertWholeArchive(entry, limits).then(() => stats.size)
+    const { entries } = await listSettled(absolutePath, limits)
+    return entries.reduce((sum, each) => sum + (each.kind === 'file' ? each.size : 0), 0)
   }
   try {
-    return (await directory.unlessUnreadable(path, inspectOnce('module', entry, check))) ?? false
+    return await directory.unlessUnreadable(path, inspectOnce('module', entry, check))
   } catch (error) {
     if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
     const remedy = 'Wait until the copy has finished, or copy it again.'
     directory.report({ path, level: 'rejected', text: `is incomplete: ${error.fields.reason}`, remedy })
-    return false
+    return undefined
   }
 }
 

@@ -3,18 +3,30 @@ import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../admin/schema/publish.ts'
 import type { Config } from '../config/schema.ts'
 import type { Log } from '../log.ts'
+import type { PublishedItem } from '../operations/published.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { unlessMissing, withStorageErrors } from '../store/disk/storage-error.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
+import type { BucketStore } from './bucket-store.ts'
 import { Directory } from './directory.ts'
+import { DirectoryRemoval } from './directory-removal.ts'
 import { DirectoryStore } from './directory-store.ts'
+import { DirectoryTombstones } from './directory-tombstones.ts'
 import type { ModuleParts } from './module-trees.ts'
 import { type OriginKeys, readOriginKeys } from './origin-keys.ts'
+import { listItems, PublishedIndex } from './published-index.ts'
 import { publish, type Upload } from './publisher.ts'
-import { type FileProblem, formatProblem, type ReleaseStore, type ReportProblem } from './releases.ts'
+import {
+  type FileProblem,
+  formatProblem,
+  type ReleaseRemover,
+  type ReleaseStore,
+  type ReportProblem,
+} from './releases.ts'
 import { CLOCK_SKEW_MS } from './signing.ts'
 import { surveyDirectory } from './survey.ts'
+import { hideUnpublished, type TombstoneStore, Tombstones } from './tombstones.ts'
 import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
 
 /** Requests for unknown addresses cause at most one survey in this time. */
@@ -24,7 +36,7 @@ const MAX_LOGGED_PROBLEMS = 10_000
 export interface InHouseParts extends ModuleParts {
   readonly config: Config
   /** In a fleet, what is published goes here instead of the directory. */
-  readonly bucket: ReleaseStore | undefined
+  readonly bucket: BucketStore | undefined
   /** The key for origins that configure none. */
   readonly ownKey: () => Promise<PrivateKey>
   /** As in `readOriginKeys`. */
@@ -39,10 +51,16 @@ export interface InHouseOrigin {
   readonly modules: ModuleUpstream
   /** The origins that serve a module that is published to this one. */
   readonly moduleHosts: readonly Hostname[]
+  /** The origins that serve a module that is copied into this one's directory. */
+  readonly directoryHosts: readonly Hostname[]
+  readonly index: PublishedIndex
+  readonly tombstones: Tombstones
+  /** For the directory, then for the bucket of a fleet. */
+  readonly removers: readonly ReleaseRemover[]
   readonly keys: Pick<OriginKeys, 'describe'>
   /** @throws MirrorError as `publish`; `ORIGIN_KEY_UNUSABLE` */
   publish(upload: Upload): Promise<PublishResult>
-  /** Opens the signing key, and logs what is wrong in the directory. Never rejects. */
+  /** Opens the signing key, deletes partial copies, and logs what is wrong in the directory. Never rejects. */
   start(): Promise<void>
 }
 
@@ -50,12 +68,13 @@ export interface InHouseOrigin {
 export async function openOriginDirectory(
   hostname: Hostname,
   {
-    config: { origins, archives },
+    config,
     report,
     hasWorked,
     ...parts
-  }: ModuleParts & Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem },
+  }: ModuleParts & Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem; tombstones?: TombstoneStore | undefined },
 ) {
+  const { origins, archives, dataDir, stateDir } = config
   const settings = origins[hostname]
   if (settings?.filesystem === undefined) throw new Error(`${hostname} has no directory`)
   const { filesystem, verification } = settings
@@ -63,12 +82,19 @@ export async function openOriginDirectory(
   const keys = originKeys.publishers
   const directory = new Directory(filesystem, report)
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
+  const { minFree } = archives
+  const store = new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree, dataDir })
+  const tombstones = new Tombstones(
+    parts.tombstones ?? new DirectoryTombstones({ hostname, root: filesystem, stateDir, report }),
+  )
   return {
     root: filesystem,
     hosts,
     rules: { keys, expiredKeys: verification.expiredKeys },
     originKeys,
-    store: new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree: archives.minFree }),
+    store: hideUnpublished(store, tombstones, report),
+    tombstones,
+    deleteAbandoned: () => store.deleteAbandoned(),
     survey: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
   }
 }
@@ -76,9 +102,13 @@ export async function openOriginDirectory(
 /** Opens an in-house origin. Nothing runs until `start`. @throws MirrorError `CONFIGURATION` */
 export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts): Promise<InHouseOrigin> {
   const { bucket, ownKey, limits, shutdown, log } = parts
-  const directory = await openOriginDirectory(hostname, { ...parts, report: logOnce(hostname, log) })
-  const { root, rules, originKeys } = directory
-  const store = bucket === undefined ? directory.store : combine(bucket, directory.store)
+  const directory = await openOriginDirectory(hostname, {
+    ...parts,
+    report: logOnce(hostname, log),
+    tombstones: bucket?.removal.tombstonesOf(hostname),
+  })
+  const { root, rules, originKeys, tombstones } = directory
+  const store = bucket === undefined ? directory.store : combine(hideUnpublished(bucket, tombstones), directory.store)
   const signingKey = async (): Promise<PrivateKey> => originKeys.signingKey ?? (await ownKey())
   const warn = (what: string) => (err: unknown) => {
     if (!shutdown.aborted) log.warn({ origin: hostname, err }, `could not ${what} of an in-house origin`)
@@ -98,6 +128,17 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       await (item.kind === 'provider' ? directory.store.providers(item.address) : directory.store.modules(item.address))
     }
   }
+  const index = new PublishedIndex(async () => {
+    const copied = await listItems(directory.store, await unlessMissing(directory.survey(shutdown), []))
+    if (bucket === undefined) return copied
+    const [published, unpublished] = [await bucket.listItems(hostname), await tombstones.recent()]
+    const versionOf = ({ name }: PublishedItem): string => name.split(' ', 2).join(' ')
+    const versions = new Set(published.map(versionOf))
+    return [
+      ...published.filter((item) => !unpublished.has(versionOf(item))),
+      ...copied.filter((item) => !versions.has(versionOf(item))),
+    ]
+  })
   const upstreamParts = {
     hostname,
     source: store,
@@ -114,6 +155,10 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     modules: createModuleUpstream(upstreamParts),
     moduleHosts: bucket === undefined ? directory.hosts : [hostname],
     keys: originKeys,
+    directoryHosts: directory.hosts,
+    index,
+    tombstones,
+    removers: [new DirectoryRemoval(root), ...(bucket === undefined ? [] : [bucket.removal])],
     async publish(upload) {
       if (upload.item.kind === 'provider') {
         // Otherwise a version would be published that no client can install.
@@ -121,7 +166,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
         if (rules.keys === undefined) await signingKey()
       }
       if (bucket === undefined) await withStorageErrors('create', root, () => mkdir(root, { recursive: true }))
-      return await publish(upload, { ...parts, ...rules, store })
+      return await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
     },
     async start() {
       const logKey = async (): Promise<void> => {
@@ -133,6 +178,7 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       await Promise.all([
         isUsable && (rules.keys ?? logKey().catch(warn('open the signing key'))),
         survey().catch(warn('read the directory')),
+        directory.deleteAbandoned().catch(warn('delete the partial copies')),
       ])
     },
   }

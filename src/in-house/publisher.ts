@@ -40,7 +40,10 @@ export interface Upload {
   readonly body: AsyncIterable<Uint8Array>
   /** Publishes a release that looks broken, with warnings. */
   readonly force: boolean
-  /** What clients have already installed of a version, even if its files were deleted from the origin since. */
+  /**
+   * What clients have already installed of a version, even if its files were deleted from the origin since.
+   * @throws MirrorError `VERSION_EXISTS` if it was unpublished
+   */
   readonly findInstalled: (item: ItemVersion) => Promise<Digests>
   readonly signal: AbortSignal
 }

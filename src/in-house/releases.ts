@@ -1,3 +1,5 @@
+import type { Removal } from '../admin/schema/publish.ts'
+import type { ItemVersion } from '../protocol/item-address.ts'
 import type { ModuleAddress } from '../protocol/module-address.ts'
 import type { Sha256 } from '../protocol/package-hash.ts'
 import type { Platform } from '../protocol/platform.ts'
@@ -38,6 +40,8 @@ export interface ModuleRelease {
   readonly publishedAt: number
   /** False while it is being copied, or if it is damaged. */
   readonly isComplete: boolean
+  /** Of its files or its archive, in bytes. Missing if only another request could tell. */
+  readonly size?: number | undefined
   /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
   open(signal: AbortSignal): Promise<ModuleTree>
 }
@@ -54,6 +58,21 @@ export interface ReleaseStore extends ReleaseSource {
   addProvider(address: ProviderAddress, release: ProviderRelease, files: readonly string[]): Promise<boolean>
   /** `archive` is the path of a `.tar.gz`. */
   addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean>
+}
+
+/** Which files of a version to delete. */
+export interface RemovalScope {
+  /** Files that were added later stay. Milliseconds since 1970; infinite for an operator's command. */
+  readonly before: number
+  /** Of its archives, including those that `find` returned before an interrupted removal. */
+  readonly digests: readonly Sha256[]
+}
+
+/** Deletes the files of versions from a store. Removing can be repeated. Methods throw `MirrorError` or system errors. */
+export interface ReleaseRemover {
+  /** `places` are descriptions for people. */
+  find(item: ItemVersion): Promise<{ places: string[]; digests: Sha256[] }>
+  remove(item: ItemVersion, scope: RemovalScope): Promise<Removal>
 }
 
 /** Something wrong with a file of an origin. */

@@ -11,6 +11,7 @@ import { Verify } from '../operations/maintenance/verify.ts'
 import { VerifySchedule } from '../operations/maintenance/verify-schedule.ts'
 import { Pins } from '../operations/pins.ts'
 import type { PolicyReview } from '../operations/policy-review.ts'
+import { pageWithPublished } from '../operations/published.ts'
 import { NO_REPOSITORIES } from '../operations/repositories/no-repositories.ts'
 import { Statistics } from '../operations/statistics.ts'
 import { Stock } from '../operations/stock.ts'
@@ -20,12 +21,19 @@ import { startActivity } from './activity.ts'
 import type { OperationsParts } from './operations-parts.ts'
 import { describeSource } from './sources.ts'
 import { createExport, createImport } from './transfer-operations.ts'
+import type { createUnpublishing } from './unpublishing.ts'
+
+/** How long a listing waits for an in-house origin. Commands wait a minute. */
+const LIST_WAIT_MS = 10_000
 
 /** What operators can do, and the jobs that run in the background. */
 export interface RunningOperations extends Operations {
   /** The caller closes it when no more requests are served. */
   readonly activity: Activity
-  /** Finishes replacements that a crash interrupted. Call it before anything is served. @throws MirrorError `STORAGE_FAILED` */
+  /**
+   * Finishes replacements that a crash interrupted, and drops versions that were unpublished meanwhile. Call it before anything
+   * is served. @throws MirrorError `STORAGE_FAILED`
+   */
   recover(): Promise<void>
   /**
    * Resumes the jobs of the previous process, and starts to verify at regular intervals. Resolves when `jobs` knows those jobs.
@@ -39,7 +47,7 @@ export interface RunningOperations extends Operations {
 
 /** Creates the use cases of operators. */
 export function createOperations(parts: OperationsParts): RunningOperations {
-  const { config, useCases, state, origins, metrics, view, now, log } = parts
+  const { config, useCases, state, origins, inHouse, metrics, view, now, log } = parts
   const { inventory, clientWork, replacement, fleet } = useCases
   const jobs = fleet?.jobs ?? new Jobs({ store: state, clientWork, observer: metrics.jobs, now, log })
   const common = { ...parts, ...useCases, defaultHost: config.defaultOrigin }
@@ -56,6 +64,12 @@ export function createOperations(parts: OperationsParts): RunningOperations {
     describeSource: (host) => describeSource(config, host),
   })
   const repositories = parts.repositories ?? NO_REPOSITORIES
+  const activity = startActivity(parts)
+  let unpublishing: Promise<ReturnType<typeof createUnpublishing>> | undefined
+  const loadUnpublishing = () => {
+    unpublishing ??= import('./unpublishing.ts').then(({ createUnpublishing }) => createUnpublishing(parts, activity))
+    return unpublishing
+  }
   jobs.register(warm.kind)
   jobs.register(verify)
   return {
@@ -71,9 +85,13 @@ export function createOperations(parts: OperationsParts): RunningOperations {
       listPackages: (...query) => stock.list('provider', ...query),
       listModules: (...query) => stock.list('module', ...query),
     },
+    async withPublished(page, query) {
+      const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
+      return { ...pageWithPublished(page, query, { published, pinsOf: (name) => parts.pins.setsOf(name) }), warnings }
+    },
     repositories,
     statistics: createStatistics(parts),
-    activity: startActivity(parts),
+    activity,
     origins: { list: () => origins.list(inventory.all()) },
     pins: new Pins({
       sets: parts.pins,
@@ -93,6 +111,10 @@ export function createOperations(parts: OperationsParts): RunningOperations {
     // Created for each import, because a reload changes its limits.
     import: { take: (...request) => createImport(parts).take(...request) },
     publish: async (...request) => (await import('./publish-operation.ts')).createPublish(parts)(...request),
+    unpublish: {
+      preview: async (item) => (await loadUnpublishing()).preview(item),
+      run: async (item, options) => (await loadUnpublishing()).run(item, options),
+    },
     explain: {
       async explain(address, version, policy) {
         const explanation = await (isRepositoryName(address)
@@ -102,8 +124,12 @@ export function createOperations(parts: OperationsParts): RunningOperations {
       },
     },
     policy: { listHidden: async (query) => (await loadPolicyReview(parts)).listHidden(query) },
-    recover: () => replacement.resume(),
+    async recover() {
+      await replacement.resume()
+      if (inHouse.all().size > 0) await (await loadUnpublishing()).recover()
+    },
     async resume() {
+      inHouse.runInBackground(async () => (await loadUnpublishing()).keepFollowing())
       fleet?.follow()
       try {
         await jobs.resumeAll()

@@ -1,13 +1,13 @@
 import { Catalog } from '../operations/catalog/catalog.ts'
-import { createReadmeReader } from '../operations/catalog/readmes.ts'
+import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
 import { Stock } from '../operations/stock.ts'
 import type { OperationsParts } from './operations-parts.ts'
 
-type Parts = Pick<OperationsParts, 'useCases' | 'repositories' | 'blobs' | 'pins' | 'sources'>
+type Parts = Pick<OperationsParts, 'useCases' | 'repositories' | 'blobs' | 'pins' | 'sources' | 'inHouse' | 'now'>
 
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
-export function createCatalog({ useCases, repositories, blobs, pins, sources }: Parts): Catalog {
-  const { inventory, kinds, fleet, moduleCatalogue } = useCases
+export function createCatalog({ useCases, repositories, blobs, pins, sources, inHouse, now }: Parts): Catalog {
+  const { inventory, kinds, fleet, moduleCatalogue, calls } = useCases
   const stock = fleet?.stock ?? new Stock({ ...useCases, pins })
   const usage = fleet?.usage ?? useCases.usage
   return new Catalog({
@@ -20,12 +20,16 @@ export function createCatalog({ useCases, repositories, blobs, pins, sources }: 
     useOf: (name) => usage.of(name),
     isPinned: (name) => pins.isPinned(name),
     releaseTags: async (address) => (await repositories?.releaseTags(address)) ?? new Map(),
-    readme: createReadmeReader({
+    listPublished: inHouse.listPublished,
+    moduleDocs: createModuleDocsReader({
       catalogue: moduleCatalogue,
       blobs,
+      calls,
+      upstreamFor: ({ address }) => inHouse.find(address.hostname)?.modules,
       obtain: fleet && (({ address, version }, signal) => kinds.module.at(address).restore({ version }, signal)),
     }),
     kinds,
     sources,
+    now,
   })
 }

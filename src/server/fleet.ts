@@ -15,6 +15,7 @@ import { ReleaseSync } from '../fleet/release-sync.ts'
 import { INDEXED_REPOSITORIES } from '../fleet/repository-sharing.ts'
 import { shareActivity } from '../fleet/shared-activity.ts'
 import { SharedArchives } from '../fleet/shared-archives.ts'
+import { SharedCopies } from '../fleet/shared-copies.ts'
 import { SharedHistory } from '../fleet/shared-history.ts'
 import { SharedJobs } from '../fleet/shared-jobs.ts'
 import { SharedModules } from '../fleet/shared-modules.ts'
@@ -24,6 +25,7 @@ import { SharedRefresh } from '../fleet/shared-refresh.ts'
 import { SharedReleases } from '../fleet/shared-releases.ts'
 import { SharedTrust } from '../fleet/shared-trust.ts'
 import { SharedUsage } from '../fleet/shared-usage.ts'
+import { BucketRemoval } from '../in-house/bucket-removal.ts'
 import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
 import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
 import type { Releases } from '../mirror/providers/releases.ts'
@@ -89,6 +91,7 @@ export function createFleet(
     usage,
     stock: new FleetStock({ indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
+    copies: new SharedCopies(operatorParts),
     sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
@@ -96,6 +99,8 @@ export function createFleet(
     async maintain(signal: AbortSignal) {
       await signAgain(store, signal)
       await untilAborted(cleanup.run(), signal)
+      const files = await untilAborted(new BucketRemoval(store).deleteOrphans(), signal)
+      if (files > 0) log.info({ files }, 'deleted published files without a version from the bucket')
     },
     /** Copies a line of the audit log to the bucket, in the background. */
     audit: (line: object) => addAuditLine(store, { ...line, replica }),

@@ -1,11 +1,15 @@
 import { hash } from 'node:crypto'
 import type { PrivateKey } from 'openpgp'
+import { untilAborted } from '../concurrency/until-aborted.ts'
 import type { Config } from '../config/schema.ts'
 import type { InHouseOrigin } from '../in-house/origin.ts'
 import type { Log } from '../log.ts'
 import type { SignerFor } from '../mirror/upstreams.ts'
+import type { ListPublished } from '../operations/published.ts'
 import type { Hostname } from '../protocol/hostname.ts'
+import type { ItemVersion } from '../protocol/item-address.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { withStorageErrors } from '../store/disk/storage-error.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
@@ -29,7 +33,9 @@ export interface InHouseOriginsParts {
 /** The origins with the setting `filesystem`, and the mirror's signing key. Their code is loaded when a configuration needs it. */
 export class InHouseOrigins {
   readonly #parts: InHouseOriginsParts
-  #origins: ReadonlyMap<string, InHouseOrigin> = new Map()
+  readonly #first = Promise.withResolvers<void>()
+  #background: Promise<void> | undefined
+  #origins: ReadonlyMap<Hostname, InHouseOrigin> = new Map()
   #ownKey: Promise<PrivateKey> | undefined
   #starting: Promise<unknown> = Promise.resolve()
 
@@ -44,7 +50,32 @@ export class InHouseOrigins {
 
   /** Undefined for any other host. */
   find(host: string): InHouseOrigin | undefined {
-    return this.#origins.get(host)
+    return this.#origins.get(host as Hostname)
+  }
+
+  all(): ReadonlyMap<Hostname, InHouseOrigin> {
+    return this.#origins
+  }
+
+  /** An origin that fails or hangs costs the others nothing. */
+  readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
+    const warnings: string[] = []
+    const lists = Array.from(this.#origins, async ([host, { index }]) => {
+      if (isCurrent) index.forget()
+      const signal = AbortSignal.timeout(waitMs)
+      return await untilAborted(index.recent(), signal).catch((error: unknown) => {
+        const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
+        warnings.push(`only the cached items of ${host} are included, because its files could not be listed: ${reason}`)
+        return []
+      })
+    })
+    return { items: (await Promise.all(lists)).flat(), warnings }
+  }
+
+  /** @throws MirrorError `VERSION_EXISTS` if the version was unpublished; `STORAGE_FAILED`, `BUCKET_*` */
+  async assertImportable(item: ItemVersion): Promise<void> {
+    const { hostname } = item.address
+    await withStorageErrors('read', hostname, async () => await this.find(hostname)?.tombstones.assertUnused(item))
   }
 
   /** Signs for origins with the setting `networkMirror`, which have no signatures of their own. */
@@ -71,6 +102,7 @@ export class InHouseOrigins {
         this.#starting = this.#starting.then(() => Promise.all([origin.start(), this.#rememberKeyFile(host, config)]))
       }
       this.#origins = opened
+      if (opened.size > 0) this.#first.resolve()
       if (Object.values(config.origins).some(({ networkMirror }) => networkMirror !== undefined)) {
         // Creating the key takes too long for a request. If it fails, the request that needs it reports why.
         this.#starting = Promise.allSettled([this.#starting, this.#openOwnKey()])
@@ -78,9 +110,16 @@ export class InHouseOrigins {
     }
   }
 
+  /** Starts `work` once there is an in-house origin, which a reload may add. It must end at the shutdown, and never reject. */
+  runInBackground(work: () => Promise<void>): void {
+    void this.#first.promise.then(() => {
+      this.#background = work()
+    })
+  }
+
   /** Waits for the work that applying a configuration started. */
   async idle(): Promise<void> {
-    await this.#starting
+    await Promise.all([this.#starting, this.#background])
   }
 
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {

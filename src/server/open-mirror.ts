@@ -119,7 +119,7 @@ export async function openMirror(parts: ServerParts): Promise<OpenMirror> {
     operations,
     repositories: git?.repositories,
     catalog() {
-      const catalogParts = { ...shared, useCases, repositories: git?.operations }
+      const catalogParts = { ...shared, useCases, inHouse, repositories: git?.operations }
       catalog ??= import('./catalog.ts').then(({ createCatalog }) => createCatalog(catalogParts))
       return catalog
     },

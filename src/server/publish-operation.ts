@@ -23,13 +23,8 @@ export function createPublish(parts: OperationsParts): Operations['publish'] {
       for (const hostname of origin.moduleHosts) authorize(formatModuleAddress({ ...item.address, hostname }))
     }
     const signal = AbortSignal.any([leaving, shutdown])
-    const result = await origin.publish({
-      item,
-      body,
-      force,
-      signal,
-      findInstalled: (id) => findInstalled(id, useCases),
-    })
+    const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, useCases))
+    const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
     await forAddress(useCases.kinds, item)
       .fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))

@@ -103,6 +103,8 @@ describe('real answers are as the document says', () => {
     ['/modules/{origin}/{namespace}/{name}/{system}/{version}', 'delete', `${VPC}/1.0.0`, {}, 200],
     ['/import', 'post', '/import', { body: 'a tar' }, 200],
     ['/publish', 'post', '/publish?address=tf.acme.example/team/tool', { body: 'a tar' }, 200],
+    ['/unpublish', 'get', '/unpublish?address=tf.acme.example/team/tool&version=1.0.0', {}, 200],
+    ['/unpublish', 'post', '/unpublish?address=tf.acme.example/team/tool&version=1.0.0', {}, 200],
     ['/openapi.json', 'get', '/openapi.json', {}, 200],
   ]
 

@@ -170,7 +170,8 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
         ),
     },
     export: {
-      prepare: async (selection) => tell('export', { items: 1, bytes: 100, archive: () => tellTar() }, selection),
+      prepare: async (selection) =>
+        tell('export', { items: 1, bytes: 100, warnings: [], archive: () => tellTar() }, selection),
     },
     import: {
       take: async (archive) => {
@@ -181,6 +182,27 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     async publish({ version = '1.0.0' }, body) {
       for await (const piece of body) asked.push(['publish', piece.length])
       return { address: 'tf.acme.example/team/tool', version, outcome: 'published', platforms: [], warnings: [] }
+    },
+    withPublished: async (page) => ({ ...page, warnings: [] }),
+    unpublish: {
+      preview: async ({ version }) => {
+        return {
+          address: 'tf.acme.example/team/tool',
+          version,
+          unpublishedAt: null,
+          copies: [],
+          pins: [],
+          fetches: [],
+          recording: true,
+        }
+      },
+      run: async ({ version }) => ({
+        address: 'tf.acme.example/team/tool',
+        version,
+        removed: [],
+        remaining: [],
+        forgotten: false,
+      }),
     },
     policy: { listHidden: async () => ({ items: [] }) },
     explain: {

@@ -25,6 +25,7 @@ const COMMANDS = [
   'export',
   'import',
   'publish',
+  'unpublish',
   'explain',
   'policy',
   'usage',

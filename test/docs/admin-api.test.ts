@@ -60,8 +60,14 @@ describe('the examples of the page', () => {
         .filter((method) => !asked.includes(method))
         .map((method) => `${method} ${path}`)
     })
-    expect(missing).toEqual(['POST /admin/api/v1/publish', 'GET /admin/api/v1/openapi.json'])
+    expect(missing).toEqual([
+      'POST /admin/api/v1/publish',
+      'GET /admin/api/v1/unpublish',
+      'POST /admin/api/v1/unpublish',
+      'GET /admin/api/v1/openapi.json',
+    ])
     expect(page).toContain('`POST /publish?')
+    expect(page).toContain('`POST /unpublish?')
     expect(page).toContain('`GET /openapi.json`')
   })
 })

@@ -7,6 +7,7 @@ import { gunzipSync } from 'node:zlib'
 import { zipSync } from 'fflate'
 import { onTestFinished } from 'vitest'
 import { unpackTar } from '../../src/store/tar-file.ts'
+import { runCommand } from '../cli/run-command.ts'
 import { readToken } from '../e2e/admin-client.ts'
 import { type LocalMirror, type MirrorOptions, startMirror, type TestMirror } from '../e2e/mirror-fixture.ts'
 import type { OriginKey } from '../origin/origin-key.ts'
@@ -87,6 +88,14 @@ export async function trusting({ asciiArmor }: OriginKey): Promise<{ keys: strin
 export async function publishing(mirror: TestMirror, args: readonly string[], token?: string): Promise<string[]> {
   const ca = mirror.caPem === '' ? [] : ['--ca-file', join(mirror.dataDir, 'trust', 'ca.pem')]
   return ['publish', ...args, '-q', '--server', mirror.adminUrl, '--token', token ?? (await readToken(mirror)), ...ca]
+}
+
+/** Runs an operator's command against this mirror. Returns the exit code, a space, and all output. */
+export async function operate(mirror: TestMirror, ...args: string[]): Promise<string> {
+  const ca = mirror.caPem === '' ? [] : ['--ca-file', join(mirror.dataDir, 'trust', 'ca.pem')]
+  const connection = ['--server', mirror.adminUrl, '--token', await readToken(mirror), ...ca]
+  const { code, stdout, stderr } = await runCommand([...args, ...connection])
+  return `${code} ${stdout}${stderr}`
 }
 
 export async function providerVersions(mirror: TestMirror, address = TOOL): Promise<string[]> {

@@ -277,10 +277,11 @@ describe('publishing is all or nothing', () => {
     expect(await readdir(root)).toEqual([])
 
     ;(await beginUpload(mirror, `address=${TOOL}`)).on('error', () => undefined).end(tar)
-    await expect.poll(() => readdir(root), { interval: 1 }).toContain('.publishing')
+    await expect.poll(() => readdir(join(root, '.publishing')), { interval: 1 }).toHaveLength(1)
     await mirror.kill()
     expect([0, PLATFORMS.length]).toContain((await visibleIn(root)).length)
     await mirror.start()
+    await expect.poll(() => readdir(join(root, '.publishing'))).toEqual([])
     expect(await publish(mirror, files, TOOL)).toMatch(/^0 /)
     expect(await visibleIn(root)).toHaveLength(PLATFORMS.length)
   })

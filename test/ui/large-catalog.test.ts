@@ -1,8 +1,14 @@
 import { expect, test } from 'vitest'
-import { Catalog, type CatalogPage, type CatalogParts, OPERATOR } from '../../src/operations/catalog/catalog.ts'
+import {
+  Catalog,
+  type CatalogPage,
+  type CatalogParts,
+  OPERATOR,
+  type Viewer,
+} from '../../src/operations/catalog/catalog.ts'
 
 /** 100,000 packages of 5,000 providers. Many were last used at the same time. */
-function createLargeCatalog(): Catalog {
+function createLargeCatalog(now = Date.now): Catalog {
   const names = Array.from(
     { length: 100_000 },
     (_, n) => `a.example/ns/p${n % 5_000} 1.${Math.floor(n / 5_000)}.0 linux_amd64`,
@@ -11,6 +17,8 @@ function createLargeCatalog(): Catalog {
   const uses = new Map(names.map((name, n) => [name, { lastUsedAt: Math.floor(n / 700), hits: 1 }]))
   return new Catalog({
     contents: async () => ({ items, copies: [] }),
+    listPublished: async () => ({ items: [], warnings: [] }),
+    now,
     useOf: (name: string) => uses.get(name),
   } as unknown as CatalogParts)
 }
@@ -33,4 +41,23 @@ test('a page of 100,000 packages takes under 100 ms of CPU time', async () => {
   for (const q of ['', 'p49', '1.19.0', 'nothing-like-it']) await list(q)
   const { user, system } = process.threadCpuUsage(before)
   expect((user + system) / 4_000).toBeLessThan(100)
+})
+
+test('a policy judges each address once, until one of its versions is old enough', async () => {
+  let [now, judged] = [0, 0]
+  const judgeVersions = async (_: unknown, versions: string[]) => {
+    judged += 1
+    return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
+  }
+  const viewer = {
+    ...OPERATOR,
+    filter: { isEnforced: true, judgeAddress: () => [], judgeVersions },
+  } as unknown as Viewer
+  const timed = createLargeCatalog(() => now)
+  const rows = async () =>
+    ((await timed.list(viewer, { kind: 'provider', order: 'used', origin: '', q: 'p12', cursor: '' })) as CatalogPage)
+      .rows
+  expect([await rows(), await rows(), judged]).toEqual([[], [], 111])
+  now = 1_000
+  expect(await rows()).toHaveLength(50)
 })

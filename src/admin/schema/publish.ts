@@ -1,4 +1,7 @@
 import { z } from 'zod'
+import { PurgeQuery } from './changes.ts'
+import { time } from './common.ts'
+import { Fetch } from './usage.ts'
 
 /** `POST /publish` */
 export const PublishQuery = z.strictObject({
@@ -20,3 +23,41 @@ export const PublishResult = z.object({
   warnings: z.array(z.string()),
 })
 export type PublishResult = z.infer<typeof PublishResult>
+
+/** `GET /unpublish` */
+export const UnpublishPreviewQuery = PublishQuery.required()
+
+/** `POST /unpublish`. `forget=true` also frees the version number. */
+export const UnpublishQuery = UnpublishPreviewQuery.extend(PurgeQuery.shape)
+
+/** `GET /unpublish`: where a version is, and who fetched it. */
+export const UnpublishPreview = z.object({
+  address: z.string(),
+  version: z.string(),
+  /** Null unless it was unpublished before. */
+  unpublishedAt: time.nullable(),
+  /** Its files at the origin and in the cache of the mirror that responds, described for people. */
+  copies: z.array(z.string()),
+  /** Names of the sets of pins that include it. They do not protect it. */
+  pins: z.array(z.string()),
+  fetches: z.array(Fetch),
+  /** False if `history.callers` is off. */
+  recording: z.boolean(),
+})
+export type UnpublishPreview = z.infer<typeof UnpublishPreview>
+
+const Removal = z.object({
+  removed: z.array(z.string()),
+  /** Copies that the mirror knows of and could not delete. */
+  remaining: z.array(z.object({ place: z.string(), reason: z.string() })),
+})
+export type Removal = z.infer<typeof Removal>
+
+/** `POST /unpublish`. `forgotten`: the version number can be published again. */
+export const UnpublishResult = Removal.extend({
+  address: z.string(),
+  version: z.string(),
+  forgotten: z.boolean(),
+  replica: z.string().optional().describe('Only in a fleet: the replica that responded.'),
+})
+export type UnpublishResult = z.infer<typeof UnpublishResult>

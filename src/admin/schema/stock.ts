@@ -13,6 +13,7 @@ export const StatisticsQuery = z.strictObject({ scope })
 /** `GET /packages`; `q` is looked for anywhere in the item's name. */
 export const PackageQuery = pageQuery.extend({
   scope,
+  published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
   origin: z.string().max(300).optional(),
   namespace: z.string().max(128).optional(),
   type: z.string().max(128).optional(),
@@ -81,6 +82,30 @@ export const CachedModule = z.object({
 })
 export type CachedModule = z.infer<typeof CachedModule>
 
+const uncached = z.object({
+  item: z.string(),
+  origin: z.string(),
+  namespace: z.string(),
+  version: z.string(),
+  /** Of its files at the origin. */
+  size: bytes,
+  publishedAt: time,
+  cachedAt: z.null(),
+  lastUsedAt: z.null(),
+  hits: z.int(),
+  pins: usage.pins,
+})
+const UncachedPackage = uncached.extend({ type: z.string(), platform: z.string() })
+const UncachedModule = uncached.extend({ name: z.string(), targetSystem: z.string() })
+
+/** Only with `published=true`: an item of an in-house origin that is not cached. */
+export type UncachedItem = z.infer<typeof UncachedPackage> | z.infer<typeof UncachedModule>
+
+const ListedPackage = z.union([CachedPackage, UncachedPackage])
+export type ListedPackage = z.infer<typeof ListedPackage>
+const ListedModule = z.union([CachedModule, UncachedModule])
+export type ListedModule = z.infer<typeof ListedModule>
+
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
 export const RepositoryQuery = PackageQuery.pick({
   scope: true,
@@ -116,9 +141,11 @@ const replica = z
 
 const indexedAt = time.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
 
+const warnings = z.array(z.string()).optional().describe('Only if an in-house origin could not be listed.')
+
 export const RepositoryPage = page(CachedRepository).extend({ replica, indexedAt })
-export const PackagePage = page(CachedPackage).extend({ replica, indexedAt })
-export const ModulePage = page(CachedModule).extend({ replica, indexedAt })
+export const PackagePage = page(ListedPackage).extend({ replica, indexedAt, warnings })
+export const ModulePage = page(ListedModule).extend({ replica, indexedAt, warnings })
 
 /** The path below which each kind is listed and purged. It is also the kind's key in statistics. */
 export const COLLECTIONS: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
@@ -129,7 +156,7 @@ function perCollection<T>(schema: T): Record<Collection, T> {
 }
 
 /** A page of any of these lists. */
-export const ItemPage = page(z.union([CachedPackage, CachedModule])).extend({ replica, indexedAt })
+export const ItemPage = page(z.union([ListedPackage, ListedModule])).extend({ replica, indexedAt, warnings })
 export type ItemPage = z.infer<typeof ItemPage>
 
 /** `GET /origins` */

@@ -119,6 +119,15 @@ export class ItemIndex {
   }
 }
 
+/** The items that match a query, in their order and without its limit. */
+export function selectItems<T extends Pick<CachedItem, 'name' | 'kind'>>(items: readonly T[], query: ItemQuery): T[] {
+  const { prefix, matches } = compile(query)
+  const { after = '' } = query
+  return items.filter(
+    ({ name, kind }) => kind === query.kind && name > after && name.startsWith(prefix) && matches(name),
+  )
+}
+
 /** The index of the first item whose name is not less than `name`. */
 function firstFrom(items: readonly CachedItem[], name: string): number {
   let low = 0

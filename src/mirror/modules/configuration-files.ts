@@ -10,7 +10,7 @@ import type { BlobReader } from '../../store/blob-store.ts'
 export const MAX_FILE_BYTES = 1_000_000
 /** All configuration files together. Bytes. */
 export const MAX_TOTAL_BYTES = 32_000_000
-const MAX_FILES = 5_000
+export const MAX_FILES = 5_000
 /** Everything in the archive, which must be unpacked to be read. Bytes. */
 const MAX_UNPACKED_BYTES = 1_000_000_000
 const HEADER_BYTES = 512

@@ -1,4 +1,5 @@
 import { LRUCache } from 'lru-cache'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import { ConcurrencyLimit } from '../../concurrency/concurrency-limit.ts'
 import { readModule } from '../../hcl/module-needs.ts'
 import { type Needs, startReading } from '../../hcl/needs.ts'
@@ -51,10 +52,7 @@ export class ModuleCallsReader {
     if (blob === undefined) return undefined
     try {
       const texts = await this.#limit.run(() => readConfigurationFiles(blob, shutdown))
-      const path = joinPath('', state.subfolder)
-      const tree = new SourceTree({ ...filesInMemory(texts), describe: (file) => `${address} ${version} //${file}` })
-      const submodules = [...texts.keys()].map(parentOf).filter((each) => parentOf(each) === joinPath(path, 'modules'))
-      return { tree, path, published: [path, ...new Set(submodules)] }
+      return toModuleFiles(texts, `${address} ${version}`, state.subfolder)
     } catch (error) {
       if (!(error instanceof UnreadableArchive)) throw error
       log.warn({ digest: state.digest, reason: error.message }, 'could not read what a module calls')
@@ -71,6 +69,11 @@ export class ModuleCallsReader {
     const known = this.#known.get(digest)
     if (known?.subfolder === subfolder) return known.calls
     return await this.#reading.run(`${digest} ${subfolder}`, () => this.#load(record)).done
+  }
+
+  /** As `read`, for the configuration files of a version that is not cached. Records nothing. */
+  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleCalls> {
+    return this.#summarize(toModuleFiles(texts, formatModuleName(id), ''))
   }
 
   /** Deletes the records for an archive. Earlier versions also wrote `tofu-calls`. @throws MirrorError `STORAGE_FAILED` */
@@ -103,4 +106,11 @@ export class ModuleCallsReader {
     }
     return summarizeCalls(entries)
   }
+}
+
+function toModuleFiles(texts: ReadonlyMap<string, string | undefined>, name: string, subfolder: string): ModuleFiles {
+  const path = joinPath('', subfolder)
+  const tree = new SourceTree({ ...filesInMemory(texts), describe: (file) => `${name} //${file}` })
+  const submodules = [...texts.keys()].map(parentOf).filter((each) => parentOf(each) === joinPath(path, 'modules'))
+  return { tree, path, published: [path, ...new Set(submodules)] }
 }

@@ -4,7 +4,7 @@ import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import { SerialByKey } from '../../concurrency/serial-by-key.ts'
 import type { Log } from '../../log.ts'
-import { findModuleAddress, type ModuleAddress } from '../../protocol/module-address.ts'
+import { findModuleAddress, type ModuleAddress, parseModuleAddressText } from '../../protocol/module-address.ts'
 import { parseModuleVersion, sortVersions, type Version } from '../../protocol/version.ts'
 import { findSpellings } from '../../store/record-spellings.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
@@ -61,13 +61,17 @@ export class ModuleCatalogue {
    * @throws MirrorError `STORAGE_FAILED`
    */
   async recallOtherSpelling(id: ModuleId): Promise<ModuleRecord | undefined> {
-    for (const key of [moduleKey(id.address), formerModuleKey(id.address)]) {
-      for (const spelled of await findSpellings(this.#records, key, { fixed: 2, fold: (name) => name.toLowerCase() })) {
-        const record = await this.#read([...spelled, id.version])
-        if (record !== undefined) return record
-      }
+    for (const spelled of await this.#spelledKeys(id.address)) {
+      const record = await this.#read([...spelled, id.version])
+      if (record !== undefined) return record
     }
     return undefined
+  }
+
+  /** The addresses with records that equal this one except for letter case. @throws MirrorError `STORAGE_FAILED` */
+  async spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
+    const names = (await this.#spelledKeys(address)).map((key) => key.slice(1).join('/'))
+    return Array.from(new Set(names), (name) => parseModuleAddressText(name))
   }
 
   /** The cached versions of a module, ascending. @throws MirrorError `STORAGE_FAILED` */
@@ -124,6 +128,11 @@ export class ModuleCatalogue {
       await this.#records.delete(formerKey(id))
       return undefined
     })
+  }
+
+  async #spelledKeys(address: ModuleAddress): Promise<RecordKey[]> {
+    const find = (key: RecordKey) => findSpellings(this.#records, key, { fixed: 2, fold: (name) => name.toLowerCase() })
+    return [...(await find(moduleKey(address))), ...(await find(formerModuleKey(address)))]
   }
 
   #read(key: RecordKey): Promise<ModuleRecord | undefined> {

@@ -1,18 +1,26 @@
 import type { Use } from '../../cache/inventory/usage.ts'
 import type { ItemKind } from '../../protocol/item-address.ts'
 import type { Version } from '../../protocol/version.ts'
+import type { PublishedItem } from '../published.ts'
 
 /** What the catalog lists. */
 export type CatalogKind = ItemKind | 'repository'
 
-/** A package, module version or repository. Times here are in milliseconds since 1970. */
-export interface CatalogItem {
+/** A cached package, module version or repository. Times here are in milliseconds since 1970. */
+interface CachedEntry {
   readonly name: string
   readonly size: number
   readonly cachedAt: number
 }
 
-/** The cached items of one provider, module or repository, with their totals. */
+export type CatalogItem = CachedEntry | PublishedItem
+
+/** False for an item that only an in-house origin has. */
+export function isCached(item: CatalogItem): item is CachedEntry {
+  return 'cachedAt' in item
+}
+
+/** The cached and in-house items of one provider, module or repository, with their totals. */
 export interface CachedAddress {
   readonly address: string
   readonly origin: string

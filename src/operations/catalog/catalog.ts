@@ -2,6 +2,8 @@ import { distance } from 'fastest-levenshtein'
 import type { Use } from '../../cache/inventory/usage.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import type { ListPage } from '../../cache/list-page.ts'
+import { createDeadline } from '../../concurrency/deadline.ts'
+import { showAuthentication } from '../../mirror/providers/shown-authentication.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import type { Objection } from '../../policy/policy.ts'
@@ -11,6 +13,7 @@ import { formatPlatform } from '../../protocol/platform.ts'
 import { isRepositoryName, parseRepositoryName, type RepositoryAddress } from '../../protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../protocol/version.ts'
 import type { Kinds, Rows } from '../kinds/kind.ts'
+import { type ListPublished, withPublished } from '../published.ts'
 import type { StockQuery } from '../stock.ts'
 import type { FleetContents } from '../transfer/export.ts'
 import {
@@ -18,10 +21,14 @@ import {
   type CatalogItem,
   type CatalogKind,
   groupByAddress,
+  isCached,
   matchesWords,
+  platformOf,
   sumUp,
   versionOf,
 } from './cached-address.ts'
+import type { ModuleDocs } from './module-docs.ts'
+import { Verdicts } from './verdicts.ts'
 
 export const PAGE_SIZE = 50
 /** After this time, a page says that the cache is still being counted. */
@@ -29,6 +36,7 @@ const COUNT_WAIT_MS = 3_000
 /** A cache with this many items is grouped at most once in `REUSE_MS`. */
 const LARGE_CACHE = 5_000
 const REUSE_MS = 5_000
+const DETAILS_WAIT_MS = 10_000
 const MAX_TYPOS = 2
 
 /** Who is browsing. What a viewer may not see is treated as not cached. */
@@ -68,9 +76,11 @@ export interface CatalogPage {
   readonly origins: readonly string[]
   /** If nothing matches: an address that differs only by a typo. */
   readonly suggestion: CachedAddress | undefined
+  /** True if an in-house origin could not be listed. */
+  readonly isIncomplete: boolean
 }
 
-/** A version that is cached, or that the origin listed last. */
+/** A version that is cached or in-house, or that the origin listed last. */
 export interface CatalogVersion {
   readonly version: Version
   readonly items: readonly CatalogItem[]
@@ -88,23 +98,30 @@ export interface CatalogParts {
   readonly useOf: (name: string) => Use
   readonly isPinned: (name: string) => boolean
   readonly releaseTags: (address: RepositoryAddress) => Promise<ReadonlyMap<string, string>>
-  readonly readme: (id: ModuleId) => Promise<string | undefined>
+  readonly listPublished: ListPublished
+  readonly moduleDocs: (id: ModuleId, publishedAt?: number) => Promise<ModuleDocs | undefined>
   readonly kinds: Kinds
   readonly sources: Sources
+  readonly now: () => number
 }
 
-type Groups = Readonly<Record<CatalogKind, readonly CachedAddress[]>>
+type Groups = Readonly<Record<CatalogKind, readonly CachedAddress[]>> & { readonly isIncomplete: boolean }
 
-/** What is cached, by address, for people. It contacts no origin. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`. */
+/**
+ * What is cached or published in-house, by address, for people. It contacts no other origin, and caches no archive of an
+ * in-house origin. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`.
+ */
 export class Catalog {
   readonly #parts: CatalogParts
+  readonly #verdicts: Verdicts
   #recent: Groups | undefined
 
   constructor(parts: CatalogParts) {
     this.#parts = parts
+    this.#verdicts = new Verdicts(parts.now)
   }
 
-  /** One page of addresses, or `counting` shortly after a start. */
+  /** One page of addresses, or `counting` shortly after a start, and while a policy is applied to a large cache for the first time. */
   async list(viewer: Viewer, query: CatalogQuery): Promise<CatalogPage | 'counting'> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
@@ -120,7 +137,9 @@ export class Catalog {
     const isBack = direction === '<'
     const candidates = direction === undefined ? sorted : sorted.filter((group) => side(group) === (isBack ? -1 : 1))
     const found: { row: CachedAddress; position: string }[] = []
+    const deadline = createDeadline(COUNT_WAIT_MS)
     for (const group of isBack ? candidates.toReversed() : candidates) {
+      if (deadline.remainingMs() === 0) return 'counting'
       const row = await this.#narrow(viewer, group)
       if (row === undefined || !matchesWords(row, words)) continue
       if (found.push({ row, position: `${keyOf(group)} ${group.address}` }) > PAGE_SIZE) break
@@ -136,6 +155,7 @@ export class Catalog {
       total: isEnforced ? undefined : sorted.length,
       origins: [...new Set((isEnforced ? rows : served).map(({ origin }) => origin))].sort(),
       suggestion: rows.length === 0 ? await this.#suggest(viewer, served, words.join('/')) : undefined,
+      isIncomplete: groups.isIncomplete,
     }
   }
 
@@ -143,8 +163,11 @@ export class Catalog {
   async find(viewer: Viewer, kind: CatalogKind, address: string): Promise<CachedAddress | 'counting' | undefined> {
     const groups = await this.#groups()
     if (groups === undefined) return 'counting'
-    const group = groups[kind].find((each) => each.address === address)
-    return group && isServed(viewer, group) ? await this.#narrow(viewer, group) : undefined
+    // An in-house origin serves a module in every spelling, and lists it in lowercase.
+    const group =
+      groups[kind].find((each) => each.address === address) ??
+      groups[kind].find((each) => each.address === address.toLowerCase() && !each.items.every(isCached))
+    return group && isServed(viewer, group) ? await this.#narrow(viewer, group, { isCurrent: true }) : undefined
   }
 
   /** The versions of a provider or module that `find` returned for this viewer, newest first. */
@@ -181,7 +204,30 @@ export class Catalog {
   ): Promise<readonly Rows[K][]> {
     const segments = address.split('/')
     const query = Object.fromEntries(SYNTAX[kind].segments.map((name, index) => [name, segments[index]]))
-    return (await this.#parts.list(kind, { ...query, version, limit }, AbortSignal.timeout(10_000))).items
+    return (await this.#parts.list(kind, { ...query, version, limit }, AbortSignal.timeout(DETAILS_WAIT_MS))).items
+  }
+
+  /** The packages of one version of a provider, cached or in-house. */
+  async packages({ address, items }: CachedAddress, version: Version) {
+    const rows: Pick<Rows['provider'], 'platform' | 'digest' | 'size' | 'authentication'>[] = [
+      ...(await this.details('provider', address, version)),
+    ]
+    const uncached = items.filter((item) => !isCached(item) && versionOf(item) === version)
+    if (uncached.length === 0) return rows
+    const call = { deadline: createDeadline(DETAILS_WAIT_MS), hops: [] }
+    const release = await forAddress(this.#parts.kinds, parseFullAddress(address)).getRelease?.(version, call)
+    for (const item of uncached) {
+      const platform = platformOf(item)
+      const found = release?.platforms[platform]
+      if (found === undefined) continue
+      rows.push({
+        platform,
+        digest: found.digest,
+        size: item.size,
+        authentication: showAuthentication(found.authentication),
+      })
+    }
+    return rows.sort((a, b) => (a.platform < b.platform ? -1 : 1))
   }
 
   /** The totals of some items of an address. */
@@ -203,25 +249,36 @@ export class Catalog {
     return this.#parts.releaseTags(parseRepositoryName(address))
   }
 
-  /** The Markdown of a cached module version. Undefined if it has no README. */
-  async readme(address: string, version: Version): Promise<string | undefined> {
-    return await this.#parts.readme({ address: SYNTAX.module.parse(address), version })
+  /** The README, inputs and outputs of a module version. Undefined if it was removed meanwhile. */
+  async moduleDocs({ address, items }: CachedAddress, version: Version): Promise<ModuleDocs | undefined> {
+    const item = items.find((each) => versionOf(each) === version)
+    const publishedAt = item === undefined || isCached(item) ? undefined : item.publishedAt
+    return await this.#parts.moduleDocs({ address: SYNTAX.module.parse(address), version }, publishedAt)
   }
 
   async #groups(): Promise<Groups | undefined> {
     if (this.#recent !== undefined) return this.#recent
-    const { contents, useOf } = this.#parts
+    const { contents, listPublished, useOf } = this.#parts
     const signal = AbortSignal.timeout(COUNT_WAIT_MS)
+    const listing = listPublished({ waitMs: COUNT_WAIT_MS })
     const all = await contents(signal).catch((error: unknown) => (signal.aborted ? undefined : Promise.reject(error)))
     if (all === undefined) return undefined
     const copies = all.copies.map(({ name, bytes, changedAt }) => ({ name, size: bytes, cachedAt: changedAt }))
+    const published = await listing
+    const items = withPublished(all.items, published.items)
     const ofKind = (wanted: ItemKind) =>
       groupByAddress(
-        all.items.filter(({ kind }) => kind === wanted),
+        items.filter(({ kind }) => kind === wanted),
         useOf,
       )
-    const groups = { provider: ofKind('provider'), module: ofKind('module'), repository: groupByAddress(copies, useOf) }
-    if (all.items.length >= LARGE_CACHE) {
+    const groups = {
+      provider: ofKind('provider'),
+      module: ofKind('module'),
+      repository: groupByAddress(copies, useOf),
+      isIncomplete: published.warnings.length > 0,
+    }
+    // Otherwise each lookup of one page would wait for an origin that hangs.
+    if (items.length >= LARGE_CACHE || groups.isIncomplete) {
       this.#recent = groups
       setTimeout(() => {
         this.#recent = undefined
@@ -230,15 +287,21 @@ export class Catalog {
     return groups
   }
 
-  /** Leaves out the versions that policies hide. */
-  async #narrow({ filter }: Viewer, group: CachedAddress): Promise<CachedAddress | undefined> {
+  /** Leaves out the versions that policies hide. Without `isCurrent`, an earlier verdict may be used. */
+  async #narrow(
+    { filter }: Viewer,
+    group: CachedAddress,
+    { isCurrent = false } = {},
+  ): Promise<CachedAddress | undefined> {
     if (!filter?.isEnforced) return group
     if (isRepositoryName(group.address))
       return filter.judgeRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
     const item = parseFullAddress(group.address)
     if (filter.judgeAddress(item).some(isEnforced)) return undefined
-    const judged = await filter.judgeVersions(item, [...new Set(group.items.map(versionOf))])
-    const items = group.items.filter((each) => !judged.get(versionOf(each))?.some(isEnforced))
+    const known = isCurrent ? undefined : this.#verdicts.find(filter, group)
+    const hidden = known ?? (await this.#verdicts.judge(filter, group))
+    if (hidden.size === 0) return group
+    const items = group.items.filter((each) => !hidden.has(versionOf(each)))
     return items.length === 0 ? undefined : this.sumUp(group.address, items)
   }
 

@@ -7,6 +7,7 @@ import type { OriginList } from '../../mirror/origin-lists.ts'
 import type { View } from '../../mirror/view.ts'
 import type { KnownVersions } from '../../mirror/visibility/version-research.ts'
 import type { Addresses, ItemKind, ItemScope, ItemVersion } from '../../protocol/item-address.ts'
+import type { Sha256 } from '../../protocol/package-hash.ts'
 import type { Version } from '../../protocol/version.ts'
 import type { ExplainedVersion } from '../maintenance/explanation-summary.ts'
 import type { Fetched } from '../prefetch/prefetch.ts'
@@ -37,6 +38,8 @@ export interface AddressOperations extends KnownVersions {
   refresh(version: Version, options: { accept: boolean }): Promise<Omit<RefreshResult, 'address' | 'version'>>
   /** Passes the items in the scope to `purging.remove`. Returns true if there was anything to forget. */
   purge(scope: Pick<ItemScope, 'version' | 'platform'>, purging: Purging): Promise<boolean>
+  /** Each spelling under which a version is recorded, with the digests of its archives, cached or not. */
+  findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
   restore(part: Part, leaving: AbortSignal): Promise<void>
   /** Fetches what policies need to check an item before it is prefetched. */

@@ -3,7 +3,7 @@ import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { asPackage, parseItemName } from '../../cache/item-name.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import { settledWithin } from '../../concurrency/deadline.ts'
-import { MirrorError } from '../../errors.ts'
+import { isMirrorError, MirrorError } from '../../errors.ts'
 import type { Log } from '../../log.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
@@ -14,6 +14,7 @@ import type { FolderEntry } from '../../store/folder-entry.ts'
 import { packTar } from '../../store/tar-file.ts'
 import type { Kinds } from '../kinds/kind.ts'
 import type { Restoration } from '../maintenance/restoration.ts'
+import { type ListPublished, type PublishedItem, withPublished } from '../published.ts'
 import { exportBundle } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
@@ -22,8 +23,9 @@ import { toMirrorFolder } from './mirror-folder-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
+const ORIGIN_WAIT_MS = 60_000
 
-/** Which cached items to export. All given conditions must match. */
+/** Which items to export. All given conditions must match. */
 export interface ExportSelection {
   /** Only items whose name starts with this; empty for all. */
   readonly prefix: string
@@ -32,11 +34,11 @@ export interface ExportSelection {
    * another mirror imports, with all evidence.
    */
   readonly layout?: 'export' | 'mirror' | undefined
-  /** In a fleet, `replica` leaves out what only the bucket has. Default: `fleet`. */
+  /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
   readonly scope?: 'fleet' | 'replica' | undefined
   /** Only items in this set of pins. */
   readonly pins?: string | undefined
-  /** Only items cached at this time or later. Milliseconds since 1970. */
+  /** Only items cached at this time or later, or else published then. Milliseconds since 1970. */
   readonly since?: number | undefined
 }
 
@@ -45,6 +47,8 @@ export interface PreparedExport {
   readonly items: number
   /** The size of all archives. Their evidence adds a little. */
   readonly bytes: number
+  /** One sentence for each in-house item or origin that had to be left out. */
+  readonly warnings: readonly string[]
   /**
    * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
    * @throws MirrorError as `prepare`
@@ -61,6 +65,7 @@ export interface FleetContents {
 export interface ExportParts {
   /** Undefined without other replicas. */
   readonly fleet?: { contents(signal: AbortSignal): Promise<FleetContents> } | undefined
+  readonly listPublished: ListPublished
   readonly kinds: Kinds
   readonly inventory: Inventory
   readonly pins: Pick<PinnedSets, 'get' | 'setsOf'>
@@ -76,7 +81,7 @@ export interface ExportParts {
   readonly log: Log
 }
 
-/** Writes cached items, with their evidence, for another mirror. */
+/** Writes cached and in-house items, with their evidence, for another mirror. */
 export class Export {
   readonly #parts: ExportParts
 
@@ -85,14 +90,14 @@ export class Export {
   }
 
   /**
-   * Selects the items. Lost files are fetched again first, so that the caller learns of problems before it writes anything.
+   * Selects the items. Lost files and in-house items are fetched first, so that the caller learns of problems before it writes anything.
    * Items that only the bucket has are fetched while they are written, because together they may not fit on the disk.
    * `signal` also aborts the reading of the archive.
    * @throws MirrorError `ITEM_NOT_FOUND` for an unknown set of pins; why a lost file could not be fetched; the reason of
    *   `signal`
    */
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
-    const { inventory, fleet, blobs, restoration, pack, hashes, log } = this.#parts
+    const { inventory, fleet, listPublished, blobs, restoration, pack, hashes, log } = this.#parts
     const isMirror = selection.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -100,15 +105,30 @@ export class Export {
     }
     await inventory.whenComplete(signal)
     const shared = selection.scope === 'replica' ? undefined : await fleet?.contents(signal)
-    const items = this.#select(selection, shared?.items).filter(({ id }) => !isMirror || asPackage(id))
-    for (const { id, name, digest, size } of items) {
+    const isReplicaOnly = fleet !== undefined && shared === undefined
+    const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
+    const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
+    const warnings = [...(published?.warnings ?? [])]
+    const items: SelectedItem[] = []
+    for (const item of this.#select(selection, all).filter(({ id }) => !isMirror || asPackage(id))) {
+      const { id, name, size } = item
       signal.throwIfAborted()
-      if (inventory.has(name) && (await blobs.stat(digest))?.size !== size) await restoration.fetch(id, signal)
+      try {
+        const isLost = 'digest' in item && inventory.has(name) && (await blobs.stat(item.digest))?.size !== size
+        if (isLost || !('digest' in item)) await restoration.fetch(id, signal)
+        items.push(item)
+      } catch (error) {
+        // A broken file that someone copied into an in-house directory must not prevent the export of all others.
+        if ('digest' in item || signal.aborted || !isMirrorError(error)) throw error
+        warnings.push(`${name} is left out: ${error.message}`)
+      }
     }
+    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks in-house items')
     const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
     return {
       items: items.length + copies.length,
       bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
+      warnings,
       archive: () => {
         const exported = this.#export(items, copies, signal)
         return isMirror ? packTar(toMirrorFolder(exported, hashes)) : pack(toEntries(exported))
@@ -116,14 +136,17 @@ export class Export {
     }
   }
 
-  #select({ prefix, pins: set, since = 0 }: ExportSelection, shared: readonly CachedItem[] = []): SelectedItem[] {
-    const { inventory, pins } = this.#parts
+  #select(
+    { prefix, pins: set, since = 0 }: ExportSelection,
+    all: readonly (CachedItem | PublishedItem)[],
+  ): SelectedItem[] {
+    const { pins } = this.#parts
     if (set !== undefined && pins.get(set) === undefined) {
       throw new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(set)}`, { item: set })
     }
-    return unite(inventory.all(), shared).flatMap((item) => {
-      const { name, cachedAt } = item
-      const isChosen = name.startsWith(prefix) && cachedAt >= since
+    return all.flatMap((item) => {
+      const { name } = item
+      const isChosen = name.startsWith(prefix) && ('cachedAt' in item ? item.cachedAt : item.publishedAt) >= since
       const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
       return id === undefined ? [] : [{ ...item, id }]
     })
@@ -185,7 +208,7 @@ export class Export {
   }
 }
 
-type SelectedItem = CachedItem & { readonly id: ItemVersion }
+type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
 
 /** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
 function unite<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {

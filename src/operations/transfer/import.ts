@@ -1,6 +1,7 @@
 import type { ImportedItem } from '../../admin/schema/transfer.ts'
 import { isMirrorError } from '../../errors.ts'
 import type { View } from '../../mirror/view.ts'
+import { type ItemVersion, parseFullAddress } from '../../protocol/item-address.ts'
 import type { Version } from '../../protocol/version.ts'
 import { type FolderEntry, invalidExport } from '../../store/folder-entry.ts'
 import type { Kinds } from '../kinds/kind.ts'
@@ -15,6 +16,8 @@ export interface ImportParts {
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
   /** Remembers from when the age of a version counts. */
   readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
+  /** @throws MirrorError why a version must not be cached here */
+  readonly assertImportable?: (item: ItemVersion) => Promise<void>
   /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
   readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<FolderEntry>
 }
@@ -48,6 +51,8 @@ export class Import {
       if (name.length > MAX_NAME_LENGTH)
         throw invalidExport(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
       try {
+        const { address, version } = item
+        if (version !== undefined) await this.#parts.assertImportable?.({ ...parseFullAddress(address), version })
         const outcome = await item.take(item.archive)
         if (item.version !== undefined && item.releasedAt !== undefined) {
           await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)

@@ -16,6 +16,7 @@ import type { TarEntry } from '../../store/tar-file.ts'
 import { describeRejection, findRejection } from '../warm/lock-comparison.ts'
 import { originCall } from '../warm/origin-call.ts'
 import { refusalOf } from '../warm/outcomes.ts'
+import type { ImportParts } from './import.ts'
 
 const LOCK_FILE = '.terraform.lock.hcl'
 const MAX_LOCK_FILE_BYTES = 1_000_000
@@ -28,6 +29,7 @@ export interface MirrorFolderImportParts {
   readonly pending: PendingBlobs
   readonly readLockFile: typeof readLockFile
   /** Larger archives are refused. */
+  readonly assertImportable?: ImportParts['assertImportable']
   readonly maxArchiveBytes: number
 }
 
@@ -102,7 +104,8 @@ export class MirrorFolderImport {
     digest: Sha256,
     { locked, signal }: { locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<void> {
-    const { releases } = this.#parts
+    const { releases, assertImportable } = this.#parts
+    await assertImportable?.({ kind: 'provider', ...id })
     const published = await releases.getPackage(id, originCall(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
       if (!isMirrorError(error) || !isWithoutEvidence(error)) throw error

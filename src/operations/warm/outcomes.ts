@@ -10,7 +10,13 @@ export function refusalOf(error: unknown): Refusal {
   if (!isMirrorError(error)) return { outcome: 'failed', reason: 'unexpected error; see the log of the mirror' }
   const { code, message: reason } = error
   if (isNotFound(error)) return { outcome: 'notPublished', reason, code }
-  const refused = error.is('ORIGIN_NOT_ALLOWED', 'NOT_CACHED', 'MODULE_SOURCE_REFUSED', 'UPSTREAM_REFUSED')
+  const refused = error.is(
+    'ORIGIN_NOT_ALLOWED',
+    'NOT_CACHED',
+    'MODULE_SOURCE_REFUSED',
+    'UPSTREAM_REFUSED',
+    'VERSION_EXISTS',
+  )
   return { outcome: refused ? 'refused' : 'failed', reason, code }
 }
 

@@ -9,6 +9,8 @@ export interface ObjectStat {
   readonly size: number
   /** On the server's clock. Milliseconds since 1970. */
   readonly modifiedAt: number
+  /** True if the bucket keeps earlier versions of its objects. Only `stat` can tell. */
+  readonly isVersioned?: true
 }
 
 /** The content of a large object. It can be read once. */

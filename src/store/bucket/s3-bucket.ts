@@ -163,7 +163,9 @@ class S3Bucket implements Bucket {
   async stat(name: string): Promise<ObjectStat | undefined> {
     const head = new HeadObjectCommand(this.#locate(name))
     const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ifAbsent))
-    return found && { name, etag: found.ETag ?? '', size: found.ContentLength ?? 0, modifiedAt: this.#timeOf(found) }
+    if (found === undefined) return undefined
+    const { ETag: etag = '', ContentLength: size = 0, VersionId = 'null' } = found
+    return { name, etag, size, modifiedAt: this.#timeOf(found), ...(VersionId !== 'null' && { isVersioned: true }) }
   }
 
   async delete(name: string): Promise<void> {

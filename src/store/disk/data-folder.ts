@@ -43,6 +43,8 @@ export interface DataFolder extends AsyncDisposable {
   freeBytes(): Promise<number>
   /** The number and size of damaged files in the quarantine. @throws MirrorError `STORAGE_FAILED` */
   measureQuarantine(): Promise<{ readonly files: number; readonly bytes: number }>
+  /** Deletes a damaged blob. False if the quarantine does not have it. @throws MirrorError `STORAGE_FAILED` */
+  deleteQuarantined(digest: string): Promise<boolean>
   /** Absolute. */
   readonly dataDir: string
 }
@@ -96,6 +98,10 @@ export async function openDataFolder(options: DataFolderOptions): Promise<DataFo
       openJournal: (name) => journals.open(name),
       freeBytes: () => withStorageErrors('read', dataDir, () => freeBytes(dataDir)),
       measureQuarantine: () => withStorageErrors('read', folders.quarantine, () => measure(folders.quarantine)),
+      deleteQuarantined(digest) {
+        const path = join(folders.quarantine, digest)
+        return withStorageErrors('delete', path, async () => (await unlessMissing(rm(path), false)) !== false)
+      },
       async [Symbol.asyncDispose]() {
         await journals.close()
         await withStorageErrors('release', dataDir, () => lock[Symbol.asyncDispose]())

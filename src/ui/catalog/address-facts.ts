@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { ShownAuthentication } from '../../admin/schema/common.ts'
-import { type CachedAddress, type CatalogKind, versionOf } from '../../operations/catalog/cached-address.ts'
+import { type CachedAddress, type CatalogKind, isCached, versionOf } from '../../operations/catalog/cached-address.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog.ts'
 import { DEFAULT_REGISTRIES } from '../../protocol/default-registry.ts'
 import { isPrerelease, sortVersions, type Version } from '../../protocol/version.ts'
@@ -26,13 +26,13 @@ export function subject(
 </div>`
 }
 
-/** The newest cached version; a prerelease only if there is nothing else. */
+/** The newest cached or in-house version; a prerelease only if there is nothing else. */
 export function newestOf({ items }: CachedAddress): Version {
   const versions = sortVersions(new Set(items.map(versionOf)))
   return (versions.findLast((version) => !isPrerelease(version)) ?? versions.at(-1)) as Version
 }
 
-/** The cached version that a URL selects, or else the newest, with the source and constraint for its snippet. */
+/** The version that a URL selects, or else the newest, with the source and constraint for its snippet. */
 export function selectVersion({ url }: CatalogVisit, cached: CachedAddress) {
   const chosen = cached.items.map(versionOf).find((version) => version === url.searchParams.get('version'))
   const version = chosen ?? newestOf(cached)
@@ -56,12 +56,13 @@ export function signer(authentication: ShownAuthentication | undefined, { withKe
 }
 
 /** `12 of 561 versions`, and their size. */
-export function cachedFact({ size }: CachedAddress, versions: readonly CatalogVersion[]): Markup {
-  const cached = versions.filter(({ items }) => items.length > 0).length
-  return html`${cached < versions.length && `${cached} of `}${formatCount(versions.length, 'version')} <small>${formatSize(size)}</small>`
+export function cachedFact({ items: all }: CachedAddress, versions: readonly CatalogVersion[]): Markup {
+  const cached = versions.filter(({ items }) => items.some(isCached)).length
+  const size = all.filter(isCached).reduce((sum, item) => sum + item.size, 0)
+  return html`${cached < versions.length && `${cached} of `}${formatCount(versions.length, 'version')} ${size > 0 && html`<small>${formatSize(size)}</small>`}`
 }
 
-/** The versions to list: the cached and the waiting ones, or with `?all=1` all of them. `footer` leads to the others. */
+/** The versions to list: the cached, in-house and waiting ones, or with `?all=1` all of them. `footer` leads to the others. */
 export function listVersions({ url }: CatalogVisit, versions: readonly CatalogVersion[]) {
   const showsAll = url.searchParams.has('all')
   const few = versions.filter(({ items, availableAt }) => items.length > 0 || availableAt !== undefined)
@@ -73,14 +74,15 @@ export function listVersions({ url }: CatalogVisit, versions: readonly CatalogVe
   return { rows: page.rows, footer: Boolean(toggle || page.next || page.previous) && pager(url, toggle, page) }
 }
 
-/** A version, as a link to its details if it is cached. */
+/** A version, as a link to its details if it is cached or in-house. */
 export function versionLink({ url }: CatalogVisit, { version, items }: CatalogVersion): Content {
   return items.length === 0 ? version : html`<a href="${withQuery(url, { version })}">${version}</a>`
 }
 
 /** When the first item of a version was cached. */
 export function firstCached({ items }: CatalogVersion): string | false {
-  return items.length > 0 && formatDate(Math.min(...items.map(({ cachedAt }) => cachedAt)))
+  const times = items.filter(isCached).map(({ cachedAt }) => cachedAt)
+  return times.length > 0 && formatDate(Math.min(...times))
 }
 
 export function waitingText(availableAt: number): string {

@@ -17,6 +17,9 @@ export const COUNTING = emptyState(
   html`<p>The mirror is still reading its cache. <a href="">Reload</a> in a moment.</p>`,
 )
 
+/** It names no origin, because the visitor may not be allowed to see it. */
+export const INCOMPLETE = html`<p class="note">Some in-house items may be missing, because their files could not be listed. <code>terramirror list</code> tells operators why.</p>`
+
 /** The search and the position in a URL. */
 export function readQuery({ searchParams }: URL): Pick<CatalogQuery, 'q' | 'origin' | 'cursor'> {
   const read = (name: string, length: number) => (searchParams.get(name) ?? '').trim().slice(0, length)
@@ -54,8 +57,8 @@ export async function listPage(visit: CatalogVisit, kind: CatalogKind): Promise<
   const lead =
     visit.site.mode === 'sealed'
       ? `This mirror is sealed: it serves ${sealedScope(visit.site)}.`
-      : 'These are cached. Others are fetched on first use.'
-  return html`${heading(title, lead)}
+      : `These are cached${visit.site.hasInHouse && visit.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
+  return html`${heading(title, lead)}${page.isIncomplete && visit.listsAll && INCOMPLETE}
 <form class="search" role="search">
 <input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${{ provider: 'Name, version or platform', module: 'Name or version', repository: 'Name' }[kind]}">
 ${originSelect(page, query.origin)}

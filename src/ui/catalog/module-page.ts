@@ -1,6 +1,8 @@
 import { html } from 'hono/html'
+import type { Fixed } from '../../admin/schema/common.ts'
 import type { ModuleCalls } from '../../admin/schema/stock.ts'
 import type { CachedAddress } from '../../operations/catalog/cached-address.ts'
+import type { ModuleDocs } from '../../operations/catalog/module-docs.ts'
 import type { Version } from '../../protocol/version.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, breakable, errorNotice, section, table } from '../elements.ts'
@@ -20,16 +22,24 @@ import {
 import { type CatalogVisit, catalogLink } from './catalog-visit.ts'
 
 const MAX_DEPENDENCIES = 50
+const MAX_PROBLEMS = 10
 
-/** A module: its snippet and versions, and the dependencies and README of one version. */
+type ModuleOutput = ModuleDocs['outputs'][number]
+
+/** A module: its snippet and versions, and the inputs, outputs, dependencies and README of one version. */
 export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
   const versions = await catalog.versions(viewer, cached)
   const [details] = await catalog.details('module', cached.address, version)
+  const { docs, failure } = await catalog.moduleDocs(cached, version).then(
+    (docs) => ({ docs, failure: undefined }),
+    (error: unknown) => ({ docs: undefined, failure: errorNotice(visit.report(error)) }),
+  )
+  const calls = details?.calls ?? docs?.calls
   const code = `module "${identifier(cached.path.split('/')[1] ?? '')}" {\n  source  = "${source}"\n  version = "${constraint}"\n}\n`
   const facts = {
-    'SHA-256': details && html`${shortDigest(details.digest)} <small>modules are not signed</small>`,
+    ...(details && { 'SHA-256': html`${shortDigest(details.digest)} <small>modules are not signed</small>` }),
     Cached: cachedFact(cached, versions),
   }
   const { rows, footer } = listVersions(visit, versions)
@@ -42,12 +52,13 @@ export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Pr
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSize(item.size) },
   ])
   return html`${subject(visit, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${details?.calls && section('Dependencies', `Version ${version}`, await dependencies(visit, details.calls))}
+${docs && documentation(docs, version)}
+${calls && section('Dependencies', `Version ${version}`, await dependencies(visit, calls))}
 ${section('Versions', '', html`${versionTable}${footer}`)}
-${section('README', `Version ${version}`, await readme(visit, cached, version))}`
+${section('README', `Version ${version}`, failure ?? readme(docs?.readme))}`
 }
 
-async function dependencies(visit: CatalogVisit, calls: ModuleCalls): Promise<Markup> {
+async function dependencies(visit: CatalogVisit, calls: Fixed<ModuleCalls>): Promise<Markup> {
   const wanted = [
     ...calls.providers.map((call) => ({ ...call, kind: 'provider' as const })),
     ...calls.modules.map((call) => ({ ...call, kind: 'module' as const })),
@@ -69,16 +80,25 @@ async function dependencies(visit: CatalogVisit, calls: ModuleCalls): Promise<Ma
   return html`${list}${wanted.length > rows.length && html`<p class="note">${wanted.length - rows.length} more are not shown.</p>`}`
 }
 
-async function readme(
-  { catalog, report }: CatalogVisit,
-  { address }: CachedAddress,
-  version: Version,
-): Promise<Markup> {
-  try {
-    const text = await catalog.readme(address, version)
-    if (text === undefined) return html`<p class="soft">This version has no README.</p>`
-    return html`<div class="prose">${renderMarkdown(text, { isServed: () => false, topLevel: 3, idPrefix: 'readme-' }).content}</div>`
-  } catch (error) {
-    return errorNotice(report(error))
-  }
+function documentation(docs: ModuleDocs, version: Version): Markup {
+  const name = (entry: ModuleOutput, isRequired = false): Markup =>
+    html`<code>${entry.name}</code>${isRequired && html` <small>required</small>`}${entry.isSensitive && html` <small>sensitive</small>`}`
+  const description = { title: 'Description', style: 'text', cell: (entry: ModuleOutput) => entry.description }
+  const inputs = table('Inputs, the required ones first', docs.inputs, [
+    { title: 'Name', cell: (input) => name(input, input.default === undefined) },
+    description,
+    { title: 'Type', style: 'source', cell: ({ type }) => html`<code>${type}</code>` },
+    { title: 'Default', style: 'source', cell: (input) => input.default && html`<code>${input.default}</code>` },
+  ])
+  const outputs = table('Outputs', docs.outputs, [{ title: 'Name', cell: (output) => name(output) }, description])
+  const problems = docs.problems.slice(0, MAX_PROBLEMS).map((text) => html`<p class="note">${text}</p>`)
+  const orNone = (count: number, list: Markup, what: string): Markup =>
+    html`<div class="interface">${count > 0 ? list : problems.length === 0 && html`<p class="soft">This version has no ${what}.</p>`}${problems}</div>`
+  return html`${section('Inputs', `Version ${version}`, orNone(docs.inputs.length, inputs, 'inputs'))}
+${section('Outputs', `Version ${version}`, orNone(docs.outputs.length, outputs, 'outputs'))}`
+}
+
+function readme(text: string | undefined): Markup {
+  if (!text) return html`<p class="soft">This version has no README.</p>`
+  return html`<div class="prose">${renderMarkdown(text, { isServed: () => false, topLevel: 3, idPrefix: 'readme-' }).content}</div>`
 }

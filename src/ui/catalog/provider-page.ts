@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { type CachedAddress, platformOf } from '../../operations/catalog/cached-address.ts'
+import { type CachedAddress, isCached, platformOf } from '../../operations/catalog/cached-address.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, section, table } from '../elements.ts'
@@ -25,7 +25,7 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
   const versions = await catalog.versions(viewer, cached)
-  const packages = await catalog.details('provider', cached.address, version)
+  const packages = await catalog.packages(cached, version)
   const code = `terraform {
   required_providers {
     ${identifier(cached.path.split('/')[1] ?? '')} = {
@@ -40,7 +40,7 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
     Cached: cachedFact(cached, versions),
   }
   const legend = html`<ul class="legend"><li>${badge('good', 'Cached')}</li><li>${badge('open', 'Available')} on first use</li><li>${badge('none', 'Not available')}</li></ul>`
-  const packageTable = table(`Cached packages of version ${version}`, packages, [
+  const packageTable = table(`Packages of version ${version}`, packages, [
     { title: 'Platform', style: 'line', cell: ({ platform }) => platform },
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
     { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
@@ -58,9 +58,11 @@ function matrix(visit: CatalogVisit, cached: CachedAddress, versions: readonly C
   const hasDates = rows.some(({ publishedAt }) => publishedAt !== undefined)
   const cell = ({ items, platforms: published }: CatalogVersion, platform: string): Markup => {
     const word = (text: string) => html`<span class="unseen">${text}</span>`
-    if (items.some((item) => platformOf(item) === platform)) return badge('good', word('Cached'))
+    const item = items.find((each) => platformOf(each) === platform)
+    if (item !== undefined && isCached(item)) return badge('good', word('Cached'))
     // Many lists name no platforms.
-    const isAvailable = published.includes(platform) || (published.length === 0 && visit.site.mode !== 'sealed')
+    const isUnknown = published.length === 0 && items.every(isCached) && visit.site.mode !== 'sealed'
+    const isAvailable = item !== undefined || published.includes(platform) || isUnknown
     return isAvailable ? badge('open', word('Available')) : badge('none', word('Not available'))
   }
   const cells = (row: CatalogVersion): Markup => {

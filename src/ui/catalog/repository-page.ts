@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { CachedAddress } from '../../operations/catalog/cached-address.ts'
+import { type CachedAddress, isCached } from '../../operations/catalog/cached-address.ts'
 import type { Markup } from '../code-block.ts'
 import { pageOf, pager, section, table, withQuery } from '../elements.ts'
 import { formatCount, formatDate } from '../format.ts'
@@ -18,7 +18,10 @@ export async function repositoryPage(visit: CatalogVisit, cached: CachedAddress)
   // Azure DevOps takes the suffix for a part of the name.
   const source = `${cached.address}${cached.path.includes('/_git/') ? '' : '.git'}${chosen ? `?ref=${encodeURIComponent(chosen.tag)}` : ''}`
   const code = `module "${identifier(cached.path.split('/').at(-1) ?? '')}" {\n  source = "${source}"\n}\n`
-  const facts = { Size: formatSize(cached.size), 'Last changed': formatDate(cached.items[0]?.cachedAt ?? 0) }
+  const facts = {
+    Size: formatSize(cached.size),
+    'Last changed': formatDate(cached.items.find(isCached)?.cachedAt ?? 0),
+  }
   const page = pageOf(tags, url, ({ tag }) => tag)
   const list = table('Release tags, newest first', page.rows, [
     { title: 'Tag', cell: ({ tag }) => html`<a href="${withQuery(url, { version: tag })}">${tag}</a>` },

@@ -3,6 +3,7 @@ import type { Job } from '../../admin/schema/jobs.ts'
 import type { OriginState, Statistics } from '../../admin/schema/stock.ts'
 import { REFUSALS } from '../../errors.ts'
 import { HOUR_MS, type Rejection } from '../../operations/activity/activity-log.ts'
+import { isCached } from '../../operations/catalog/cached-address.ts'
 import { formatCount } from '../format.ts'
 import { type ConsoleVisit, consoleLink, shortName } from './console-visit.ts'
 import { countFailures } from './job-pages.ts'
@@ -97,5 +98,8 @@ export async function findConcerns(
 /** True if an operator has purged the first copy or accepted the new files since the change was noticed. */
 async function isReplaced(visit: ConsoleVisit, item: string, noticedAt: number): Promise<boolean> {
   const subject = await readSubject(visit, new URLSearchParams({ q: item })).catch(() => undefined)
-  return subject?.kind !== 'repository' && subject?.cached.items.every(({ cachedAt }) => cachedAt >= noticedAt) === true
+  return (
+    subject?.kind !== 'repository' &&
+    subject?.cached.items.filter(isCached).every(({ cachedAt }) => cachedAt >= noticedAt) === true
+  )
 }

@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { type CatalogQuery, OPERATOR } from '../../operations/catalog/catalog.ts'
 import { CATALOG_KINDS, SECTIONS } from '../catalog/catalog-visit.ts'
-import { COUNTING, NEWEST, originSelect, readQuery } from '../catalog/list-page.ts'
+import { COUNTING, INCOMPLETE, NEWEST, originSelect, readQuery } from '../catalog/list-page.ts'
 import { breakable, emptyState, heading, pager, table, withQuery } from '../elements.ts'
 import { formatAge, formatCount } from '../format.ts'
 import { formatSize } from '../state-line.ts'
@@ -13,7 +13,7 @@ const ORDERS: Record<CatalogQuery['order'], string> = {
   unused: 'Least recently used first',
 }
 
-/** Everything that is cached, by size or last use. */
+/** Everything that is cached or in-house, by size or last use. */
 export async function itemsPage({ catalog, url, now }: ConsoleVisit): Promise<ConsolePage> {
   const kind = CATALOG_KINDS.find((each) => each === url.searchParams.get('kind')) ?? 'provider'
   const order = (['used', 'unused'] as const).find((each) => each === url.searchParams.get('order')) ?? 'size'
@@ -35,7 +35,7 @@ export async function itemsPage({ catalog, url, now }: ConsoleVisit): Promise<Co
     `No cached ${kind} matches`,
     html`<p class="soft">Items appear here when a client or a job fetches them.</p>`,
   )
-  const main = html`${heading('Items', 'What is cached, by size and last use.')}
+  const main = html`${heading('Items', 'What is cached or published in-house, by size and last use.')}${page.isIncomplete && INCOMPLETE}
 <nav class="filter" aria-label="Kinds">${CATALOG_KINDS.map((each) => html`<a href="${withQuery(url, { kind: each, origin: '' })}"${each === kind && html` aria-current="true"`}>${SECTIONS[each].title}</a>`)}</nav>
 <form class="search" role="search" aria-label="Search items"><input type="hidden" name="kind" value="${kind}">
 <input type="search" name="q" value="${query.q}" aria-label="Search items" placeholder="Name, version or platform">

@@ -1,5 +1,5 @@
 import { MirrorError } from '../../errors.ts'
-import { type CachedAddress, type CatalogKind, versionOf } from '../../operations/catalog/cached-address.ts'
+import { type CachedAddress, type CatalogKind, isCached, versionOf } from '../../operations/catalog/cached-address.ts'
 import { OPERATOR } from '../../operations/catalog/catalog.ts'
 import type { Hostname } from '../../protocol/hostname.ts'
 import { assertItemVersion, formatItemAddress, parseItemAddress } from '../../protocol/item-address.ts'
@@ -26,7 +26,9 @@ export async function readSubject({ catalog, defaultOrigin }: ConsoleVisit, form
     throw new MirrorError('OVERLOADED', 'the mirror is still reading its cache; try again in a moment', {
       limit: 'inventory',
     })
-  const items = (found?.items ?? []).filter((item) => version === undefined || versionOf(item) === version)
+  const items = (found?.items ?? []).filter(
+    (item) => isCached(item) && (version === undefined || versionOf(item) === version),
+  )
   return { kind, address, version, name: [address, version].join(' ').trim(), cached: catalog.sumUp(address, items) }
 }
 

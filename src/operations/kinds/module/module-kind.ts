@@ -64,6 +64,15 @@ function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): Addre
       }
       return hasForgotten
     },
+    async findRecorded(version) {
+      const found = []
+      for (const spelled of await catalogue.spellings(address)) {
+        const id = { kind: 'module', address: spelled, version } as const
+        const digests = statesOf(await catalogue.recall(id)).map(({ digest }) => digest)
+        if (digests.length > 0) found.push({ id, digests })
+      }
+      return found
+    },
     async restore({ version }, leaving) {
       await archives.get({ address, version }, { deadline: createDeadline(RESTORE_MS), hops: [], leaving })
     },

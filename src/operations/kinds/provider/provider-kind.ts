@@ -65,6 +65,12 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
     forgetRefusals: (version) => archives.forgetRefusals({ address, ...(version && { version }) }),
     refresh: (version, options) => refreshRelease({ address, version }, options, parts),
     purge: (scope, purging) => purgeProvider({ ...scope, address }, purging, parts),
+    async findRecorded(version) {
+      const id = { kind: 'provider', address, version } as const
+      const { release, frozen, archives } = await catalogue.read(id)
+      const files = [...Object.values(release?.platforms ?? {}), ...archives.values()]
+      return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
+    },
     async restore({ version, platform }, leaving) {
       const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [], leaving }
       if (platform !== undefined)

@@ -1,0 +1,134 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { FileFault } from './file-fault.ts'
+import { isOverrideFile, selectFiles } from './file-names.ts'
+import { type Expression, type HclAttribute, isKind } from './hcl-body.ts'
+import { parseText } from './source-tree.ts'
+
+/** Parsing takes linear time, so this bounds the work for one module. Characters. */
+const MAX_TOTAL_LENGTH = 2_000_000
+/** Inputs, and outputs. The largest public modules have a few hundred. */
+const MAX_ENTRIES = 1_000
+/** A name, type, default or description is cut off here. */
+const MAX_TEXT_LENGTH = 2_000
+const MAX_DEPTH = 12
+/** A list or object that is longer than this gets a line for each element. */
+const LINE_LENGTH = 40
+const SCHEMA = { variable: { labels: 1 }, output: { labels: 1 } }
+
+/** An `output` block. */
+export interface ModuleOutput {
+  readonly name: string
+  readonly description: string
+  readonly isSensitive: boolean
+}
+
+/** A `variable` block. Its type and default are HCL. */
+export interface ModuleInput extends ModuleOutput {
+  readonly type: string
+  /** Undefined if the input is required. */
+  readonly default: string | undefined
+}
+
+/** What callers of a module can set and read. */
+export interface ModuleInterface {
+  /** The required ones first, then by name. */
+  readonly inputs: readonly ModuleInput[]
+  readonly outputs: readonly ModuleOutput[]
+  /** Why the lists may be incomplete, one sentence each. */
+  readonly problems: readonly string[]
+}
+
+/** Reads the files of one directory, by name. An undefined text stands for a file that is too large. Lets other work run between files. */
+export async function readModuleInterface(files: ReadonlyMap<string, string | undefined>): Promise<ModuleInterface> {
+  const blocks = { variable: new Map<string, Partial<ModuleInput>>(), output: new Map<string, Partial<ModuleInput>>() }
+  const problems = new Set<string>()
+  const names = selectFiles([...files.keys()], 'module', 'tofu')
+  let length = 0
+  for (const name of names.sort((a, b) => Number(isOverrideFile(a)) - Number(isOverrideFile(b)))) {
+    const text = files.get(name)
+    if (text === undefined || length + text.length > MAX_TOTAL_LENGTH) {
+      problems.add(`${name} was not read, because the module is too large.`)
+      continue
+    }
+    length += text.length
+    await nextTurn()
+    try {
+      for (const { type, labels, body } of parseText(name, text, SCHEMA).blocks) {
+        const [label] = labels
+        if ((type !== 'variable' && type !== 'output') || label === undefined) continue
+        const known = blocks[type].get(label)
+        if (known === undefined && blocks[type].size === MAX_ENTRIES)
+          problems.add(`Only ${MAX_ENTRIES} ${type}s are shown.`)
+        else blocks[type].set(label, { ...known, ...readArguments(body.attributes) })
+      }
+    } catch (error) {
+      if (!(error instanceof FileFault)) throw error
+      problems.add(`${name}${error.line === undefined ? '' : `:${error.line}`} cannot be read: ${cut(error.message)}.`)
+    }
+  }
+  const [inputs, outputs] = [complete(blocks.variable), complete(blocks.output)]
+  return {
+    inputs: inputs.sort((a, b) => Number(a.default !== undefined) - Number(b.default !== undefined)),
+    outputs: outputs.map(({ name, description, isSensitive }) => ({ name, description, isSensitive })),
+    problems: [...problems],
+  }
+}
+
+/** Only what the block sets, because an override file changes nothing else. */
+function readArguments(attributes: ReadonlyMap<string, HclAttribute>): Partial<ModuleInput> {
+  const [description, sensitive, type, fallback] = ['description', 'sensitive', 'type', 'default'].map(
+    (name) => attributes.get(name)?.value,
+  )
+  return {
+    ...(description !== undefined && { description: cut(textOf(description ?? '').trim()) }),
+    ...(sensitive !== undefined && { isSensitive: sensitive === true || sensitive === 'true' }),
+    // In JSON, a type is a string.
+    ...(type !== undefined && { type: cut(textOf(type)) }),
+    ...(fallback !== undefined && { default: cut(format(fallback)) }),
+  }
+}
+
+function complete(blocks: ReadonlyMap<string, Partial<ModuleInput>>): ModuleInput[] {
+  return Array.from(blocks, ([name, block]) => {
+    const entry = { name: cut(name), description: '', isSensitive: false, type: 'any', default: undefined, ...block }
+    const isSecret = entry.isSensitive && entry.default !== undefined && entry.default !== 'null'
+    return isSecret ? { ...entry, default: '(sensitive)' } : entry
+  }).sort((a, b) => (a.name < b.name ? -1 : 1))
+}
+
+function textOf(expression: Expression): string {
+  return typeof expression === 'string' ? expression : format(expression)
+}
+
+/** Types and defaults are constant, so other expressions are rare, and are shown as an ellipsis. */
+function format(expression: Expression, depth = 0): string {
+  if (typeof expression !== 'object' || expression === null) return JSON.stringify(expression)
+  if (depth > MAX_DEPTH) return '…'
+  const inner = (each: Expression): string => format(each, depth + 1)
+  const some = <T>(items: readonly T[]): T[] => items.slice(0, MAX_TEXT_LENGTH)
+  if (isKind(expression, 'name')) return expression.name
+  if (isKind(expression, 'call')) return cut(`${expression.name}(${some(expression.args).map(inner).join(', ')})`)
+  if (isKind(expression, 'list')) {
+    const items = some(expression.items).map(({ value }) => inner(value))
+    return enclose(`[${items.join(', ')}]`, ['[', ...items.map((item) => `${item},`), ']'])
+  }
+  if (isKind(expression, 'object')) {
+    const keyOf = (key: Expression) => (typeof key === 'string' && /^[A-Za-z_][\w-]*$/.test(key) ? key : inner(key))
+    const entries = some(expression.entries).map(({ key, value }) => `${keyOf(key)} = ${inner(value)}`)
+    return entries.length === 0 ? '{}' : enclose(`{ ${entries.join(', ')} }`, ['{', ...entries, '}'])
+  }
+  if (!isKind(expression, 'operation')) return '…'
+  const { operator, left, right } = expression
+  if (operator === '-' && left === 0) return `-${inner(right)}`
+  const operand = (each: Expression): string => (isKind(each, 'operation') ? `(${inner(each)})` : inner(each))
+  return operator === '!' ? '…' : cut(`${operand(left)} ${operator} ${operand(right)}`)
+}
+
+function enclose(line: string, lines: readonly string[]): string {
+  if (line.length <= LINE_LENGTH) return line
+  return cut(`${lines.slice(0, -1).join('\n').replaceAll('\n', '\n  ')}\n${lines.at(-1)}`)
+}
+
+function cut(text: string): string {
+  return text.length > MAX_TEXT_LENGTH ? `${text.slice(0, MAX_TEXT_LENGTH)}…` : text
+}
