@@ -21,6 +21,8 @@ const EXAMPLES = [
 
 const OTHER_REPLICAS =
   'the other replicas delete their copies within seconds, or when they start; one without this command keeps pinned copies and those in its directory until it is upgraded'
+const FORGET_AT_ONCE =
+  'other replicas and mirrors may keep their copies once the number is free; to delete those too, first unpublish without --forget'
 const OUT_OF_REACH =
   'clients, downstream mirrors, exports and backups keep their copies; if the version contained a secret, revoke the secret'
 
@@ -52,6 +54,7 @@ async function unpublish(command: Command, words: readonly string[], options: Op
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
   if (!json) await print(formatPreview(preview))
   else if (!yes) process.stderr.write(printable(formatPreview(preview)))
+  if (forget && preview.unpublishedAt === null) note(FORGET_AT_ONCE)
   const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
   if (
     !yes &&
@@ -66,7 +69,7 @@ async function unpublish(command: Command, words: readonly string[], options: Op
   })
   await (json ? printJson({ ...preview, ...result }) : print(formatResult(result)))
   if (forget && !result.forgotten) note('the version number stays reserved while copies remain')
-  if (result.replica !== undefined) note(OTHER_REPLICAS)
+  if (result.replica !== undefined && !result.forgotten) note(OTHER_REPLICAS)
   note(OUT_OF_REACH)
   if (result.remaining.length > 0) process.exitCode = 1
 }

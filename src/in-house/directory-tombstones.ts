@@ -33,7 +33,12 @@ export class DirectoryTombstones implements TombstoneStore {
   async list(): Promise<Tombstone[]> {
     const read = new Map<string, Tombstone | undefined>()
     for (const place of this.#places) {
-      for (const name of await unlessMissing(readdir(place), [])) {
+      const names = await unlessMissing(readdir(place), []).catch((error: unknown) => {
+        // `doctor` may run as a user who cannot read the mirror's private state.
+        if (place === this.#places[1] && errnoOf(error) === 'EACCES') return []
+        throw error
+      })
+      for (const name of names) {
         const path = join(place, name)
         if (name.endsWith('.json')) read.set(path, this.#read.get(path) ?? (await this.#parse(path)))
       }

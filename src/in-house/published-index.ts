@@ -8,6 +8,8 @@ import type { ReleaseSource } from './releases.ts'
 const MIN_REUSE_MS = 2_000
 /** At most about one part in this many of the time is spent on reading a large origin. */
 const REST_FACTOR = 10
+/** The first reading checks every archive, and takes much longer than the next. */
+const MAX_REST_MS = 15_000
 /** After this time, a caller gets the previous result. */
 const PATIENCE_MS = 1_000
 
@@ -28,8 +30,8 @@ export class PublishedIndex {
     const update = async (): Promise<PublishedItem[]> => {
       const startedAt = performance.now()
       const items = await this.#read()
-      const freshUntil = startedAt + Math.max(MIN_REUSE_MS, REST_FACTOR * (performance.now() - startedAt))
-      state.last = { items, freshUntil }
+      const restMs = Math.min(MAX_REST_MS, REST_FACTOR * (performance.now() - startedAt))
+      state.last = { items, freshUntil: Math.max(startedAt + MIN_REUSE_MS, performance.now() + restMs) }
       return items
     }
     state.reading ??= update().finally(() => {

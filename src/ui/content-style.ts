@@ -57,10 +57,10 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .empty h2 { margin-bottom: .5rem }
 
 /* Rendered Markdown */
-.interface th { width: 26% }
-.interface td.text { white-space: pre-line }
-.interface .source { width: 22% }
-.interface .source code { display: block; white-space: pre-wrap }
+.interface td p { margin: 0 0 .3rem; white-space: pre-line }
+.interface dl { display: grid; grid-template-columns: 4rem minmax(0, 1fr); margin: 0 }
+.interface dt { color: var(--soft); font-size: .875rem }
+.interface dd { margin: 0; white-space: pre-wrap }
 .prose { min-width: 0; overflow-wrap: anywhere }
 .prose > :first-child { margin-top: 0 }
 .prose h1 { margin-bottom: 1rem }

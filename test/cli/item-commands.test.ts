@@ -40,6 +40,14 @@ describe('terramirror list', () => {
     expect(stderr).toContain("--cursor 'c1'")
   })
 
+  test('works with a mirror that knows only its cache', async () => {
+    const refusal = { ...Object(problem('REQUEST_INVALID', 'not valid')), problems: ['query.published: unknown'] }
+    api.route('GET packages', ({ query }) =>
+      'published' in query ? { status: 400, body: refusal } : { body: { items: [cachedPackage()], next: null } },
+    )
+    expect(json(await run('list', '--json')).items).toHaveLength(1)
+  })
+
   test('--all follows the pages, in the table as in JSON', async () => {
     answerTwoPages()
     const table = await run('list', '--all')
@@ -64,7 +72,7 @@ describe('terramirror list', () => {
       '7',
     )
     expect([code, stdout, stderr]).toEqual([0, '', 'terramirror: no such package is cached\n'])
-    expect(api.seen[0]?.query).toEqual({ q: 'aws', origin: 'a.example', namespace: 'n', limit: '7' })
+    expect(api.seen[0]?.query).toEqual({ published: 'true', q: 'aws', origin: 'a.example', namespace: 'n', limit: '7' })
     expect(json(await run('list', '--json'))).toEqual({ items: [], next: null })
   })
 
@@ -106,7 +114,7 @@ describe('terramirror show', () => {
     ]) {
       expect(stdout).toMatch(piece)
     }
-    const query = { namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
+    const query = { published: 'true', namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
     expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([cachedPackage()])
     expect(api.seen.map((request) => request.query)).toEqual([{ ...query, platform: 'linux_amd64' }, query])
   })

@@ -11,7 +11,7 @@ import { KEY, type TestFleet } from './fleet-fixture.ts'
 
 const signal = new AbortController().signal
 
-function openStore(bucket: Bucket, blobs = new MemoryBlobStore()): SharedStore {
+export function openStore(bucket: Bucket, blobs = new MemoryBlobStore()): SharedStore {
   return new SharedStore({
     bucket,
     blobs,

@@ -56,7 +56,7 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   expect((await visit(mirror, '/browse/modules?q=network')).text).toContain('1.1.0 3 versions')
   const { text, html } = await visit(mirror, `/browse/modules/${NETWORK}`)
   expect(text).toMatch(
-    /1 of 3 versions.*cidr required .* string .*id Of the network.*team\/tool.*Networks for everyone/,
+    /1 of 3 versions.*team\/tool.*cidr required .* string .*id Of the network.*Networks for everyone/,
   )
   expect(html).not.toContain(MARKUP)
   expect((await visit(mirror, `/browse/modules/${NETWORK}?version=1.0.0`)).text).toContain('cidr required')

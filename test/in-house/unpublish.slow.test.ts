@@ -2,11 +2,13 @@ import { execFileSync } from 'node:child_process'
 import { hash, randomBytes } from 'node:crypto'
 import { glob, readdir, readFile, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
-import { describe, expect, test } from 'vitest'
+import { describe, expect, test, vi } from 'vitest'
+import { BucketRemoval } from '../../src/in-house/bucket-removal.ts'
 import { askAdmin } from '../e2e/admin-client.ts'
 import type { TestMirror } from '../e2e/mirror-fixture.ts'
 import { mountSmallDisk } from '../e2e/small-disk.ts'
 import { useEngine } from '../fleet/fleet.suite.ts'
+import { openStore } from '../fleet/store.suite.ts'
 import { createOriginKey } from '../origin/origin-key.ts'
 import {
   directoryWith,
@@ -185,6 +187,24 @@ describe('a fleet', () => {
     expect(await publish(second, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 /)
     await expect.poll(() => moduleFiles(down, '1.0.0'), SOON).toEqual({ 'main.tf': '# fixed' })
   }, 90_000)
+
+  test('deletes an old file that no version names, unless a record is invalid', async () => {
+    await using fleet = await openFleet()
+    const replica = await fleet.start(await configWith())
+    await publish(replica, { 'main.tf': '' }, NETWORK, '1.0.0')
+    await publish(replica, await release('1.0.0', { sums: key }), TOOL)
+    const needed = await fleet.objects('published/files/')
+    await fleet.overwrite(`published/files/${'0'.repeat(64)}`, 'left by a publish that failed')
+    const removal = new BucketRemoval(openStore(fleet.bucket))
+    expect(await removal.deleteOrphans()).toBe(0)
+    vi.spyOn(fleet.bucket, 'now').mockReturnValue(Date.now() + 2 * 3_600_000)
+    const invalid = `published/modules/${NETWORK}/2.0.0.json`
+    await fleet.overwrite(invalid, '{}')
+    expect(await removal.deleteOrphans()).toBe(0)
+    await fleet.bucket.delete(invalid)
+    expect(await removal.deleteOrphans()).toBe(1)
+    expect(await fleet.objects('published/files/')).toEqual(needed)
+  })
 
   test('finishes after kill -9, and keeps a file that another version needs', async () => {
     await using fleet = await openFleet()

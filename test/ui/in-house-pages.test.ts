@@ -8,7 +8,7 @@ test('the pages of a sealed mirror show its in-house items, and do not ask to im
   const directory = await directoryWith({ 'modules/team/network/aws/1.0.0/main.tf': '# network' })
   await write(`${directory}/${TOOL}`, await release('1.0.0'))
   await using mirror = await serve(directory, {}, { page: { catalog: 'all' } })
-  for (const path of ['/', '/browse/providers', `/browse/providers/${TOOL}`]) {
+  for (const path of ['/', '/browse/providers', `/browse/providers/${TOOL}-other`]) {
     const { html, text } = await visit(mirror, path)
     expect(html).toContain('>Sealed: only what is cached or in-house is served<')
     expect(text).toMatch(/in-house/i)

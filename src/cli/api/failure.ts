@@ -114,7 +114,7 @@ export function explainForeignAnswer(endpoint: Endpoint, status: number, body: u
   }
   if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${API_PATH}`)) {
     return new CommandError(
-      `the mirror at ${name} does not support this yet; use the same version of terramirror as the mirror`,
+      `the mirror at ${name} is too old and does not support this yet; use the same version of terramirror as the mirror`,
     )
   }
   return new CommandError(

@@ -64,7 +64,8 @@ export function createModuleDocsReader({ catalogue, blobs, calls, upstreamFor, o
         const problem = `The files cannot be shown: ${error.message}.`
         return { inputs: [], outputs: [], problems: [problem], readme: `The README cannot be shown: ${error.message}.` }
       })
-      known.set(key, docs)
+      // The texts are slices that would keep whole files in memory.
+      known.set(key, structuredClone(docs))
       return docs
     }
     return known.get(key) ?? (await limit.run(async () => known.get(key) ?? (await load())))

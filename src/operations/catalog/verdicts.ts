@@ -42,7 +42,9 @@ export class Verdicts {
     const call = { deadline: createDeadline(LEARN_MS), hops: [] }
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would let them pass.
-    for (const version of new Set(group.items.filter((each) => !isCached(each)).map(versionOf))) {
+    const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
+    // The version list has all dates. Only signers must be looked up for each version.
+    for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
       if (call.deadline.remainingMs() > 0) await filter.learn({ ...item, version }, call)
     }
     // As in a client's version list, a version stays visible until its signer is known. The next verdict learns more.

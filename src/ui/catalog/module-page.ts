@@ -52,9 +52,9 @@ export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Pr
     { title: 'Size', style: 'number', cell: ({ items: [item] }) => item && formatSize(item.size) },
   ])
   return html`${subject(visit, cached, { kind: 'module', facts, snippet: { caption: 'main.tf', code }, note: ' for modules' })}
-${docs && documentation(docs, version)}
 ${calls && section('Dependencies', `Version ${version}`, await dependencies(visit, calls))}
 ${section('Versions', '', html`${versionTable}${footer}`)}
+${docs && documentation(docs, version)}
 ${section('README', `Version ${version}`, failure ?? readme(docs?.readme))}`
 }
 
@@ -83,14 +83,21 @@ async function dependencies(visit: CatalogVisit, calls: Fixed<ModuleCalls>): Pro
 function documentation(docs: ModuleDocs, version: Version): Markup {
   const name = (entry: ModuleOutput, isRequired = false): Markup =>
     html`<code>${entry.name}</code>${isRequired && html` <small>required</small>`}${entry.isSensitive && html` <small>sensitive</small>`}`
-  const description = { title: 'Description', style: 'text', cell: (entry: ModuleOutput) => entry.description }
+  const description = ({ description }: ModuleOutput) => description && html`<p>${description}</p>`
+  const source = (label: string, code: string | undefined) =>
+    code && html`<dt>${label}</dt><dd><code>${code}</code></dd>`
   const inputs = table('Inputs, the required ones first', docs.inputs, [
     { title: 'Name', cell: (input) => name(input, input.default === undefined) },
-    description,
-    { title: 'Type', style: 'source', cell: ({ type }) => html`<code>${type}</code>` },
-    { title: 'Default', style: 'source', cell: (input) => input.default && html`<code>${input.default}</code>` },
+    {
+      title: 'Description',
+      cell: (input) =>
+        html`${description(input)}<dl>${source('Type', input.type)}${source('Default', input.default)}</dl>`,
+    },
   ])
-  const outputs = table('Outputs', docs.outputs, [{ title: 'Name', cell: (output) => name(output) }, description])
+  const outputs = table('Outputs', docs.outputs, [
+    { title: 'Name', cell: (output) => name(output) },
+    { title: 'Description', cell: description },
+  ])
   const problems = docs.problems.slice(0, MAX_PROBLEMS).map((text) => html`<p class="note">${text}</p>`)
   const orNone = (count: number, list: Markup, what: string): Markup =>
     html`<div class="interface">${count > 0 ? list : problems.length === 0 && html`<p class="soft">This version has no ${what}.</p>`}${problems}</div>`

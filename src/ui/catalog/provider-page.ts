@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import { type CachedAddress, isCached, platformOf } from '../../operations/catalog/cached-address.ts'
 import type { CatalogVersion } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
-import { badge, section, table } from '../elements.ts'
+import { badge, errorNotice, section, table } from '../elements.ts'
 import { formatDate } from '../format.ts'
 import { formatSize } from '../state-line.ts'
 import {
@@ -25,7 +25,11 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
   const versions = await catalog.versions(viewer, cached)
-  const packages = await catalog.packages(cached, version)
+  // An in-house version may fail verification, which must not hide the other versions.
+  const { packages, failure } = await catalog.packages(cached, version).then(
+    (packages) => ({ packages, failure: undefined }),
+    (error: unknown) => ({ packages: [], failure: errorNotice(visit.report(error)) }),
+  )
   const code = `terraform {
   required_providers {
     ${identifier(cached.path.split('/')[1] ?? '')} = {
@@ -46,7 +50,7 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
     { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
   ])
   return html`${subject(visit, cached, { kind: 'provider', facts, snippet: { caption: 'versions.tf', code }, note: '' })}
-${section('Packages', `Version ${version}`, packageTable)}
+${section('Packages', `Version ${version}`, failure ?? packageTable)}
 ${section('Versions', legend, matrix(visit, cached, versions))}`
 }
 
