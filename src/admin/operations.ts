@@ -74,7 +74,7 @@ export interface Operations {
   readonly withPublished: <Row extends { readonly item: string }>(
     page: ListPage<Row>,
     query: StockQuery & { readonly kind: ItemKind },
-  ) => Promise<ListPage<Row | UncachedItem> & { readonly warnings: readonly string[] }>
+  ) => Promise<ListPage<Row> & { readonly uncached: readonly UncachedItem[]; readonly warnings: readonly string[] }>
   readonly repositories: {
     list(query: RepositoryQuery): Promise<ListPage<Fixed<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */

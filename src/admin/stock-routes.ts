@@ -104,6 +104,7 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
     return {
       ...pageOf(all ?? cached),
       ...(shared === undefined ? scope : { indexedAt: shared.indexedAt }),
+      ...(all && { uncached: all.uncached }),
       ...(all?.warnings.length && { warnings: all.warnings }),
     }
   }

@@ -1,5 +1,5 @@
 import type { z } from 'zod'
-import { COLLECTIONS, ItemPage } from '../admin/schema/stock.ts'
+import { COLLECTIONS, ItemPage, type UncachedItem } from '../admin/schema/stock.ts'
 import { SYNTAX } from '../protocol/item-address.ts'
 import type { AdminClient, Page, Query } from './api/client.ts'
 import { Refusal } from './api/failure.ts'
@@ -8,24 +8,33 @@ import { formatItem, type Item } from './item.ts'
 import { note } from './terminal/output.ts'
 
 /** Everything cached that an item names. `replica` is set if these are the items of one replica of a fleet. */
-export type CachedItems = Omit<ItemPage, 'next'>
+export interface CachedItems {
+  readonly items: readonly (ItemPage['items'][number] | UncachedItem)[]
+  readonly replica?: string | undefined
+}
+
+type Named = { readonly item: string }
+type PublishedPage<Cached, Uncached> = Page<Cached> & { uncached?: Uncached[] | undefined } & Pick<ItemPage, 'warnings'>
 
 /** The pages of a list of packages or modules, with the in-house items that are not cached. @throws CommandError */
-export async function* pagesWithPublished<P extends Page<unknown> & Pick<ItemPage, 'warnings'>>(
+export async function* pagesWithPublished<Cached extends Named, Uncached extends Named>(
   client: AdminClient,
-  request: { path: readonly string[]; query: Query; schema: z.ZodType<P> },
-): AsyncGenerator<P> {
+  request: { path: readonly string[]; query: Query; schema: z.ZodType<PublishedPage<Cached, Uncached>> },
+): AsyncGenerator<Page<Cached | Uncached>> {
   const warned = new Set<string>()
-  const read = (query: Query) => client.pages({ ...request, query }) as AsyncIterable<P>
+  const pages = client.pages({ ...request, query: { ...request.query, published: 'true' } })
   try {
-    for await (const page of read({ ...request.query, published: 'true' })) {
-      for (const warning of page.warnings ?? []) if (!warned.has(warning) && warned.add(warning)) note(warning)
-      yield page
+    for await (const { uncached = [], warnings = [], ...page } of pages as AsyncIterable<
+      PublishedPage<Cached, Uncached>
+    >) {
+      for (const warning of warnings) if (!warned.has(warning) && warned.add(warning)) note(warning)
+      const items = [...page.items, ...uncached]
+      yield { ...page, items: uncached.length === 0 ? items : items.sort((a, b) => (a.item < b.item ? -1 : 1)) }
     }
   } catch (error) {
     // An older mirror lists only its cache.
     if (!(error instanceof Refusal) || !error.problem.problems?.includes('query.published: unknown')) throw error
-    yield* read(request.query)
+    yield* client.pages(request)
   }
 }
 
@@ -38,7 +47,9 @@ export async function findCached(
   const segments = SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
   const query = { ...Object.fromEntries(segments), scope, version, platform, limit: 500 }
   const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
-  const pages = await Array.fromAsync(published ? pagesWithPublished(client, request) : client.pages(request))
+  const pages = await Array.fromAsync<Page<CachedItems['items'][number]>>(
+    published ? pagesWithPublished(client, request) : client.pages(request),
+  )
   return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
 }
 

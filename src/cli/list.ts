@@ -1,13 +1,15 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import {
+  type CachedModule,
+  type CachedPackage,
   type CachedRepository,
-  type ListedModule,
-  type ListedPackage,
   ModulePage,
   PackagePage,
   RepositoryPage,
   Statistics,
+  type UncachedModule,
+  type UncachedPackage,
 } from '../admin/schema/stock.ts'
 import type { AdminClient } from './api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
@@ -42,6 +44,9 @@ interface Options extends AdminOptions, FleetOption {
   readonly cursor?: string
   readonly all: boolean
 }
+
+type ListedPackage = CachedPackage | UncachedPackage
+type ListedModule = CachedModule | UncachedModule
 
 const usage: readonly Column<ListedPackage | ListedModule | CachedRepository>[] = [
   { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },

@@ -39,7 +39,7 @@ export function pageWithPublished<Row extends { readonly item: string }>(
   page: ListPage<Row>,
   query: ItemQuery,
   parts: { published: readonly PublishedItem[]; pinsOf: (name: string) => readonly string[] },
-): ListPage<Row | UncachedItem> {
+): ListPage<Row> & { uncached: UncachedItem[] } {
   const { namespace, name, limit } = query
   // An in-house origin serves a module in every spelling, and lists it in lowercase.
   const matching = selectItems(parts.published, {
@@ -49,8 +49,12 @@ export function pageWithPublished<Row extends { readonly item: string }>(
   }).filter((each) => page.next === undefined || each.name <= page.next)
   const cached = page.items.map((row) => ({ name: row.item, row }))
   const all = withPublished(cached, matching)
-  const items = all.slice(0, limit).map((each) => ('row' in each ? each.row : rowOf(each, parts.pinsOf(each.name))))
-  return { items, next: all.length > limit ? items.at(-1)?.item : page.next }
+  const shown = all.slice(0, limit)
+  return {
+    items: shown.flatMap((each) => ('row' in each ? [each.row] : [])),
+    uncached: shown.flatMap((each) => ('row' in each ? [] : rowOf(each, parts.pinsOf(each.name)))),
+    next: all.length > limit ? shown.at(-1)?.name : page.next,
+  }
 }
 
 function rowOf({ name: item, kind, size, publishedAt }: PublishedItem, pins: readonly string[]): UncachedItem {

@@ -183,7 +183,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
       for await (const piece of body) asked.push(['publish', piece.length])
       return { address: 'tf.acme.example/team/tool', version, outcome: 'published', platforms: [], warnings: [] }
     },
-    withPublished: async (page) => ({ ...page, warnings: [] }),
+    withPublished: async (page) => ({ ...page, uncached: [], warnings: [] }),
     unpublish: {
       preview: async ({ version }) => {
         return {

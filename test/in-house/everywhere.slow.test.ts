@@ -42,7 +42,9 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   const rows = []
   for (let cursor = ''; cursor !== null; ) {
     const { json } = await askAdmin(mirror, `/modules?published=true&limit=1${cursor && `&cursor=${cursor}`}`)
-    rows.push(...json.items.map((row: Record<string, unknown>) => [row.version, row.cachedAt !== null]))
+    rows.push(
+      ...[...json.items, ...json.uncached].map((row: Record<string, unknown>) => [row.version, row.cachedAt !== null]),
+    )
     cursor = json.next
   }
   expect(rows).toEqual([

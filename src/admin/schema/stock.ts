@@ -96,15 +96,12 @@ const uncached = z.object({
   pins: usage.pins,
 })
 const UncachedPackage = uncached.extend({ type: z.string(), platform: z.string() })
+export type UncachedPackage = z.infer<typeof UncachedPackage>
 const UncachedModule = uncached.extend({ name: z.string(), targetSystem: z.string() })
+export type UncachedModule = z.infer<typeof UncachedModule>
 
 /** Only with `published=true`: an item of an in-house origin that is not cached. */
-export type UncachedItem = z.infer<typeof UncachedPackage> | z.infer<typeof UncachedModule>
-
-const ListedPackage = z.union([CachedPackage, UncachedPackage])
-export type ListedPackage = z.infer<typeof ListedPackage>
-const ListedModule = z.union([CachedModule, UncachedModule])
-export type ListedModule = z.infer<typeof ListedModule>
+export type UncachedItem = UncachedPackage | UncachedModule
 
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
 export const RepositoryQuery = PackageQuery.pick({
@@ -141,11 +138,17 @@ const replica = z
 
 const indexedAt = time.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
 
-const warnings = z.array(z.string()).optional().describe('Only if an in-house origin could not be listed.')
+/** What `published=true` adds to a page. The limit and the cursor cover `items` and `uncached` together. */
+function published<T extends z.ZodType>(row: T) {
+  return {
+    uncached: z.array(row).optional().describe('Only with `published=true`: in-house items that are not cached.'),
+    warnings: z.array(z.string()).optional().describe('Only if an in-house origin could not be listed.'),
+  }
+}
 
 export const RepositoryPage = page(CachedRepository).extend({ replica, indexedAt })
-export const PackagePage = page(ListedPackage).extend({ replica, indexedAt, warnings })
-export const ModulePage = page(ListedModule).extend({ replica, indexedAt, warnings })
+export const PackagePage = page(CachedPackage).extend({ replica, indexedAt, ...published(UncachedPackage) })
+export const ModulePage = page(CachedModule).extend({ replica, indexedAt, ...published(UncachedModule) })
 
 /** The path below which each kind is listed and purged. It is also the kind's key in statistics. */
 export const COLLECTIONS: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
@@ -156,7 +159,11 @@ function perCollection<T>(schema: T): Record<Collection, T> {
 }
 
 /** A page of any of these lists. */
-export const ItemPage = page(z.union([ListedPackage, ListedModule])).extend({ replica, indexedAt, warnings })
+export const ItemPage = page(z.union([CachedPackage, CachedModule])).extend({
+  replica,
+  indexedAt,
+  ...published(z.union([UncachedPackage, UncachedModule])),
+})
 export type ItemPage = z.infer<typeof ItemPage>
 
 /** `GET /origins` */
