@@ -83,7 +83,8 @@ export class BucketStore implements ReleaseStore {
     const sizes = new Map(files.map(({ name, size }) => [name, size]))
     const items: PublishedItem[] = []
     for (const { key, record } of providers) {
-      const { packages = [], publishedAt = 0 } = record ?? {}
+      const { packages = [] } = record ?? {}
+      const publishedAt = record?.acceptedAt ?? record?.publishedAt ?? 0
       for (const { platform, size } of packages) {
         items.push({ name: `${nameOfKey(key)} ${platform}`, kind: 'provider', size, publishedAt })
       }

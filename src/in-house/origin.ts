@@ -72,7 +72,8 @@ export async function openOriginDirectory(
     report,
     hasWorked,
     ...parts
-  }: ModuleParts & Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem; tombstones?: TombstoneStore | undefined },
+  }: ModuleParts &
+    Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem; tombstones?: TombstoneStore | undefined },
 ) {
   const { origins, archives, dataDir, stateDir } = config
   const settings = origins[hostname]

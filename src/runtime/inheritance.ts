@@ -22,12 +22,15 @@ export function listInheritedDescriptors(): readonly number[] {
 /** Node.js has event queues and pipes of its own. It holds both ends of those pipes, and its parent has neither. */
 function listOnLinux(): number[] {
   const own = readDescriptors('self')
-  const ofCaller = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)].map(({ target }) => target)
-  const isOfNode = ({ target, mode }: Descriptor): boolean =>
-    target.startsWith('anon_inode:') ||
-    (target.startsWith('pipe:') &&
-      !ofCaller.includes(target) &&
-      own.some((other) => other.target === target && other.mode !== mode))
+  const ofCaller = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)]
+  const isOfNode = ({ fd, target, mode }: Descriptor): boolean => {
+    // Node.js reserves one when it opens its first socket, and an IPC channel is open from the start.
+    if (target === '/dev/null' && process.connected)
+      return !ofCaller.some((each) => each.fd === fd && each.target === target)
+    if (!target.startsWith('pipe:')) return target.startsWith('anon_inode:')
+    const hasBothEnds = own.some((other) => other.target === target && other.mode !== mode)
+    return hasBothEnds && !ofCaller.some((each) => each.target === target)
+  }
   return own.filter((each) => !isOfNode(each)).map(({ fd }) => fd)
 }
 

@@ -5,6 +5,7 @@ import { delimiter, resolve } from 'node:path'
 import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
 import { listInheritedStdio, spawnInheriting } from '../../runtime/inheritance.ts'
+import { resolveWindowsCommand } from './windows-command.ts'
 
 /** The signals that callers send and that end a process by default. */
 const SIGNALS: readonly NodeJS.Signals[] =
@@ -45,7 +46,9 @@ export class CommandRunner implements Disposable {
   async run(words: readonly string[], env: NodeJS.ProcessEnv): Promise<Ending> {
     if (this.interrupted.aborted) return this.interrupted.reason as NodeJS.Signals
     const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...words] : words
-    const child = spawnInheriting(program, args, { env, stdio: listInheritedStdio() })
+    const windows = process.platform === 'win32' ? resolveWindowsCommand(words, env) : undefined
+    const { file, args: rest, ...quoting } = windows ?? { file: program, args }
+    const child = spawnInheriting(file, rest, { ...quoting, env, stdio: listInheritedStdio() })
     this.#child = child
     this.#witness = startWitness(child)
     try {

@@ -19,7 +19,7 @@ const PROBE = `#!/bin/sh
 case $1 in config | rev-parse | ls-remote) exit 0 ;; esac
 cat /proc/$$/environ >environment
 printf '%s\\0' "$@" >arguments
-grep SigIgn /proc/$$/status >signals
+grep SigIgn /proc/$$/status | tail -c 8 >signals
 sh -c 'cd /proc/$PPID/fd && for fd in [3-9] [2-9]?; do [ -e $fd ] && echo $fd $(readlink $fd | tr -d 0-9); done' >descriptors &
 wait
 echo output; echo error >&2; exit 2
@@ -100,7 +100,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     ['env', 'git', 'status'],
     ['env', 'git', 'clone', 'https://elsewhere.example.test/a/b'],
     ['env', 'NODE_OPTIONS=--require=./missing', 'tofu', 'get'],
-    ['bash', '-c', 'tofu plan $(printf "\\351"); exit'],
+    ['bash', '-c', 'env tofu plan $(printf "\\351"); exit'],
   ])('has the environment, descriptors and arguments of its caller: %s %s %s', async (...command) => {
     const { environment, descriptors } = await compare(command)
     expect(environment).toContain('TF_VAR_a-b=\xe9')
@@ -130,7 +130,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     }
     await cp(LAUNCHER, join(root, 'terramirror'))
     await chmod(join(root, 'terramirror'), 0o755)
-    await compare(['terraform', 'init'], { program: [join(root, 'terramirror')] })
+    await compare(['terraform', 'init'], { program: ['nice', '-n', '0', join(root, 'terramirror')] })
     expect(await readFile(LAUNCHER, 'utf8')).toContain(RUN_UNCHANGED)
   })
 
