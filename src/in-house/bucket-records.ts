@@ -70,6 +70,11 @@ export function nameOfKey(key: RecordKey): string {
   return `${key.slice(2, -1).join('/')} ${key.at(-1)}`
 }
 
+/** When a version was really published, in milliseconds since 1970. */
+export function timeOf(record: PublishedRecord): number {
+  return ('packages' in record ? record.acceptedAt : undefined) ?? record.publishedAt
+}
+
 /** The files that a record needs. */
 export function digestsOf(record: PublishedRecord | undefined) {
   if (record === undefined) return []

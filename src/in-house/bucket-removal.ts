@@ -5,7 +5,16 @@ import { blobName } from '../store/bucket/bucket-blobs.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import { recordFile } from '../store/disk/record-path.ts'
-import { addressKey, digestsOf, FILES, nameOfKey, PREFIX, PublishedRecord, RecordLister } from './bucket-records.ts'
+import {
+  addressKey,
+  digestsOf,
+  FILES,
+  nameOfKey,
+  PREFIX,
+  PublishedRecord,
+  RecordLister,
+  timeOf,
+} from './bucket-records.ts'
 import type { ReleaseRemover, RemovalScope } from './releases.ts'
 import { parseTombstoneName, Tombstone, type TombstoneStore } from './tombstones.ts'
 
@@ -32,7 +41,7 @@ export class BucketRemoval implements ReleaseRemover {
     const { bucket, records } = this.#store
     const empty = (current: PublishedRecord | undefined): PublishedRecord | undefined => {
       // Only an operator's command reserves a number, or a slow replica could undo `--forget`.
-      const isDue = current ? current.publishedAt <= before && digestsOf(current).length > 0 : before === Infinity
+      const isDue = current ? timeOf(current) <= before && digestsOf(current).length > 0 : before === Infinity
       if (!isDue) return undefined
       const record = { format: 1, version: item.version, publishedAt: current?.publishedAt ?? 0 } as const
       return item.kind === 'module' ? { ...record, digest: null } : { ...record, protocols: [], packages: [] }

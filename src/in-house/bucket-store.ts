@@ -23,6 +23,7 @@ import {
   PublishedModule,
   PublishedProvider,
   RecordLister,
+  timeOf,
 } from './bucket-records.ts'
 import { BucketRemoval } from './bucket-removal.ts'
 import { digestOf } from './directory.ts'
@@ -51,7 +52,7 @@ export class BucketStore implements ReleaseStore {
       .filter(({ packages }) => packages.length > 0)
       .map((record) => ({
         ...record,
-        publishedAt: record.acceptedAt ?? record.publishedAt,
+        publishedAt: timeOf(record),
         signedAt: record.publishedAt,
         sums: decode(record.sums),
         signature: decode(record.signature),
@@ -84,7 +85,7 @@ export class BucketStore implements ReleaseStore {
     const items: PublishedItem[] = []
     for (const { key, record } of providers) {
       const { packages = [] } = record ?? {}
-      const publishedAt = record?.acceptedAt ?? record?.publishedAt ?? 0
+      const publishedAt = record ? timeOf(record) : 0
       for (const { platform, size } of packages) {
         items.push({ name: `${nameOfKey(key)} ${platform}`, kind: 'provider', size, publishedAt })
       }

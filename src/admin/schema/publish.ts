@@ -25,7 +25,7 @@ export const PublishResult = z.object({
 export type PublishResult = z.infer<typeof PublishResult>
 
 /** `GET /unpublish` */
-export const UnpublishPreviewQuery = PublishQuery.required()
+export const UnpublishPreviewQuery = PublishQuery.omit({ force: true }).required()
 
 /** `POST /unpublish`. `forget=true` also frees the version number. */
 export const UnpublishQuery = UnpublishPreviewQuery.extend(PurgeQuery.shape)

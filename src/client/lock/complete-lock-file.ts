@@ -5,11 +5,9 @@ import { readLockFile } from '../../hcl/lock-file.ts'
 import { findWriter, formatLockFile } from '../../hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../protocol/provider-address.ts'
 import { errnoOf } from '../../store/disk/storage-error.ts'
+import { PENDING } from '../prepare/lock-entries.ts'
 import { type CompletionOptions, completeEntry } from './complete-entry.ts'
 import type { MirrorHashes } from './mirror-hashes.ts'
-
-/** `exec` writes this among the hashes for the time of an `init`. It stays if `exec` is killed. */
-const PENDING = 'terramirror:pending'
 
 /** What happened to one lock file. Messages name the file. */
 export interface LockResult {

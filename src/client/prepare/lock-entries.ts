@@ -12,7 +12,7 @@ import { parseVersion, type Version } from '../../protocol/version.ts'
  * A hash of a scheme that no client knows. A client drops it when it installs the provider, sees that the entry has
  * changed, and writes the whole lock file exactly as it would have after finding the other hashes itself.
  */
-const MARKER = 'terramirror:pending'
+export const PENDING = 'terramirror:pending'
 
 export interface LockEntry {
   readonly address: ProviderAddress
@@ -55,7 +55,7 @@ export async function offerHashes(
   { file, text }: { file: string; text: string },
   additions: ReadonlyMap<LockEntry, readonly string[]>,
 ): Promise<AsyncDisposable> {
-  const before = new Map([...additions].map(([{ hashLine }, hashes]) => [hashLine, [MARKER, ...hashes]]))
+  const before = new Map([...additions].map(([{ hashLine }, hashes]) => [hashLine, [PENDING, ...hashes]]))
   const offered = text
     .split('\n')
     .flatMap((line, index) => [...(before.get(index + 1) ?? []).map((hash) => `    "${hash}",`), line])
@@ -67,11 +67,11 @@ export async function offerHashes(
     async [Symbol.asyncDispose]() {
       const now = await readFile(file, 'utf8').catch(() => '')
       if (now === offered) return await replace(file, text)
-      const ignored = (parseLockEntries(now) ?? []).filter(({ hashes }) => hashes.includes(MARKER))
+      const ignored = (parseLockEntries(now) ?? []).filter(({ hashes }) => hashes.includes(PENDING))
       const dropped = ignored.flatMap(({ source, hashes, hashLine }) => {
         const [, added] = [...additions].find(([entry]) => entry.source === source) ?? []
         if (added === undefined || hashLine === undefined) return []
-        return hashes.flatMap((hash, index) => ([MARKER, ...added].includes(hash) ? [hashLine + index] : []))
+        return hashes.flatMap((hash, index) => ([PENDING, ...added].includes(hash) ? [hashLine + index] : []))
       })
       if (dropped.length === 0) return
       await replace(
