@@ -42,7 +42,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     'net/lambda.zip': '',
     'net/example.tfvars': '',
   }
-  const local = { 'net/crash.log': '', 'net/notes/a.txt': '', 'net/.env': '', 'net/.terraform/a': '' }
+  const local = { 'net/debug.log': '', 'net/notes/a.txt': '', 'net/.env': '', 'net/.terraform/a': '' }
 
   test('has the files that git tracks, and the others are named', async () => {
     const directory = join(await checkout(tracked, local), 'net')
@@ -51,12 +51,12 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
       leftOut: {
         '.env': 'may hold secrets or local settings',
         '.terraform/': 'state or working file',
-        'crash.log': 'ignored by git',
+        'debug.log': 'ignored by git',
         'notes/': 'not tracked by git',
       },
     })
     const { stdout } = await runCommand(['publish', directory, NETWORK, '1.0.0', '--dry-run'])
-    expect(stdout).toMatch(/25 B {2}main\.tf\n.*crash\.log \(ignored by git\).*nothing was published/s)
+    expect(stdout).toMatch(/25 B {2}main\.tf\n.*debug\.log \(ignored by git\).*nothing was published/s)
   })
 
   test('follows the .gitignore files above it if git cannot be asked', async () => {
@@ -64,6 +64,25 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(await preview([directory, NETWORK, '1.0.0'], { PATH: directory })).toMatchObject({
       files: ['main.tf', 'notes/a.txt'],
       stderr: expect.stringContaining('git is not installed'),
+    })
+  })
+
+  test('is rejected if the checkout lacks tracked content', async () => {
+    const sparse = await checkout({ 'main.tf': TF, 'files/a.txt': '', 'other/b.txt': '' })
+    git(sparse, 'sparse-checkout', 'set', 'other')
+    expect(await previewModule(sparse)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/not checked out.*files\/a/),
+    })
+    const pointer = await checkout({ 'main.tf': TF, 'a.zip': 'version https://git-lfs.github.com/spec/v1\n' })
+    expect(await previewModule(pointer)).toMatchObject({ code: 2, stderr: expect.stringContaining('git lfs pull') })
+  })
+
+  test('warns of a tracked secret, and includes no other by a wildcard', async () => {
+    const directory = await checkout({ 'main.tf': TF, '.env': '' }, { 'build/a.js': '', 'build/.npmrc': '' })
+    expect(await previewModule(directory, '--include', 'build/*.*')).toMatchObject({
+      files: ['.env', 'build/a.js', 'main.tf'],
+      stderr: expect.stringMatching(/may hold secrets.*: \.env/),
     })
   })
 

@@ -32,7 +32,7 @@ const MODULES = 'modules/team/network/aws'
 const SOON = { timeout: 30_000 }
 
 /** A module whose archive is larger than any other file of a mirror. */
-const leaky = (): Files => ({ 'main.tf': '', 'key.pem': randomBytes(300_000) })
+const leaky = (): Files => ({ 'main.tf': '# leaky', 'key.pem': randomBytes(300_000) })
 
 async function publish(mirror: TestMirror, files: Files, ...item: string[]): Promise<string> {
   return await operate(mirror, 'publish', await directoryWith(files), ...item, '-q')
@@ -88,7 +88,7 @@ test('unpublish deletes every copy of a module, and its number cannot come back 
   expect(audit).toContain(`"action":"unpublish","target":"${NETWORK} 1.1.0","result":"done"`)
 
   expect(await publish(mirror, files, NETWORK, '1.1.0')).toMatch(/^1 .*was unpublished/)
-  expect(await publish(mirror, { 'main.tf': '' }, NETWORK, '1.1.0+2')).toMatch(/^1 .*was unpublished/)
+  expect(await publish(mirror, { 'main.tf': '# other' }, NETWORK, '1.1.0+2')).toMatch(/^1 .*was unpublished/)
   expect(await operate(mirror, 'import', exported)).toMatch(/^1 .*was unpublished/s)
   await write(root, { [`${MODULES}/1.1.0.zip`]: zipOf({ 'main.tf': '# copied' }) })
   await using withNewDisk = await serve(root, await trusting(key))
@@ -181,7 +181,7 @@ describe('a fleet', () => {
     await expect(moduleFiles(down, '1.0.0')).rejects.toThrow('NOT_FOUND')
     await expect.poll(() => largeFilesIn(second.dataDir, down.dataDir, ownDirectory), SOON).toEqual([])
     expect([...(await fleet.objects('blobs/')), ...(await fleet.objects('published/files/'))]).toEqual([])
-    expect(await publish(second, { 'main.tf': '' }, NETWORK, '1.0.0')).toMatch(/^1 .*was unpublished/)
+    expect(await publish(second, { 'main.tf': '# other' }, NETWORK, '1.0.0')).toMatch(/^1 .*was unpublished/)
 
     expect(await operate(first, 'unpublish', NETWORK, '1.0.0', '--yes', '--forget')).toMatch(/^0 /)
     expect(await publish(second, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 /)
@@ -191,7 +191,7 @@ describe('a fleet', () => {
   test('deletes an old file that no version names, unless a record is invalid', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.start(await configWith())
-    await publish(replica, { 'main.tf': '' }, NETWORK, '1.0.0')
+    await publish(replica, { 'main.tf': '# other' }, NETWORK, '1.0.0')
     await publish(replica, await release('1.0.0', { sums: key }), TOOL)
     const needed = await fleet.objects('published/files/')
     await fleet.overwrite(`published/files/${'0'.repeat(64)}`, 'left by a publish that failed')

@@ -1,4 +1,5 @@
 import { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
 import { isMirrorError } from '../../errors.ts'
 import { checkModule, isModuleFile } from '../../hcl/module-check.ts'
 import { parentOf } from '../../hcl/source-tree.ts'
@@ -47,7 +48,14 @@ async function readRelease(root: string, patterns: Patterns, resources: AsyncDis
   return {
     files,
     leftOut: summarize(reasons),
-    errors: [...errors, ...findForgotten(reasons), ...unmatched('include'), ...findings.errors],
+    errors: [
+      ...errors,
+      ...selection.errors,
+      ...(await findLfsPointers(files)),
+      ...findForgotten(reasons),
+      ...unmatched('include'),
+      ...findings.errors,
+    ],
     warnings: [...source.warnings, ...selection.warnings, ...unmatched('exclude'), ...findings.warnings],
   }
 }
@@ -68,6 +76,16 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
     ),
   ]
   return { files, errors }
+}
+
+/** CI systems check out the pointers of Git LFS by default. A pointer has less than 1 KiB. */
+async function findLfsPointers(files: ReadonlyMap<string, ReleaseContent>): Promise<string[]> {
+  const errors: string[] = []
+  for (const [path, { size, read }] of files) {
+    const isPointer = size < 1024 && (await text(read())).startsWith('version https://git-lfs.github.com/spec/')
+    if (isPointer) errors.push(`${path} is only a Git LFS pointer. Run git lfs pull.`)
+  }
+  return errors
 }
 
 /** Terraform reads an untracked file of a module on its author's machine, so clients would get a different module. */

@@ -29,19 +29,30 @@ export const REASONS = {
 export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
+  readonly errors: readonly string[]
   readonly warnings: readonly string[]
 }
 
 /** What git says about the files of a source. */
 interface GitView {
   readonly isTracked: Matcher
+  /** The tracked files that nobody has changed or deleted. */
+  readonly expected?: readonly string[]
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
 
 /** Credentials anywhere, and at the top, the files with which someone runs the module locally. */
-const SECRET =
-  /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.terraformrc|\.tofurc|gha-creds-[^/]*\.json|tfplan|[^/]*\.tfplan)$|^(?:[^/]*\.tfvars|override\.tf)(?:\.json)?$/
+const SECRET = new RegExp(
+  [
+    /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.npmrc|\.git-credentials|gha-creds-[^/]*\.json)$/,
+    /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log|tfplan(?:\.json)?|[^/]*\.tfplan)$/,
+    /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
+    /^(?:[^/]*\.tfvars|override\.(?:tf|tofu))(?:\.json)?$/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
 const MAX_NAMED = 10
 
 /** Reads the ignore files of a source, and asks git about a directory. @throws CommandError */
@@ -52,7 +63,7 @@ export async function selectFiles(source: ModuleSource, { include, exclude }: Pa
   const isIncluded = patternMatcher(include)
   const isExcluded = patternMatcher(exclude)
   // Including a directory does not include the secrets in it.
-  const isNamed = patternMatcher(include.map((each) => posix.basename(each)).filter((name) => !/^\*+$/.test(name)))
+  const isNamed = patternMatcher(include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)))
   const reasonToLeaveOut = (path: string): string | undefined => {
     if (path.split('/').some(isWorkingFile)) return REASONS.working
     if (isExcluded(path)) return REASONS.excluded
@@ -61,7 +72,17 @@ export async function selectFiles(source: ModuleSource, { include, exclude }: Pa
     if (isInTerraformignore(path)) return REASONS.terraformignore
     return secret ?? git.reasonToLeaveOut(path)
   }
-  return { reasonToLeaveOut, warnings: git.warnings }
+  const paths = source.entries.map(({ path }) => path)
+  const secrets = paths.filter((path) => SECRET.test(path) && !isIncluded(path) && reasonToLeaveOut(path) === undefined)
+  const present = new Set(paths.map((path) => path.normalize()))
+  const absent = (git.expected ?? []).filter(
+    (path) => !present.has(path.normalize()) && reasonToLeaveOut(path) === undefined,
+  )
+  return {
+    reasonToLeaveOut,
+    errors: naming('These tracked files are not checked out (see git sparse-checkout disable)', absent),
+    warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
+  }
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
@@ -95,10 +116,12 @@ function viewOfCheckout({ tracked, untracked, changed, emptySubmodules }: Checko
   // macOS may spell a name with other code points than git does.
   const trackedPaths = new Set(tracked.flatMap((path) => withDirectories(path.normalize())))
   const untrackedPaths = new Set(untracked.map((path) => path.normalize()))
+  const changedPaths = new Set(changed)
   const isTracked: Matcher = (path) => trackedPaths.has(path.normalize())
   const isUntracked: Matcher = (path) => withDirectories(path.normalize()).some((each) => untrackedPaths.has(each))
   return {
     isTracked,
+    expected: tracked.filter((path) => !changedPaths.has(path)),
     reasonToLeaveOut: (path) => (isTracked(path) ? undefined : isUntracked(path) ? REASONS.untracked : REASONS.ignored),
     warnings: [
       ...naming('These files were changed or deleted since the last commit', changed),
