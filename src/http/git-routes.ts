@@ -5,6 +5,7 @@ import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../errors.ts'
 import type { Repositories } from '../mirror/repositories/repositories.ts'
 import { ERROR_CODE_HEADER } from '../protocol/client-profile.ts'
+import { REVALIDATE_HEADER } from '../protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../protocol/repository-address.ts'
 import { cacheControl, viewOf } from './caller.ts'
 import { waitInSilence } from './client-call.ts'
@@ -44,7 +45,8 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
       )
     const { incoming } = context.env
     const address = await waitInSilence(incoming, () => repositories.find(viewOf(context), addressOf(context)))
-    exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address))
+    const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
+    exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address, { revalidate }))
     // All clients that waited for one fetch continue at the same moment.
     await nextTurn()
     return await answer(context, repositories, { address, body: undefined, maxStallMs })

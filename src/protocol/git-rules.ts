@@ -1,6 +1,9 @@
 import { splitSource } from './module-source-parts.ts'
 import { findRepositoryAddress, type RepositoryAddress } from './repository-address.ts'
 
+/** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
+export const REVALIDATE_HEADER = 'terramirror-revalidate'
+
 /** Another beginning of the URLs of a git host. `path` is what it stands for below `https://HOST/`. */
 export interface GitAlias {
   readonly prefix: string

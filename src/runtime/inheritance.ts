@@ -1,5 +1,5 @@
 import { ChildProcess, type IOType } from 'node:child_process'
-import { fstatSync, lstatSync, readdirSync, readlinkSync } from 'node:fs'
+import { fstatSync, lstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 
 /*
  * What a process gets from its caller and must pass on, although Node.js does not: descriptors above 2, and variables that
@@ -24,9 +24,9 @@ function listOnLinux(): number[] {
   const own = readDescriptors('self')
   const ofCaller = [...readDescriptors(process.ppid), ...own.filter(({ fd }) => fd <= 2)]
   const isOfNode = ({ fd, target, mode }: Descriptor): boolean => {
-    // Node.js reserves one when it opens its first socket, and an IPC channel is open from the start.
-    if (target === '/dev/null' && process.connected)
-      return !ofCaller.some((each) => each.fd === fd && each.target === target)
+    // Node.js reserves one for its first socket, such as an IPC channel. Above 15, only its own are marked close-on-exec.
+    if (target === '/dev/null')
+      return fd > 15 && /^flags:\s+\d*[2367]\d{6}$/m.test(readFileSync(`/proc/self/fdinfo/${fd}`, 'latin1'))
     if (!target.startsWith('pipe:')) return target.startsWith('anon_inode:')
     const hasBothEnds = own.some((other) => other.target === target && other.mode !== mode)
     return hasBothEnds && !ofCaller.some((each) => each.target === target)

@@ -13,7 +13,7 @@ import { findRepository, type Traffic } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
-  /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version)$/
+  /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version|terramirror-revalidate)$/
 const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraform-get|terramirror-cache)$/
 /** The mirror allows a repository but cannot fetch it. Git may have credentials that the mirror lacks. */
 const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/

@@ -75,10 +75,12 @@ export function formatGitConfiguration(
   { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
 ): string {
   const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
+  // Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https.
+  const proxy =
+    new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
   return [
     ...routes.map(({ prefix, target }) => `[url ${quote(target)}]\n\tinsteadOf = ${quote(prefix)}`),
-    // Unlike Terraform, git sends loopback requests to a proxy.
-    `[http ${quote(url)}]\n\tproxy = ""\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
+    `[http ${quote(url)}]\n\tproxy = ${quote(proxy)}\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
     // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
     ...[...filters].map(([key, command]) => {
       const unrouted = `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`
@@ -100,7 +102,13 @@ export function includeGitConfiguration(
     [`GIT_CONFIG_KEY_${count + index}`, key],
     [`GIT_CONFIG_VALUE_${count + index}`, file],
   ])
-  return { ...Object.fromEntries(variables), GIT_CONFIG_COUNT: String(count + keys.length) }
+  // Unlike Terraform, git sends loopback requests to a proxy. It reads no_proxy before NO_PROXY.
+  const name = env.no_proxy === undefined && env.NO_PROXY !== undefined ? 'NO_PROXY' : 'no_proxy'
+  return {
+    ...Object.fromEntries(variables),
+    GIT_CONFIG_COUNT: String(count + keys.length),
+    [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(','),
+  }
 }
 
 function countSettings(env: NodeJS.ProcessEnv): number {

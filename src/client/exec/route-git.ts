@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { basename } from 'node:path'
+import { REVALIDATE_HEADER } from '../../protocol/git-rules.ts'
 import {
   formatGitConfiguration,
   type GitConfiguration,
@@ -43,9 +44,10 @@ function git(...query: string[]): string {
   return queryGit([...words.slice(0, position), ...query], env)
 }
 
-/** The user's own repositories are left alone. So is a copy of all refs, which the mirror does not have. */
+/** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
 function isDownload(): boolean {
-  if (command === 'clone' || command === 'ls-remote') return !args.includes('--get-url') && !args.includes('--mirror')
+  if (command === 'clone' || command === 'ls-remote')
+    return !args.some((arg) => /^--(?:get-url|mirror)$|refs\/(?:pull|merge-requests|changes)/.test(arg))
   if (!['fetch', 'pull', 'submodule'].includes(command)) return false
   const directory = git('rev-parse', '--absolute-git-dir')
   const { TF_DATA_DIR: data } = process.env
@@ -100,9 +102,9 @@ async function findRoute(url: string): Promise<GitRoute> {
   return { prefix: url, target: effective }
 }
 
-/** Sends git's first request. An error is left for git to show, because it may be the mirror's policy. */
+/** Sends git's first request, which also makes the mirror fetch what was just pushed. An error is left for git to show, because it may be the mirror's policy. */
 async function isRedirected(target: string): Promise<boolean> {
-  const headers = { [SECRET_HEADER]: settings.secret, 'git-protocol': 'version=2' }
+  const headers = { [SECRET_HEADER]: settings.secret, 'git-protocol': 'version=2', [REVALIDATE_HEADER]: 'true' }
   const request = get(`${target.replace(/\/$/, '')}/info/refs?service=git-upload-pack`, { headers, agent: false })
   const [response] = (await once(request, 'response').catch(() => [])) as [IncomingMessage?]
   return response?.on('error', () => undefined).resume().statusCode === 302

@@ -52,10 +52,19 @@ export async function writeShims(session: Session): Promise<string | undefined> 
     await writeFile(file, `${script.join('\n')}\n`, { mode: 0o700 })
   }
   for (const directory of [session.clientShims, session.gitShims]) await mkdir(directory)
-  for (const { command } of Object.values(CLIENTS)) {
-    if (findOnPath(command)) await write(join(session.clientShims, command), formatClientShim(command, session))
+  const shims = [
+    ...Object.values(CLIENTS).map(
+      ({ command }) => [session.clientShims, command, formatClientShim(command, session)] as const,
+    ),
+    [session.gitShims, 'git', formatGitShim(session)] as const,
+  ]
+  for (const [directory, name, lines] of shims) {
+    const [file, real] = [join(directory, name), findOnPath(name)]
+    if (real === undefined) continue
+    // A link to the shim, or a copy of it, would find itself on the PATH.
+    const choice = `case $0 in ${quote(file)}) terramirror_program=${name} ;; *) terramirror_program=${quote(real)} ;; esac`
+    await write(file, [choice, ...lines])
   }
-  if (findOnPath('git')) await write(join(session.gitShims, 'git'), formatGitShim(session))
 
   const probe = join(session.directory, 'probe')
   await write(probe, ['terramirror_run'])
@@ -84,17 +93,17 @@ function formatClientShim(client: string, session: Session): string[] {
   const [, program = ''] = process.argv
   // `env` would take a path with "=" for a variable.
   const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
-  const words = [...node, program, 'exec-client', directory, '--', client].map(quote).join(' ')
+  const words = [...node, program, 'exec-client', directory, '--'].map(quote).join(' ')
   return [
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
     'case $terramirror_word in',
-    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- \${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$@" ;;`,
+    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- \${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@" ;;`,
     // A provisioner may run another `init`, so the shims of clients stay on the PATH. They do so only once, which the absence
     // of git's shim tells: a version manager that calls this shim back would never end.
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
     `    case :$PATH: in *${quote(`:${gitShims}:`)}*) ;; *) terramirror_client= ;; esac`,
     '    case $terramirror_client in',
-    `      "" | *=*) set -- ${client} "$@" ;;`,
+    '      "" | *=*) set -- "$terramirror_program" "$@" ;;',
     `      *) set -- "$terramirror_client" "$@"; terramirror_path=${quote(clientShims)}:$terramirror_path ;;`,
     '    esac ;;',
     'esac',
@@ -111,11 +120,13 @@ function formatGitShim({ gitSettingsFile }: Session): string[] {
     'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',
     `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
     'esac',
-    'set -- "PATH=$terramirror_path" git "$@"',
+    'set -- "PATH=$terramirror_path" "$terramirror_program" "$@"',
     'if [ -n "$terramirror_rules" ]; then',
     `  terramirror_count=\${GIT_CONFIG_COUNT:-0}`,
     '  set -- "GIT_CONFIG_KEY_$terramirror_count=include.path" "GIT_CONFIG_VALUE_$terramirror_count=$terramirror_rules" "$@"',
     '  set -- "GIT_CONFIG_COUNT=$((terramirror_count + 1))" "$@"',
+    `  terramirror_hosts=\${no_proxy-$NO_PROXY}`,
+    `  [ "$terramirror_hosts" = '*' ] || set -- "no_proxy=\${terramirror_hosts:+$terramirror_hosts,}127.0.0.1" "$@"`,
     'fi',
     'terramirror_run "$@"',
   ]

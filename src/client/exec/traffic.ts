@@ -107,7 +107,7 @@ export class Traffic {
     const isUnused = this.#requested.size + this.#served.size === 0
     return [
       isUnused
-        ? `nothing was requested from ${this.#mirror}, so any download bypassed it`
+        ? `nothing was requested from ${this.#mirror}; if the command downloaded anything, it bypassed the mirror`
         : `${counts.join(', ')} through ${this.#mirror}`,
       ...list('Not prepared', [...this.#skipped]),
       ...list('Bypassed the mirror', [...this.#bypassed]),

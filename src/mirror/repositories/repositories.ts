@@ -58,12 +58,13 @@ export class Repositories {
   }
 
   /**
-   * Makes sure that a repository is cached, and current if its origin answers soon.
+   * Makes sure that a repository is cached, and current if its origin answers soon. With `revalidate`, a recent fetch counts
+   * only if it failed.
    * @throws MirrorError `NOT_CACHED`, `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`
    */
-  async refresh(address: RepositoryAddress): Promise<CacheOutcome> {
+  async refresh(address: RepositoryAddress, { revalidate = false } = {}): Promise<CacheOutcome> {
     const { space, usage } = this.#parts
-    const outcome = await space.use(address, () => this.#refresh(address))
+    const outcome = await space.use(address, () => this.#refresh(address, revalidate))
     space.touch(address)
     usage.touch(formatRepositoryAddress(address))
     return outcome
@@ -89,11 +90,12 @@ export class Repositories {
     })
   }
 
-  async #refresh(address: RepositoryAddress): Promise<CacheOutcome> {
+  async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
     const { copies, updates, sources, now } = this.#parts
     const isCached = (await copies.has(address)) || (await updates.restore(address))
     const last = updates.last(address)
-    const isFresh = last !== undefined && isYoung(now() - last.at, FRESH_MS)
+    const isFresh =
+      last !== undefined && isYoung(now() - last.at, FRESH_MS) && (!revalidate || last.failure !== undefined)
     if (isCached && (!sources.canFetch(address.host) || isFresh)) return 'hit'
     if (isFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined } = updates.join(address)

@@ -66,7 +66,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     await publish('banned')
     const open = await publish('open')
     await publish('outer', { submodule: await publish('middle', { submodule: open }) })
-    await publish('mixed', { submodule: await publish('private', { login: LOGIN }) })
+    const mixed = await publish('mixed', { submodule: await publish('private', { login: LOGIN }) })
+    await publish('deep', { submodule: mixed })
     live = await publish('live')
     live.git('config', 'http.receivepack', 'true')
 
@@ -121,6 +122,18 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     const { observed, summary } = await compareModules(await callModules('open'), script)
     expect(observed).toContain('# live')
     expect(summary).toContain(`Bypassed the mirror: ${HOST}/git/acme/open`)
+  })
+
+  test('clones a nested private submodule through the proxy', async () => {
+    const script = PLACES.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
+    expect((await compareModules(await callModules('deep'), script)).observed).toContain('# private')
+  })
+
+  test('sees a tag that was just pushed', async () => {
+    const list = () => laptop.exec(['git', 'ls-remote', `${BASE}/live.git`])
+    await list()
+    live.git('tag', 'new')
+    expect((await list()).stdout).toContain('refs/tags/new')
   })
 
   test('steps aside if git may not use http', async () => {

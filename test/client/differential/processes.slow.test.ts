@@ -162,6 +162,15 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     }
   })
 
+  test.each(['git status', 'tofu plan', 'tofu init'])('runs through a link to its shim: %s', async (command) => {
+    const script = `ln -s "$(command -v $1)" . && PATH=$PWD:$PATH "$@"`
+    const cwd = await laptop.project({ '.keep': '' })
+    expect(await laptop.exec(['sh', '-c', script, 'sh', ...command.split(' ')], { cwd })).toMatchObject({
+      code: 2,
+      stdout: 'output\n',
+    })
+  })
+
   describe('signals', () => {
     async function start(wrapper: readonly string[] = []) {
       const script = `for (const name of ['SIGINT', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGALRM']) process.on(name, () => console.log(name))
