@@ -14,7 +14,7 @@ import { Wine } from './wine.ts'
 
 const PLATFORM = 'windows_amd64'
 /** Fetches a provider as a client does, and prints its SHA-256. */
-const DOWNLOAD = `const config = require('fs').readFileSync(process.env.TF_CLI_CONFIG_FILE, 'utf8')
+const DOWNLOAD = `const config = require('fs').readFileSync(process.env.TERRAFORM_CONFIG, 'utf8')
   const url = /http:[^"]+v1\\/providers\\/${HOST}\\//.exec(config) + 'acme/widget/1.0.0/download/windows/amd64'
   fetch(url).then((each) => each.json()).then((each) => fetch(new URL(each.download_url, url))).then((each) => each.bytes())
     .then((bytes) => console.log(require('crypto').hash('sha256', bytes)))`
