@@ -6,6 +6,7 @@ import { formatPattern, parsePattern } from '../../hcl/provider-patterns.ts'
 import { CLIENTS, type Client } from '../../protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../protocol/hostname.ts'
 import { fetchJson, parseJsonObject } from '../http-request.ts'
+import { readRegistryTokens } from '../registry-tokens.ts'
 import type { Session, SessionSettings } from './session.ts'
 
 const DISCOVERY_LIMIT_MS = 3_000
@@ -99,13 +100,13 @@ async function findOtherServices(
   const own = hosts.filter(({ label }) => isLabelOf(origin, label))
   if (own.length > 0)
     return Object.fromEntries(own.flatMap(({ services }) => [...services].map(([name, { text }]) => [name, text])))
-  const variables = Object.keys(env).map((name) => name.toLowerCase().replaceAll('__', '-').replaceAll('_', '.'))
   const hasToken =
     // HCP Terraform also takes a token from a `cloud` block or from `-backend-config`.
     /^app\.(?:\w+\.)?terraform\.io$/.test(origin) ||
     hasCredentialsHelper ||
     credentials.some(({ label }) => isLabelOf(origin, label)) ||
-    variables.some((name) => name === `tf.token.${origin}` || name === 'tfe.token')
+    readRegistryTokens(env).has(origin) ||
+    !!env.TFE_TOKEN
   if (!hasToken || Object.values(CLIENTS).some(({ registry }) => registry === origin)) return {}
   const key = `services of ${origin}`
   const known = parseJsonObject((await session.recall(key)) ?? '') as Record<string, string> | undefined

@@ -2,7 +2,7 @@ import { appendFile, lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'no
 import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
 import { z } from 'zod'
-import { lockDirectory } from '../directory-lock.ts'
+import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { parseJsonObject } from '../http-request.ts'
 import { MirrorConnection } from '../mirror-connection.ts'
 import { type OpenMirror, openConnection } from '../open-mirror.ts'
@@ -128,8 +128,9 @@ export class Session {
 async function removeIfAbandoned(directory: string): Promise<void> {
   const [{ uid }] = await Promise.all([lstat(directory), lstat(join(directory, SETTINGS_FILE))])
   if (uid !== (process.geteuid?.() ?? uid)) return
-  await (await lockDirectory(directory, AbortSignal.abort()))[Symbol.asyncDispose]()
-  await remove(directory)
+  const lock = await tryLockDirectory(directory)
+  await lock?.[Symbol.asyncDispose]()
+  if (lock !== undefined) await remove(directory)
 }
 
 /** A failure must not replace the exit code of the command. */

@@ -220,7 +220,7 @@ export class ProviderStore {
 }
 
 /** Whether a file is this user's and has that mode. Windows has neither. */
-export function hasMode(file: Stats, mode: number): boolean {
+function hasMode(file: Stats, mode: number): boolean {
   return process.platform === 'win32' || ((file.mode & 0o7777) === mode && file.uid === process.geteuid?.())
 }
 

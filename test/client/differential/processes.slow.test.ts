@@ -9,6 +9,8 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { PROJECT } from '../../../packaging/bundle.ts'
 import { RUN_UNCHANGED } from '../../../src/client/exec/shims.ts'
 import { findPrograms } from '../../clients.ts'
+import { HOST } from '../../e2e/mirror-workspace.ts'
+import { jsonReply } from '../../origin/reply.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { MAIN, PROGRAM } from '../../programs.ts'
 import { finish, type Laptop } from '../laptop.ts'
@@ -169,6 +171,17 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
       code: 2,
       stdout: 'output\n',
     })
+  })
+
+  test("keeps a registry's other services if the user has a token for it", async () => {
+    const { origin } = world.stage
+    origin.page(HOST, '/.well-known/terraform.json', jsonReply(200, { ...origin.services(), 'tfe.v2': '/api/v2/' }))
+    const read = async (token: string) => {
+      const env = { NODE_EXTRA_CA_CERTS: laptop.env.SSL_CERT_FILE, [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: token }
+      return (await laptop.exec(['sh', '-c', 'cat "$TERRAFORM_CONFIG"'], { env })).stdout
+    }
+    expect(await read('secret')).toContain('"tfe.v2" = "/api/v2/"')
+    expect(await read('')).not.toContain('tfe.v2')
   })
 
   describe('signals', () => {
