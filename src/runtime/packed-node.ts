@@ -1,3 +1,4 @@
+import type { IOType } from 'node:child_process'
 import type { EventEmitter } from 'node:events'
 import { createRequire } from 'node:module'
 import { constants } from 'node:os'
@@ -22,11 +23,13 @@ export function restartWithPackedNode(variables: NodeJS.ProcessEnv = {}): boolea
   const node = findPackedNode()
   if (node === undefined) return false
   const [, file = '', ...args] = process.argv
-  const stdio = listInheritedStdio()
-  // An IPC channel as Node.js sets it up: a socket that carries lines of JSON.
-  const env = { ...variables, ...process.env, NODE_CHANNEL_FD: String(stdio.length) }
-  const child = spawnInheriting(node, [...FLAGS, file, ...args], { env, stdio: [...stdio, 'pipe'] })
-  const channel = (child.stdio[stdio.length] as Writable).on('error', () => undefined)
+  const stdio: IOType[] = [...listInheritedStdio(), 'ignore']
+  // An IPC channel as Node.js sets it up: a socket that carries lines of JSON. It takes the lowest free number, because
+  // after a gap Node.js no longer marks descriptors close-on-exec, and the command of `exec` would get it.
+  const fd = stdio.indexOf('ignore')
+  const env = { ...variables, ...process.env, NODE_CHANNEL_FD: String(fd) }
+  const child = spawnInheriting(node, [...FLAGS, file, ...args], { env, stdio: stdio.with(fd, 'pipe') })
+  const channel = (child.stdio[fd] as Writable).on('error', () => undefined)
   // Only the child can tell whether it got the signal too. Sending fails only if the child has ended.
   for (const signal of FORWARDED) process.on(signal, () => channel.write(`"${signal}"\n`))
   child.on('error', (error) => {

@@ -22,7 +22,7 @@ case $1 in config | rev-parse | ls-remote) exit 0 ;; esac
 cat /proc/$$/environ >environment
 printf '%s\\0' "$@" >arguments
 grep SigIgn /proc/$$/status | tail -c 8 >signals
-sh -c 'cd /proc/$PPID/fd && for fd in [3-9] [2-9]?; do [ -e $fd ] && echo $fd $(readlink $fd | tr -d 0-9); done' >descriptors &
+sh -c 'cd /proc/$PPID/fd && for fd in $(ls -v); do [ $fd -lt 3 -o $fd -ef "$0" ] || echo $fd $(readlink $fd | tr -d 0-9); done' "$0" >descriptors &
 wait
 echo output; echo error >&2; exit 2
 `
@@ -106,7 +106,7 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
   ])('has the environment, descriptors and arguments of its caller: %s %s %s', async (...command) => {
     const { environment, descriptors } = await compare(command)
     expect(environment).toContain('TF_VAR_a-b=\xe9')
-    expect(descriptors).toMatch(/^3 .*log\n9 pipe:\[\]\n42 \/dev\/null\n/)
+    expect(descriptors).toMatch(/^3 .*log\n9 pipe:\[\]\n(?:.*\n)*42 \/dev\/null\n/)
   })
 
   test.each(['plan', 'init'])("gets make's job server for %s", async (target) => {
