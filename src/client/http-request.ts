@@ -110,21 +110,36 @@ export function parseJsonObject(bytes: Buffer | string): JsonObject | undefined 
   }
 }
 
+export interface WholeResponse {
+  readonly status: number
+  readonly headers: IncomingMessage['headers']
+  readonly body: Buffer
+}
+
 /**
- * Fetches one JSON object from a server with a publicly trusted certificate.
- * @throws MirrorError `UPSTREAM_STATUS` for any other response; as `sendRequest`
+ * Fetches a small response, whatever its status, from a server with a publicly trusted certificate.
+ * @throws MirrorError as `sendRequest` and `readBody`
  */
-export async function fetchJson(url: URL, request: HttpRequest): Promise<JsonObject> {
+export async function fetchWhole(url: URL, request: HttpRequest): Promise<WholeResponse> {
   const agent = createAgent(url, url.protocol === 'http:' ? {} : { ca: listPublicRoots() })
   try {
     const response = await sendRequest(url, agent, request)
-    const document = parseJsonObject(await readBody(response, url))
-    const { statusCode: upstreamStatus = 0 } = response
-    if (upstreamStatus === 200 && document !== undefined) return document
-    const upstreamUrl = redactUrl(url)
-    const message = `${upstreamUrl} responded with ${upstreamStatus === 200 ? 'something other than JSON' : `HTTP ${upstreamStatus}`}`
-    throw new MirrorError('UPSTREAM_STATUS', message, { host: url.host, upstreamUrl, upstreamStatus })
+    return { status: response.statusCode ?? 0, headers: response.headers, body: await readBody(response, url) }
   } finally {
     agent.destroy()
   }
+}
+
+/** Fetches one JSON object. @throws MirrorError as `fetchWhole` and `parseJsonResponse` */
+export async function fetchJson(url: URL, request: HttpRequest): Promise<JsonObject> {
+  return parseJsonResponse(await fetchWhole(url, request), url)
+}
+
+/** @throws MirrorError `UPSTREAM_STATUS` unless it is a JSON object with status 200 */
+export function parseJsonResponse({ status: upstreamStatus, body }: WholeResponse, url: URL): JsonObject {
+  const document = parseJsonObject(body)
+  if (upstreamStatus === 200 && document !== undefined) return document
+  const upstreamUrl = redactUrl(url)
+  const message = `${upstreamUrl} responded with ${upstreamStatus === 200 ? 'something other than JSON' : `HTTP ${upstreamStatus}`}`
+  throw new MirrorError('UPSTREAM_STATUS', message, { host: url.host, upstreamUrl, upstreamStatus })
 }

@@ -3,7 +3,7 @@ import { chmod, open, readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { type CommandRun, runCommand } from '../cli/run-command.ts'
-import { startOrigin, type TestOrigin } from '../origin/origin.ts'
+import { type OriginOptions, startOrigin, type TestOrigin } from '../origin/origin.ts'
 import { type Files, SourceFolder } from '../upstream/module-source/archive-fixture.ts'
 import { GitRepository } from '../upstream/module-source/git-source-fixture.ts'
 import { readToken } from './admin-client.ts'
@@ -30,8 +30,8 @@ export class GitStage implements AsyncDisposable {
     this.folder = this.#opened.use(folder)
   }
 
-  static async open(): Promise<GitStage> {
-    return new GitStage(await startOrigin(), await SourceFolder.make())
+  static async open(options?: OriginOptions): Promise<GitStage> {
+    return new GitStage(await startOrigin(options), await SourceFolder.make())
   }
 
   /** Publishes `acme/NAME` with one commit, which has the tag `v1.0.0`. */

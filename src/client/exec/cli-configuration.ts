@@ -5,8 +5,9 @@ import { readMap, readTexts } from '../../hcl/hcl1-values.ts'
 import { formatPattern, parsePattern } from '../../hcl/provider-patterns.ts'
 import { CLIENTS, type Client } from '../../protocol/client-configuration.ts'
 import { displayHostname, type Hostname } from '../../protocol/hostname.ts'
-import { fetchJson, parseJsonObject } from '../http-request.ts'
+import { parseJsonObject } from '../http-request.ts'
 import { readRegistryTokens } from '../registry-tokens.ts'
+import { discoverServices } from './service-discovery.ts'
 import type { Session, SessionSettings } from './session.ts'
 
 const DISCOVERY_LIMIT_MS = 3_000
@@ -110,17 +111,15 @@ async function findOtherServices(
   if (!hasToken || Object.values(CLIENTS).some(({ registry }) => registry === origin)) return {}
   const key = `services of ${origin}`
   const known = parseJsonObject((await session.recall(key)) ?? '') as Record<string, string> | undefined
-  const services = known ?? (await discoverServices(origin, warn))
+  const services = known ?? (await discoverOtherServices(origin, warn))
   if (known === undefined) await session.remember(key, JSON.stringify(services))
   return services
 }
 
-async function discoverServices(origin: Hostname, warn: Redirection['warn']): Promise<Record<string, string>> {
+async function discoverOtherServices(origin: Hostname, warn: Redirection['warn']): Promise<Record<string, string>> {
   try {
-    const url = new URL(`https://${origin}/.well-known/terraform.json`)
-    const document = await fetchJson(url, { signal: AbortSignal.timeout(DISCOVERY_LIMIT_MS) })
-    const services = Object.entries(document).filter(([name]) => name !== 'providers.v1')
-    return Object.fromEntries(services.flatMap(([name, value]) => (typeof value === 'string' ? [[name, value]] : [])))
+    const { 'providers.v1': _, ...others } = await discoverServices(origin, AbortSignal.timeout(DISCOVERY_LIMIT_MS))
+    return others
   } catch (error) {
     warn(
       `${origin} offers only providers and modules to "init", because its service discovery failed: ${(error as Error).message}`,

@@ -1,4 +1,4 @@
-import { writeFile } from 'node:fs/promises'
+import { stat, writeFile } from 'node:fs/promises'
 import { basename, delimiter } from 'node:path'
 import { formatHcl1 } from '../../hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../protocol/client-configuration.ts'
@@ -8,7 +8,7 @@ import type { OpenMirror } from '../open-mirror.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
 import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
 import { CommandRunner, type Ending, findOnPath } from './child-process.ts'
-import { redirectCliConfiguration } from './cli-configuration.ts'
+import { type Redirection, redirectCliConfiguration } from './cli-configuration.ts'
 import { startForwarder } from './forwarder.ts'
 import {
   formatGitConfiguration,
@@ -44,7 +44,9 @@ export async function execute(
   { warn, ...options }: ExecOptions,
 ): Promise<{ readonly ending: Ending; readonly traffic: Traffic }> {
   const { connection, profile, isBuiltIn } = mirror
-  const traffic = new Traffic(options.name)
+  const [program = '', ...args] = command
+  const client = identifyClient(program)
+  const traffic = new Traffic(options.name, { seesClient: client !== undefined })
   connection.onResponse = (...exchange) => traffic.observe(...exchange)
   const isPattern = (origin: string): boolean => origin.startsWith('*.')
   for (const pattern of options.origins.length === 0 ? profile.origins.filter(isPattern) : []) {
@@ -72,15 +74,11 @@ export async function execute(
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
   const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 
-  const [program = '', ...args] = command
-  const client = identifyClient(program)
   let ending: Ending
   if (client === undefined) {
     if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
-    const user = await readSharedCliConfiguration(guessClient(program), env, warn)
-    const configuration = await redirectCliConfiguration(user, { client: guessClient(program), session, env, warn })
-    await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
-    ending = await runner.run(command, { ...env, ...variables, [name]: session.cliConfigFile })
+    const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
+    ending = await runner.run(command, { ...env, ...variables, ...fallback })
   } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
   // Its provisioners may start a client too.
   else ending = await runner.run(command, { ...env, ...variables })
@@ -99,7 +97,7 @@ async function intercept(
   git: GitSettings,
   env: NodeJS.ProcessEnv,
 ): Promise<{ variables: NodeJS.ProcessEnv; obstacle: string | undefined }> {
-  const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session) : 'PATH is not set'
+  const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
   if (obstacle === undefined) {
     await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
     return { variables: { PATH: [session.clientShims, session.gitShims, env.PATH].join(delimiter) }, obstacle }
@@ -108,6 +106,17 @@ async function intercept(
   const rules = formatGitConfiguration(listSafeRoutes(git, user), git, { user, env })
   await writeFile(session.gitConfigFile, rules, { mode: 0o600 })
   return { variables: includeGitConfiguration(session.gitConfigFile, env, MODULE_DIRECTORIES), obstacle }
+}
+
+/** Writes the CLI configuration for clients that no shim starts, and returns the variable that names it. */
+async function writeFallbackConfiguration(redirection: Redirection & { session: Session }): Promise<NodeJS.ProcessEnv> {
+  const { client, session, env, warn } = redirection
+  const { name, value = '' } = session.settings.configVariable
+  // A pipe can be read only once, and that must be for the client.
+  if ((await stat(value).catch(() => undefined))?.isFIFO()) return {}
+  const configuration = await redirectCliConfiguration(await readSharedCliConfiguration(client, env, warn), redirection)
+  await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
+  return { [name]: session.cliConfigFile }
 }
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */

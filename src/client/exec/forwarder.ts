@@ -9,6 +9,7 @@ import { parseJsonObject, readBody } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { SECRET_HEADER } from './git-configuration.ts'
+import { RegistryFallback } from './registry-fallback.ts'
 import { findRepository, type Traffic } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
@@ -32,6 +33,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
   const secret = randomBytes(24).toString('hex')
   const isSecret = (text: unknown): boolean =>
     timingSafeEqual(hash('sha256', String(text), 'buffer'), hash('sha256', secret, 'buffer'))
+  const fallback = new RegistryFallback(mirror)
   const server = createServer((incoming, outgoing) => {
     const [first = '', ...rest] = (incoming.url ?? '').slice(1).split('/')
     const isInPath = isSecret(first)
@@ -39,7 +41,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
-    forward({ base, path, incoming, outgoing }, mirror, traffic).catch((error: Error) => {
+    forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic }).catch((error: Error) => {
       // The client left, or has a part of the body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
       traffic.reject(error.message, 502)
@@ -52,6 +54,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     secret,
     [Symbol.dispose]() {
       server.close().closeAllConnections()
+      fallback[Symbol.dispose]()
     },
   }
 }
@@ -63,9 +66,9 @@ async function forward(
     incoming,
     outgoing,
   }: { base: string; path: string; incoming: IncomingMessage; outgoing: ServerResponse },
-  { connection, profile, isBuiltIn }: OpenMirror,
-  traffic: Traffic,
+  { mirror, fallback, traffic }: { mirror: OpenMirror; fallback: RegistryFallback; traffic: Traffic },
 ): Promise<void> {
+  const { profile, isBuiltIn } = mirror
   const repository = findRepository(path)
   const isOfClient = incoming.headers['user-agent'] !== OWN_USER_AGENT
   if (isOfClient) traffic.expect(path)
@@ -79,7 +82,11 @@ async function forward(
   const { method } = incoming
   const headers = pick(incoming.headers, REQUEST_HEADERS)
   const body = method === 'POST' ? incoming : undefined
-  const response = await connection.request(path, { method, headers, body, signal: left.signal })
+  const response = await fallback.request(
+    path,
+    { method, headers, body, signal: left.signal },
+    incoming.headers.authorization,
+  )
   const { statusCode: status = 502, statusMessage } = response
   if (isOfClient && status === 200 && method === 'GET' && DOWNLOAD_METADATA.test(path)) {
     const metadata = resolveLinks(await readBody(response, new URL(base)), base + path)
@@ -90,8 +97,13 @@ async function forward(
     return await pipeline(response, outgoing)
   }
   const text = await readBody(response, new URL(base))
-  const code = String(response.headers[ERROR_CODE_HEADER])
+  const code = String(response.headers[ERROR_CODE_HEADER] ?? parseJsonObject(text)?.code)
   if (repository && (isBuiltIn || UNFETCHABLE.test(code))) return bypass('the mirror cannot fetch it')
+  const detour = isOfClient ? await fallback.findDetour(path, code) : undefined
+  if (detour !== undefined) {
+    traffic.bypass(detour.name, `the mirror failed with ${code}`)
+    return void outgoing.writeHead(detour.status, detour.headers).end(detour.body)
+  }
   if (method !== 'HEAD') traffic.reject(describeRejection(text) ?? `HTTP ${status} ${statusMessage}`, status)
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)

@@ -6,6 +6,7 @@ import { formatHcl1 } from '../../hcl/hcl1-format.ts'
 import type { Client } from '../../protocol/client-configuration.ts'
 import { withStorageErrors } from '../../store/disk/storage-error.ts'
 import { parseInitCommand } from '../prepare/init-command.ts'
+import { restoreLfsFiles } from '../prepare/lfs-modules.ts'
 import { type InitParts, runInit } from '../prepare/run-init.ts'
 import { type Ending, findOnPath } from './child-process.ts'
 import { redirectCliConfiguration } from './cli-configuration.ts'
@@ -42,10 +43,19 @@ export async function runClient(client: Client, words: readonly string[], parts:
   await withStorageErrors('write to', 'the temporary directory', () =>
     writeFile(file, formatHcl1(configuration), { mode: 0o600 }),
   )
-  const env = { ...parts.env, ...routeGit(session, parts.env), TF_CLI_CONFIG_FILE: file }
+  const direct = { ...parts.env, ...routeGit(session, parts.env) }
+  const env = { ...direct, TF_CLI_CONFIG_FILE: file }
   const init = parseInitCommand(client, words, env)
   try {
-    return await (init ? runInit(init, { ...parts, env }) : runner.run(words, env))
+    if (init === undefined) return await runner.run(words, env)
+    const ending = await runInit(init, { ...parts, env })
+    const { interrupted: signal } = runner
+    if (signal.aborted) return ending
+    await restoreLfsFiles(init, { env: direct, signal }).then(
+      (sources) => session.addReport({ withLfs: sources }),
+      (error: Error) => warn(error.message),
+    )
+    return (signal.reason as NodeJS.Signals | undefined) ?? ending
   } finally {
     await rm(file, { force: true })
   }

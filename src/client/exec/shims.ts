@@ -43,7 +43,7 @@ terramirror_run() {
  * @returns why shims cannot be used here; undefined if they can
  * @throws plain system errors
  */
-export async function writeShims(session: Session): Promise<string | undefined> {
+export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Promise<string | undefined> {
   // Programs cannot start a script in place of an .exe.
   if (process.platform === 'win32') return 'Windows has no shims'
   if (session.directory.includes(delimiter)) return `the path ${tmpdir()} has a colon; set TMPDIR to another directory`
@@ -68,10 +68,16 @@ export async function writeShims(session: Session): Promise<string | undefined> 
 
   const probe = join(session.directory, 'probe')
   await write(probe, ['terramirror_run'])
-  return await promisify(execFile)(probe, { env: { 'a-b': 'kept' }, timeout: PROBE_LIMIT_MS }).then(
-    ({ stdout }) => (stdout.includes('a-b=kept') ? undefined : '/bin/sh drops variables; install GNU env and sed'),
-    ({ code }) => `no script can run in ${tmpdir()} (${code}); set TMPDIR to another directory`,
-  )
+  // Rebuilding the environment takes twice its size, and the kernel's limit depends on the machine.
+  const options = { env: { ...env, 'a-b': 'kept' }, timeout: PROBE_LIMIT_MS, maxBuffer: Number.POSITIVE_INFINITY }
+  try {
+    const { stdout } = await promisify(execFile)(probe, options)
+    return stdout.includes('a-b=kept') ? undefined : '/bin/sh drops variables; install GNU env and sed'
+  } catch (error) {
+    const { code } = error as { code?: string | number }
+    if (code === 126 || code === 'E2BIG') return 'the environment is too large for shims'
+    return `no script can run in ${tmpdir()} (${code}); set TMPDIR to another directory`
+  }
 }
 
 /** Version managers search the PATH for the real program too, and must not find a shim again. */

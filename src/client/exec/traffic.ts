@@ -18,18 +18,21 @@ const MAX_NAMED = 3
 /** What happened around one `init`. Items are lines for `warm --from-file`. */
 export interface ClientReport {
   /** Providers that were offered to the client unpacked. */
-  readonly prepared: readonly string[]
+  readonly prepared?: readonly string[]
   /** Why a provider in the lock file was left to the client. */
-  readonly skipped: readonly string[]
+  readonly skipped?: readonly string[]
   /** What is installed afterwards and comes from the mirror, also if no request was needed. */
-  readonly installed: readonly string[]
+  readonly installed?: readonly string[]
   /** The part of `installed` that was not there before. */
-  readonly added: readonly string[]
+  readonly added?: readonly string[]
+  /** Registry modules that were installed again from their origin, for their Git LFS files. */
+  readonly withLfs?: readonly string[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
 export class Traffic {
   readonly #mirror: string
+  readonly #seesClient: boolean
   /** What clients have asked the forwarder for, without versions and in lower case. */
   readonly #requested = new Set<string>()
   /** Whether the mirror had to download it, by item. */
@@ -41,9 +44,10 @@ export class Traffic {
   /** HTTP status by message. */
   readonly #rejections = new Map<string, number>()
 
-  /** `mirror` is its name in the summary. */
-  constructor(mirror: string) {
+  /** `mirror` is its name in the summary. `seesClient`: the command is a client, so it cannot bypass the mirror unnoticed. */
+  constructor(mirror: string, { seesClient = false } = {}) {
     this.#mirror = mirror
+    this.#seesClient = seesClient
   }
 
   /** Notes a request of a client or of git that has reached the forwarder. */
@@ -76,7 +80,8 @@ export class Traffic {
   }
 
   /** Call it after the last request, because an item that was installed without any has bypassed the mirror. */
-  addReport({ prepared, skipped, installed, added }: ClientReport): void {
+  addReport({ prepared = [], skipped = [], installed = [], added = [], withLfs = [] }: ClientReport): void {
+    for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
     for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
     for (const item of prepared) {
       this.#prepared.add(item)
@@ -107,7 +112,7 @@ export class Traffic {
     const isUnused = this.#requested.size + this.#served.size === 0
     return [
       isUnused
-        ? `nothing was requested from ${this.#mirror}; if the command downloaded anything, it bypassed the mirror`
+        ? `nothing was requested from ${this.#mirror}${this.#seesClient ? '' : '; if the command downloaded anything, it bypassed the mirror'}`
         : `${counts.join(', ')} through ${this.#mirror}`,
       ...list('Not prepared', [...this.#skipped]),
       ...list('Bypassed the mirror', [...this.#bypassed]),

@@ -1,4 +1,3 @@
-import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { domainToASCII } from 'node:url'
@@ -16,6 +15,8 @@ import { parseLockEntries } from './lock-entries.ts'
 const ModuleManifest = z.object({
   Modules: z.array(z.object({ Key: z.string(), Source: z.string(), Version: z.string().optional() })),
 })
+/** Only a registry module has a version. */
+export type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
 
 /**
  * What a successful `init` relies on and the mirror serves, as lines for `warm --from-file`. The client requests nothing
@@ -31,7 +32,7 @@ export async function listInstalledItems(
     const { address } = entries.find((entry) => entry.source === source && entry.version === version) ?? {}
     return address && isServed(address.hostname) ? [`${formatProviderAddress(address)} ${version} ${platform}`] : []
   })
-  const modules = (await listModules(dataDirectory)).flatMap(({ Source: source, Version: version }) => {
+  const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Source: source, Version: version }) => {
     if (version)
       return isServed(source.replace(/\/.*/, '')) ? [`module ${source.replace(/\/\/.*/, '')} ${version}`] : []
     const { address } = findRepositoryCall(source) ?? {}
@@ -41,18 +42,7 @@ export async function listInstalledItems(
   return [...providers, ...modules]
 }
 
-/** The sources of installed registry modules that use Git LFS but came as an archive, which has only the pointers. */
-export async function listModulesWithoutLfs({ dataDirectory }: InitCommand): Promise<string[]> {
-  const sources = new Set<string>()
-  for (const { Key: key, Source: source, Version: version } of await listModules(dataDirectory)) {
-    const directory = join(dataDirectory, 'modules', key)
-    if (!version || existsSync(join(directory, '.git'))) continue
-    if (/^[^#\n]*\sfilter=lfs\b/m.test(await read(directory, '.gitattributes'))) sources.add(source)
-  }
-  return [...sources]
-}
-
-async function listModules(dataDirectory: string): Promise<z.infer<typeof ModuleManifest>['Modules']> {
+export async function listInstalledModules(dataDirectory: string): Promise<InstalledModule[]> {
   return (
     ModuleManifest.safeParse(parseJsonObject(await read(dataDirectory, 'modules', 'modules.json'))).data?.Modules ?? []
   )

@@ -6,6 +6,7 @@ import { parseHcl1 } from '../../hcl/hcl1-syntax.ts'
 import { SourceRules } from '../../hcl/provider-patterns.ts'
 import { CLIENTS } from '../../protocol/client-configuration.ts'
 import type { ProviderAddress } from '../../protocol/provider-address.ts'
+import type { SessionSettings } from '../exec/session.ts'
 import { findClientDirectory } from '../exec/user-cli-configuration.ts'
 import { findHome } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
@@ -35,14 +36,17 @@ export class ProviderSources {
     return implied && `${implied} contains providers`
   }
 
-  /** Whether the client would get this provider from the forwarder at `baseUrl`, and from nowhere else. */
-  isFromMirror(address: ProviderAddress, baseUrl: string): boolean {
+  /** @throws Error with the reason unless the client would get this provider from the forwarder, and from nowhere else */
+  assertFromMirror(address: ProviderAddress, { url, origins }: Pick<SessionSettings, 'url' | 'origins'>): void {
     const { hosts, installations } = this.#settings
-    const service = `${baseUrl}v1/providers/${address.hostname}/`
-    if (!hosts.some(({ services }) => services.get('providers.v1')?.text === service)) return false
+    if (!origins.includes(address.hostname)) throw new Error('the mirror does not serve its registry')
+    const service = `${url}v1/providers/${address.hostname}/`
+    if (!hosts.some(({ services }) => services.get('providers.v1')?.text === service))
+      throw new Error("Terragrunt's provider cache installs it")
     const rules = new SourceRules(CLIENTS[this.#init.client].registry)
     const asked = installations[0]?.methods.filter((method) => rules.asks(method, address))
-    return asked === undefined || (asked.length > 0 && asked.every(({ kind }) => kind === 'direct'))
+    if (asked?.length === 0 || asked?.some(({ kind }) => kind !== 'direct'))
+      throw new Error('provider_installation in the CLI configuration has another source for it, or none')
   }
 
   /** The CLI configuration with a filesystem mirror before all other sources. */

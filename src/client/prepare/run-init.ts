@@ -8,7 +8,7 @@ import { createCacheDirectory } from '../local-mirror.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
-import { listInstalledItems, listModulesWithoutLfs } from './installed-items.ts'
+import { listInstalledItems } from './installed-items.ts'
 import {
   createStaging,
   type InstalledProvider,
@@ -69,11 +69,6 @@ export async function runInit(init: InitCommand, parts: InitParts, { isRetry = f
     }
   }
   const installed = ending === 0 ? await listInstalled() : []
-  for (const source of await listModulesWithoutLfs(init)) {
-    warn(
-      `${source} uses Git LFS, and the mirror serves only the pointers. To get the files, use its git URL as the source`,
-    )
-  }
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
   await Promise.allSettled([
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror && reportUse(provider, mirror)),
@@ -124,8 +119,7 @@ async function createOffer(
     entries.map((entry) =>
       limit
         .run(async () => {
-          if (!sources.isFromMirror(entry.address, session.settings.url))
-            throw new Error('it does not come from the mirror alone')
+          sources.assertFromMirror(entry.address, session.settings)
           return await prepareProvider(entry, findInstalled(entry), common)
         })
         .catch((error: Error) => void skipped.push(`${entry.source} ${entry.version}, because ${error.message}`)),

@@ -166,6 +166,14 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       expect(directConnections).toBe(0)
     })
 
+    test('reads a CLI configuration from a pipe', async () => {
+      const cwd = await laptop.project({ 'main.tf': MAIN, 'own.tfrc': CACHE, 'cache/.keep': '' })
+      const wrapper = ['bash', '-c', 'TF_CLI_CONFIG_FILE=<(cat own.tfrc) "$@"', 'bash']
+      const observe = () => readdir(join(cwd, 'cache'))
+      const run = await world.compare(laptop, ['env', name, 'init'], { cwd, wrapper, observe })
+      expect(run).toMatchObject({ code: 0, directConnections: 0 })
+    })
+
     test('uses the mirror when a provisioner starts it', async () => {
       const provisioner = `resource "terraform_data" "a" {\n  provisioner "local-exec" {\n    command = "${name} -chdir=inner init"\n  }\n}\n`
       const cwd = await laptop.project({ 'main.tf': provisioner, 'inner/main.tf': MAIN })

@@ -156,16 +156,33 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect(summary).toMatch(/^0 cache hits, 1 download [^.]*$/)
   })
 
-  test('warns that a registry module lacks its LFS files', async () => {
-    world.stage.origin.publishModule({
-      module: 'acme/large/aws',
-      version: '1.0.0',
-      location: `git::${BASE}/large.git?ref=v1.0.0`,
-    })
-    const cwd = await laptop.project({
-      'main.tf': moduleCalls({ m: { source: `${HOST}/acme/large/aws`, version: '1.0.0' } }),
-    })
-    expect((await laptop.exec([name, 'get'], { cwd })).stderr).toContain('acme/large/aws uses Git LFS')
+  /** Two calls of a registry module that the origin has in this repository. */
+  function callRegistryModule(repository: string): Promise<string> {
+    const location = `git::${BASE}/${repository}.git?ref=v1.0.0`
+    world.stage.origin.publishModule({ module: `acme/${repository}/aws`, version: '1.0.0', location })
+    const call = { source: `${HOST}/acme/${repository}/aws`, version: '1.0.0' }
+    return laptop.project({ 'main.tf': moduleCalls({ first: call, second: call }) })
+  }
+
+  test.runIf(hasPrograms('git-lfs'))('gets the LFS files of a registry module, or warns that it cannot', async () => {
+    const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo'
+    const { observed, summary } = await compareModules(await callRegistryModule('large'), script)
+    expect(observed.filter((each) => each === ARCHIVE)).toHaveLength(2)
+    expect(summary).toContain(`Bypassed the mirror: ${HOST}/acme/large/aws (for its Git LFS files)`)
+
+    const offline = async (script: string) => {
+      const options = { cwd: await callRegistryModule('large'), env: { https_proxy: 'http://127.0.0.1:1' } }
+      const { code, stderr } = await laptop.exec(['sh', '-ec', `${script}; ${name} get`], options)
+      return { code, warns: stderr.includes('has only pointers') }
+    }
+    expect(await offline(script)).toEqual({ code: 0, warns: true })
+    expect(await offline(`${script}; export GIT_LFS_SKIP_SMUDGE=1`)).toEqual({ code: 0, warns: false })
+  })
+
+  test("clones a registry module with the user's credentials if the mirror has none", async () => {
+    const script = PLACES.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
+    const { code, summary } = await compareModules(await callRegistryModule('private'), script)
+    expect({ code, summary }).toEqual({ code: 0, summary: expect.stringContaining(`mirror: ${HOST}/acme/private/aws`) })
   })
 
   test('does not fetch what the policy denies', async () => {

@@ -10,7 +10,7 @@ import { PROJECT } from '../../../packaging/bundle.ts'
 import { RUN_UNCHANGED } from '../../../src/client/exec/shims.ts'
 import { findPrograms } from '../../clients.ts'
 import { HOST } from '../../e2e/mirror-workspace.ts'
-import { jsonReply } from '../../origin/reply.ts'
+import { bufferBody, jsonReply } from '../../origin/reply.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { MAIN, PROGRAM } from '../../programs.ts'
 import { finish, type Laptop } from '../laptop.ts'
@@ -153,6 +153,11 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
     expect({ lines: stdout.split('\n'), stderr }).toEqual({ lines: expect.arrayContaining(["a-b=c'd"]), stderr: '' })
   })
 
+  test('starts although its environment has more than half of the usual size limit', async () => {
+    const env = Object.fromEntries(Array.from({ length: 12 }, (_, index) => [`TF_VAR_${index}`, 'x'.repeat(100_000)]))
+    expect(await laptop.exec(['env', 'tofu', 'plan'], { env })).toMatchObject({ code: 2, stdout: 'output\n' })
+  })
+
   test('is not called back forever by a version manager that searches the PATH', async () => {
     const others = '$(echo "$PATH" | tr : "\\n" | grep -v /manager | paste -sd:)'
     const manager = `#!/bin/sh\nexec "$(PATH=${others}; command -v tofu)" "$@"\n`
@@ -175,12 +180,17 @@ describe.runIf(hasPrograms('make', 'bash'))('a process under exec', () => {
 
   test("keeps a registry's other services if the user has a token for it", async () => {
     const { origin } = world.stage
-    origin.page(HOST, '/.well-known/terraform.json', jsonReply(200, { ...origin.services(), 'tfe.v2': '/api/v2/' }))
+    origin.page(HOST, '/.well-known/terraform.json', {
+      status: 302,
+      headers: { location: '/moved/services.json' },
+      body: bufferBody(''),
+    })
+    origin.page(HOST, '/moved/services.json', jsonReply(200, { ...origin.services(), 'tfe.v2': 'api/' }))
     const read = async (token: string) => {
       const env = { NODE_EXTRA_CA_CERTS: laptop.env.SSL_CERT_FILE, [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: token }
       return (await laptop.exec(['sh', '-c', 'cat "$TERRAFORM_CONFIG"'], { env })).stdout
     }
-    expect(await read('secret')).toContain('"tfe.v2" = "/api/v2/"')
+    expect(await read('secret')).toContain(`"tfe.v2" = "https://${HOST}/moved/api/"`)
     expect(await read('')).not.toContain('tfe.v2')
   })
 

@@ -4,6 +4,7 @@ import { expect } from 'vitest'
 import type { Client } from '../../clients.ts'
 import { GitStage } from '../../e2e/git-stage.ts'
 import type { TestMirror } from '../../e2e/mirror-fixture.ts'
+import type { OriginOptions } from '../../origin/origin.ts'
 import { PROGRAM } from '../../programs.ts'
 import { startProxy, type TestProxy } from '../../upstream/proxy-fixture.ts'
 import { finish, Laptop, type Run, type RunOptions } from '../laptop.ts'
@@ -31,8 +32,8 @@ export class World implements AsyncDisposable {
     this.#proxy = proxy
   }
 
-  static async open(config?: Record<string, unknown>): Promise<World> {
-    const stage = await GitStage.open()
+  static async open(config?: Record<string, unknown>, origin?: OriginOptions): Promise<World> {
+    const stage = await GitStage.open(origin)
     return new World(stage, await stage.start(config), await startProxy(stage.origin.port))
   }
 

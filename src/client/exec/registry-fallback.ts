@@ -1,0 +1,103 @@
+import type { OutgoingHttpHeaders } from 'node:http'
+import { unescape as decodePath } from 'node:querystring'
+import type { Hostname } from '../../protocol/hostname.ts'
+import { fetchWhole, type HttpRequest, parseJsonObject } from '../http-request.ts'
+import { connectToLocalMirror } from '../local-mirror.ts'
+import type { MirrorConnection } from '../mirror-connection.ts'
+import type { OpenMirror } from '../open-mirror.ts'
+import { nameTokenVariable } from '../registry-tokens.ts'
+import type { MirrorResponse } from '../resumed-response.ts'
+import { discoverServices } from './service-discovery.ts'
+
+const REGISTRY = /^v1\/(?:providers|modules)\/([^/]+)\//
+const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
+const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
+/** The mirror lacks a means, such as credentials or space. It has no objection to the item. */
+const INCAPABLE = /^(?:UPSTREAM_\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
+/** Clients give up a registry request after 10 seconds. */
+const ORIGIN_LIMIT_MS = 5_000
+
+/** A response that sends the client to the files at their origin. */
+export interface Detour {
+  /** The provider or module, for messages. */
+  readonly name: string
+  readonly status: number
+  readonly headers: OutgoingHttpHeaders
+  readonly body?: string
+}
+
+/** Serves registry requests that the client could make without `exec`, but that the mirror cannot serve as it is. */
+export class RegistryFallback implements Disposable {
+  readonly #mirror: OpenMirror
+  /** By registry. Clients send their token only with some of their requests. */
+  readonly #tokens = new Map<string, string>()
+  readonly #withToken = new Map<string, Promise<MirrorConnection>>()
+
+  constructor(mirror: OpenMirror) {
+    this.#mirror = mirror
+  }
+
+  /**
+   * As `MirrorConnection.request`. If the built-in mirror fails and the client has a token for the registry, a process of
+   * the built-in mirror with that token takes over the registry. A team's mirror never gets the token.
+   */
+  async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
+    const { connection, isBuiltIn } = this.#mirror
+    const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
+    const [, token] = /^Bearer (.+)/.exec(authorization) ?? []
+    if (host && token) this.#tokens.set(host, token)
+    if (!this.#withToken.has(host)) {
+      const response = await connection.request(path, request)
+      if (!isBuiltIn || !host || !token || (response.statusCode ?? 0) < 400) return response
+      response.destroy()
+    }
+    const found = this.#withToken.get(host) ?? this.#connectWithToken(host)
+    this.#withToken.set(host, found)
+    return await (await found).request(path, request)
+  }
+
+  /**
+   * Asks the origin where the files are, after the mirror has failed with `code`. Only downloads take a detour: the version
+   * still comes from the mirror's list, so its policy applies. Undefined if the mirror's error stands.
+   */
+  async findDetour(path: string, code: string): Promise<Detour | undefined> {
+    // A team's operator has chosen which hosts are allowed.
+    if (!INCAPABLE.test(code) || (code === 'UPSTREAM_REFUSED' && !this.#mirror.isBuiltIn)) return undefined
+    const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
+    if (label === undefined) return undefined
+    const host = decodePath(label)
+    const name = `${host}/${item}`
+    const [service, rest] = os === undefined ? ['modules.v1', ''] : ['providers.v1', `/${os}/${arch}`]
+    try {
+      const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
+      const base = (await discoverServices(host, signal))[service]?.replace(/\/?$/, '/')
+      const url = new URL(`${item}/${version}/download${rest}`, base)
+      const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
+      const response = await fetchWhole(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })
+      if (response.status >= 300) return undefined
+      const document = parseJsonObject(response.body) ?? {}
+      const link = os === undefined ? document.location || response.headers['x-terraform-get'] : document.download_url
+      if (typeof link !== 'string') return undefined
+      if (os !== undefined) return { name, status: 302, headers: { location: new URL(link, url).href } }
+      const location = /^\.{0,2}\//.test(link) ? new URL(link, url).href : link
+      const headers = { 'content-type': 'application/json', 'x-terraform-get': location }
+      return { name, status: 200, headers, body: JSON.stringify({ ...document, location }) }
+    } catch {
+      return undefined
+    }
+  }
+
+  [Symbol.dispose](): void {
+    for (const found of this.#withToken.values())
+      found.then(
+        (connection) => connection[Symbol.dispose](),
+        () => undefined,
+      )
+  }
+
+  async #connectWithToken(host: string): Promise<MirrorConnection> {
+    const connection = await connectToLocalMirror({ [nameTokenVariable(host as Hostname)]: this.#tokens.get(host) })
+    connection.onResponse = this.#mirror.connection.onResponse
+    return connection
+  }
+}

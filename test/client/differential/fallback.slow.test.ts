@@ -1,0 +1,80 @@
+import { globSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { findClients } from '../../clients.ts'
+import { HOST } from '../../e2e/mirror-workspace.ts'
+import { moduleCalls } from '../../e2e/module-client.ts'
+import { CURRENT_PLATFORM } from '../../e2e/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { commandOf, type Laptop, LOCK_FILE, requireProviders } from '../laptop.ts'
+import { World } from './world.ts'
+
+const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
+const TOKEN = 'for-the-origin'
+const WIDGET = requireProviders({ widget: '1.0.0' })
+const callModule = (name: string) => moduleCalls({ m: { source: `${HOST}/acme/${name}/aws`, version: '1.0.0' } })
+
+describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch under exec', () => {
+  let world: World
+
+  beforeAll(async () => {
+    const config = {
+      origins: { [HOST]: { token: TOKEN } },
+      archives: { maxSize: '100kB' },
+      policy: { modules: { exclude: [`${HOST}/acme/banned/*`] } },
+    }
+    world = await World.open(config, { tokens: { [HOST]: TOKEN } })
+    const { origin } = world.stage
+    await origin.publish({
+      provider: 'acme/widget',
+      version: '1.0.0',
+      platforms: [CURRENT_PLATFORM],
+      archiveBytes: 200_000,
+    })
+    const location = `git::file://${(await world.stage.publish('local')).path}`
+    for (const name of ['local', 'banned'])
+      origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location })
+  })
+  afterAll(() => world?.[Symbol.asyncDispose]())
+
+  describe.each(clients)('$name', (client) => {
+    const init = [commandOf(client), 'init']
+    let laptop: Laptop
+
+    beforeAll(async () => {
+      laptop = await world.addUser(client)
+      await laptop.write({ '.terraformrc': `credentials "${HOST}" {\n  token = "${TOKEN}"\n}\n` })
+    })
+    afterAll(() => laptop?.[Symbol.asyncDispose]())
+
+    async function compare(main: string, env = {}) {
+      const cwd = await laptop.project({ 'main.tf': main })
+      const observe = () => {
+        const files = globSync([LOCK_FILE, '.terraform/**/{*.tf,terraform-provider-*}'], { cwd }).sort()
+        return Promise.all(files.map((file) => readFile(join(cwd, file), 'latin1')))
+      }
+      return await world.compare(laptop, init, { cwd, env, observe })
+    }
+
+    test('comes from the origin: a provider without room, and a module with an unsupported source', async () => {
+      const { code, summary } = await compare(WIDGET + callModule('local'))
+      expect(code).toBe(0)
+      expect(summary).toContain(`${HOST}/acme/widget (the mirror failed with STORAGE_FULL)`)
+      expect(summary).toContain(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
+    })
+
+    test('stays denied if the policy hides it', async () => {
+      const cwd = await laptop.project({ 'main.tf': callModule('banned') })
+      expect((await laptop.exec(init, { cwd })).code).toBe(1)
+    })
+
+    test("is fetched by the built-in mirror with the client's token", async () => {
+      await laptop.configureBuiltIn(world.stage.origin)
+      expect(await compare(WIDGET, { TERRAMIRROR_URL: '' })).toMatchObject({
+        code: 0,
+        summary: '0 cache hits, 1 download through the built-in mirror',
+      })
+    })
+  })
+})
