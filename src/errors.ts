@@ -27,7 +27,7 @@ export interface ErrorFields {
   TOKEN_EXPIRED: { caller?: string }
   TOKEN_REVOKED: { caller: string }
   /** A JWT that matches no identity, or a token in a URL that may not be used there. */
-  TOKEN_REFUSED: { caller?: string }
+  TOKEN_REFUSED: { caller?: string; reason?: string }
   /** A JWT cannot be checked, because no key of its issuer is known. */
   ISSUER_UNAVAILABLE: { issuer: string }
   /** A signed link that was altered, or made for something else. */
@@ -102,8 +102,8 @@ export interface ErrorFields {
   REQUEST_INVALID: { problems: readonly string[] }
   /** The role of an operator does not allow the request. */
   ROLE_INSUFFICIENT: Record<string, never>
-  /** No bearer token, or a wrong one. */
-  UNAUTHORIZED: Record<string, never>
+  /** No bearer token, a wrong one, or one that has expired. */
+  UNAUTHORIZED: { expiredAt?: string }
   /**
    * A lock file or configuration that Terraform itself would refuse, or that cannot be read here. Lines count from 1.
    */

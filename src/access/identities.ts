@@ -76,8 +76,9 @@ export class Identities {
       throw new MirrorError('TOKEN_EXPIRED', message, {})
     }
     const cause = new Error(mismatches.join('; ') || `no identity has the issuer ${redactUrl(issuer).slice(0, 200)}`)
-    const message = `the JWT was rejected: ${isValid ? 'its claims match no identity' : reason}`
-    throw new MirrorError('TOKEN_REFUSED', `${message}; the operator can check it with "terramirror doctor"`, {}, cause)
+    if (isValid) reason = 'its claims match no identity'
+    const message = `the JWT was rejected: ${reason}; the operator can check it with "terramirror doctor"`
+    throw new MirrorError('TOKEN_REFUSED', message, { reason }, cause)
   }
 
   /** The claims of an authentic token for the audience of an identity, even if it has expired; else what is wrong with it. */

@@ -57,8 +57,9 @@ export function accountForAdmin({
 
 function unauthorized(url: string, caller: TokenRefusal): MirrorError {
   if (caller.refusal === 'expired') {
-    const message = `the token of ${caller.name} expired at ${new Date(caller.expires).toISOString()}; ask for a new one`
-    return new MirrorError('UNAUTHORIZED', message, {})
+    const expiredAt = new Date(caller.expires).toISOString()
+    const message = `the token of ${caller.name} expired at ${expiredAt}; ask for a new one`
+    return new MirrorError('UNAUTHORIZED', message, { expiredAt })
   }
   const where =
     'use a token from admin.tokens, admin.token, TERRAMIRROR_ADMIN_TOKEN, or the file admin-token in stateDir'

@@ -99,6 +99,7 @@ export interface ErrorDocument {
   readonly base_url?: string
   readonly upstream_url?: string
   readonly upstream_status?: number
+  readonly expired_at?: string
   readonly request_id: string
 }
 
@@ -109,7 +110,7 @@ export function errorDocument(error: unknown, requestId: string): ErrorDocument 
     return { error: message, code: 'UNEXPECTED', request_id: requestId }
   }
   const fields: Record<string, unknown> = { ...error.fields }
-  const { problems, hint, baseUrl, upstreamUrl, upstreamStatus } = fields
+  const { problems, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt } = fields
   return {
     error: error.message,
     code: error.code,
@@ -118,6 +119,7 @@ export function errorDocument(error: unknown, requestId: string): ErrorDocument 
     ...(typeof baseUrl === 'string' ? { base_url: baseUrl } : {}),
     ...(typeof upstreamUrl === 'string' && upstreamUrl !== '' ? { upstream_url: upstreamUrl } : {}),
     ...(typeof upstreamStatus === 'number' ? { upstream_status: upstreamStatus } : {}),
+    ...(typeof expiredAt === 'string' ? { expired_at: expiredAt } : {}),
     request_id: requestId,
   }
 }

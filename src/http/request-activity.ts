@@ -1,4 +1,5 @@
 import { DENIALS, isMirrorError, type MirrorError } from '../errors.ts'
+import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
 import type { Activity } from '../operations/activity/activity.ts'
 import { isGit } from './client-program.ts'
 import type { Exchange } from './exchange.ts'
@@ -31,7 +32,7 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
       if (!isMirrorError(error) || (isServed && ending.complete) || !isNotable(error, fields, ending)) return
       const { caller } = error.fields as { caller?: string }
       const request = requestOf({ ...(caller && { caller }), ...fields }, client)
-      activity.rejected({ ...request, code: error.code, message: causeOf(error), requestId })
+      activity.rejected({ ...request, code: error.code, ...causeOf(error), requestId })
     },
     repeated({ fields, outcome }: RepeatedAnswer) {
       if (fields.subject !== undefined && fields.version !== undefined && outcome !== 'negative')
@@ -53,6 +54,6 @@ function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, 
 }
 
 /** Operators may know what callers are not told: the rule that hides an item. */
-function causeOf({ message, cause }: MirrorError): string {
-  return cause instanceof Error && cause.message.startsWith('hidden by ') ? `it is ${cause.message}` : message
+function causeOf({ message, cause }: MirrorError): { message: string; rule?: string } {
+  return cause instanceof HiddenByPolicy ? { message: `it is ${cause.message}`, rule: cause.rule } : { message }
 }

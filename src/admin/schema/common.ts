@@ -35,6 +35,8 @@ export const Problem = z.object({
   problems: z.array(z.string()).optional(),
   upstream_url: z.string().optional(),
   upstream_status: z.int().optional(),
+  /** When the token of the request expired. */
+  expired_at: z.string().optional(),
   request_id: z.string(),
 })
 export type Problem = z.infer<typeof Problem>

@@ -247,8 +247,7 @@ export class AdminClient {
     const { endpoint, token } = this.#parts
     const { success, data } = Problem.safeParse(body)
     if (status === 401) {
-      const reason = data?.error.match(/ expired at [^;]+/)?.[0]
-      const which = reason === undefined ? '' : `, which${reason}`
+      const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
       return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}`)
     }
     // The clients' port knows no other methods than GET and HEAD.

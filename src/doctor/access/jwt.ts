@@ -48,8 +48,8 @@ export async function matchJwt(
     await new Identities([{ config: account, keys: { verify } }], () => now.getTime()).verify(token)
     return { account, finding: about.ok(`${text}, and the JWT is valid`) }
   } catch (error) {
-    if (!isMirrorError(error)) throw error
-    const [reason] = error.message.split(';')
+    if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED')) throw error
+    const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
     const finding = about.problem(`${text}, but ${reason}`, "Get a new JWT; check the clock and the issuer's keys.")
     return error.is('TOKEN_EXPIRED') ? { account, finding } : { finding }
   }

@@ -1,4 +1,5 @@
 import { MirrorError } from '../../errors.ts'
+import { formatObjection, type Objection } from '../../policy/policy.ts'
 import { formatItemAddress, formatItemName, type ItemScope } from '../../protocol/item-address.ts'
 import { notCached, type Sources } from '../upstreams.ts'
 
@@ -7,6 +8,16 @@ import { notCached, type Sources } from '../upstreams.ts'
  */
 
 const NOT_FOUND_CODES = { provider: 'PROVIDER_NOT_FOUND', module: 'MODULE_NOT_FOUND' } as const
+
+/** The cause of an error for an item that a policy hides. It is for operators, because it may name patterns and keys. */
+export class HiddenByPolicy extends Error {
+  readonly rule: Objection['rule']
+
+  constructor(objection: Objection) {
+    super(`hidden by ${formatObjection(objection)}`)
+    this.rule = objection.rule
+  }
+}
 
 /** The full address, with the version if there is one. */
 export function nameOf(item: ItemScope): string {

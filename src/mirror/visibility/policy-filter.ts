@@ -1,7 +1,6 @@
 import { settledWithin } from '../../concurrency/deadline.ts'
 import { isMirrorError, isNotFound } from '../../errors.ts'
 import {
-  formatObjection,
   judgeAddress,
   judgeRepository,
   judgeVersion,
@@ -17,7 +16,7 @@ import type { Version } from '../../protocol/version.ts'
 import type { Answer, Call } from '../call.ts'
 import type { Sources } from '../upstreams.ts'
 import type { Filter, Listing } from '../view.ts'
-import { absent, nameOf, notFound, waitingNotice } from './absence.ts'
+import { absent, HiddenByPolicy, nameOf, notFound, waitingNotice } from './absence.ts'
 import { researchLikelyChoices } from './likely-choices.ts'
 import type { ObjectionReport } from './objection-report.ts'
 import type { Needs, VersionResearch } from './version-research.ts'
@@ -61,8 +60,10 @@ export class PolicyFilter implements Filter {
     const [next] = waiting
     if (visible.length === 0 && next !== undefined) {
       const denied = { ...item, version: next.version }
-      report.requested(nameOf(denied), judged.get(next.version) ?? [])
-      throw notFound(item, waitingNotice(denied, next.until))
+      const objections = judged.get(next.version) ?? []
+      report.requested(nameOf(denied), objections)
+      const objection = objections.find(isEnforced)
+      throw notFound(item, waitingNotice(denied, next.until), objection && new HiddenByPolicy(objection))
     }
     if (visible.length === 0) this.#enforce(item, [...judged.values()].at(-1) ?? [])
     const value = listing.keep(answer.value, new Set(visible), notices)
@@ -163,7 +164,7 @@ export class PolicyFilter implements Filter {
     const objection = objections.find(isEnforced)
     if (objection === undefined) return
     this.#parts.report.requested(nameOf(item), objections)
-    throw absent(item, new Error(`hidden by ${formatObjection(objection)}`), this.#parts)
+    throw absent(item, new HiddenByPolicy(objection), this.#parts)
   }
 
   /** The words of an origin for what it does not have would tell that apart from what is hidden. */

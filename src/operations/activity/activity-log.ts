@@ -34,7 +34,13 @@ const Requests = z.object({
 })
 export type Requests = z.infer<typeof Requests>
 
-const Rejection = Requests.extend({ code: z.string(), message: z.string(), requestId: z.string() })
+const Rejection = Requests.extend({
+  code: z.string(),
+  message: z.string(),
+  /** The rule of a policy that hides the item. */
+  rule: z.string().optional(),
+  requestId: z.string(),
+})
 export type Rejection = z.infer<typeof Rejection>
 
 /** An `ActivityLog` as it is stored. */

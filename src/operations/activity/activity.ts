@@ -65,7 +65,7 @@ export class Activity {
   }
 
   /** A request failed, or an origin offered something that was rejected. */
-  rejected({ message, ...request }: Request & Pick<Rejection, 'code' | 'message' | 'requestId'>): void {
+  rejected({ message, ...request }: Request & Pick<Rejection, 'code' | 'message' | 'rule' | 'requestId'>): void {
     const who = this.recordsCallers ? {} : { caller: '', project: '' }
     this.#pending.add({
       rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#once() }],

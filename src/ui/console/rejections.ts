@@ -82,8 +82,8 @@ function nameCallers(callers: readonly string[]): string {
     : `for ${callers.slice(0, MAX_NAMED_CALLERS).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
 }
 
-function remedyFor({ code, message }: Rejection): string {
-  if (/\.minimumAge: |is too new/.test(message)) return 'Wait, or use an older version.'
-  if (message.includes('hidden by ')) return 'Use something that the policy allows, or change the policy.'
+function remedyFor({ code, rule }: Rejection): string {
+  if (rule === 'minimumAge') return 'Wait, or use an older version.'
+  if (rule !== undefined) return 'Use something that the policy allows, or change the policy.'
   return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Errors”.'
 }
