@@ -105,6 +105,7 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
       const variables = VariableFiles.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
       if (variables !== undefined) recorded.record(joinPath(directory, 'terraform.tfvars'), variables)
     }
+    recorded.recordUsedVariables()
     if (recorded.texts.size > MAX_FILES || recorded.bytes > MAX_BYTES) {
       if (read.length === 0)
         throw wrongUse(

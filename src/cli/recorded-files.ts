@@ -4,6 +4,8 @@ import type { NotCovered } from '../admin/schema/jobs.ts'
 import { decodeText } from '../config/text-file.ts'
 import { kindOfFile } from '../hcl/file-names.ts'
 import { joinPath, parentOf, type SourceFiles } from '../hcl/source-tree.ts'
+import { NamedVariableFile } from '../hcl/terragrunt-variable-file.ts'
+import type { ObjectValue } from '../hcl/value.ts'
 import { wrongUse } from './command-error.ts'
 import type { Entry, LocalDirectory } from './local-directory.ts'
 
@@ -28,6 +30,7 @@ export class RecordedFiles {
   bytes = 0
   readonly files: SourceFiles
   readonly #local: LocalDirectory
+  readonly #variableFiles = new Map<string, NamedVariableFile>()
 
   constructor(local: LocalDirectory, environment: Readonly<Record<string, string>>) {
     const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
@@ -35,6 +38,7 @@ export class RecordedFiles {
     this.files = {
       list: async (directory) => this.#list(directory),
       read: (path) => this.#read(path),
+      variables: (path) => this.#variables(path),
       exists: (path) => this.#exists(path),
       realPath: (directory) => this.#realPath(directory),
       environment: new Map(Object.entries(environment)),
@@ -71,7 +75,7 @@ export class RecordedFiles {
   }
 
   /** @throws CommandError wrong use, for a configuration file in the named directory itself that is not text */
-  #read(path: string): string | undefined {
+  #read(path: string, isSecret = false): string | undefined {
     const known = this.texts.get(path)
     if (known) return known
     const entry = this.#local.find(path)
@@ -105,13 +109,29 @@ export class RecordedFiles {
     }
     if (entry.isLink) this.linkedFiles.add(path)
     // Variable files are only sent in redacted form.
-    if (kind !== 'variables') this.record(path, decoded.text)
+    if (kind !== 'variables' && !isSecret) this.record(path, decoded.text)
     return decoded.text
+  }
+
+  #variables(path: string): ObjectValue | undefined {
+    if (!this.#variableFiles.has(path)) {
+      const text = this.#read(path, true)
+      if (text !== undefined) this.#variableFiles.set(path, new NamedVariableFile(path, text))
+    }
+    return this.#variableFiles.get(path)?.values()
+  }
+
+  /** Records the values that were used so far from the variable files that Terragrunt files name. */
+  recordUsedVariables(): void {
+    for (const file of this.#variableFiles.values()) {
+      const { path, text } = file.redacted()
+      if (this.texts.get(path) !== text) this.record(path, text)
+    }
   }
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */
   #isSharedHcl(path: string): boolean {
-    if (!path.endsWith('.hcl') || this.#local.workTree !== undefined) return false
+    if (!/\.(?:hcl|tftpl|tfvars(?:\.json)?)$/.test(path) || this.#local.workTree !== undefined) return false
     const [ancestor = ''] = /^(?:\.\.\/)*/.exec(this.#local.realPath(path)) ?? []
     return this.#entries(ancestor).some(({ name }) => /^[^.].*\.hcl$/.test(name))
   }

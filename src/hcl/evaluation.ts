@@ -1,11 +1,13 @@
-import { type Functions, joinWithinLimit, PURE_FUNCTIONS, primitive } from './functions.ts'
-import type { CompoundExpression, Expression, ForExpression } from './hcl-body.ts'
+import { metered } from './evaluation-budget.ts'
+import { type Functions, joinWithinLimit, PURE_FUNCTIONS, primitive, sortedMembers } from './functions.ts'
+import { type CompoundExpression, type Expression, type ForExpression, isKind } from './hcl-body.ts'
 import {
   asBoolean,
   asList,
   asNumber,
   asObject,
   asString,
+  attempt,
   EvaluationError,
   isObject,
   lazy,
@@ -22,12 +24,14 @@ export interface Scope {
   readonly functions?: Functions
 }
 
+/** An expression, and the scope that it is written in. */
+export interface Definition {
+  readonly expression: Expression
+  readonly scope: Scope
+}
+
 /** For expressions that must not refer to anything. */
 export const EMPTY_SCOPE: Scope = { names: new Map() }
-
-/** Limits the work for one expression and everything that it refers to. Large values count as several steps. */
-const MAX_STEPS = 100_000
-const CHARACTERS_PER_STEP = 64
 
 const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => Value>> = {
   '+': (a, b) => a + b,
@@ -41,24 +45,13 @@ const ARITHMETIC: Readonly<Record<string, (left: number, right: number) => Value
   '>=': (a, b) => a >= b,
 }
 
-/** Evaluation is synchronous, so nested calls can share one budget. Undefined between evaluations. */
-let stepsLeft: number | undefined
+/** How members of objects are defined. */
+const definitions = new WeakMap<() => Value, () => Definition>()
 
 /** The value of a constant expression. Only what it needs is evaluated. @throws NotConstant */
 export function evaluate(expression: Expression, scope: Scope): Value {
   if (typeof expression !== 'object' || expression === null) return expression
-  const isOutermost = stepsLeft === undefined
-  try {
-    spend(1)
-    const value = compute(expression, scope)
-    if (typeof value === 'string') spend(value.length / CHARACTERS_PER_STEP)
-    else if (value !== null && typeof value === 'object') spend((isObject(value) ? value.size : value.length) / 8)
-    return value
-  } catch (error) {
-    throw isOutermost && error instanceof RangeError ? new NotConstant('it is nested too deeply') : error
-  } finally {
-    if (isOutermost) stepsLeft = undefined
-  }
+  return metered(() => compute(expression, scope))
 }
 
 /** An object whose members are these expressions. `scope` is called on first use, so it may contain the object. */
@@ -66,12 +59,38 @@ export function lazyObject(
   members: Iterable<readonly [string, { readonly value: Expression }]>,
   scope: () => Scope,
 ): ObjectValue {
-  return new Map(Array.from(members, ([name, { value }]) => [name, lazy(() => evaluate(value, scope()))]))
+  return new Map(Array.from(members, ([name, { value }]) => [name, lazyMember(value, scope)]))
 }
 
-function spend(steps: number): void {
-  stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
-  if (stepsLeft < 0) throw new NotConstant('it takes too long to evaluate')
+/** Follows references to the expression that defines their value, without evaluating that. @throws NotConstant */
+export function findDefinition({ expression, scope }: Definition): Definition {
+  const member = attempt(() => {
+    if (isKind(expression, 'name')) return scope.names.get(expression.name)
+    if (!isKind(expression, 'index')) return undefined
+    return asObject(evaluate(expression.of, scope)).get(asString(evaluate(expression.key, scope)))
+  })
+  const found = typeof member === 'function' ? definitions.get(member)?.() : undefined
+  return found === undefined ? { expression, scope } : metered(() => findDefinition(found))
+}
+
+/** The scope of each element that a `for` expression keeps. @throws NotConstant */
+export function loopScopes({ keyName, valueName, collection, filter = true }: ForExpression, scope: Scope): Scope[] {
+  const source = evaluate(collection, scope)
+  const elements = Array.isArray(source)
+    ? source.map((element, index) => [index, () => element] as const)
+    : sortedMembers(asObject(source))
+  return elements
+    .map(([index, element]): Scope => {
+      const names = metered(() => new Map(scope.names).set(valueName, element))
+      return { ...scope, names: keyName === undefined ? names : names.set(keyName, () => index) }
+    })
+    .filter((inner) => asBoolean(evaluate(filter, inner)))
+}
+
+function lazyMember(expression: Expression, scope: () => Scope): () => Value {
+  const member = lazy(() => evaluate(expression, scope()))
+  definitions.set(member, () => ({ expression, scope: scope() }))
+  return member
 }
 
 function compute(expression: CompoundExpression, scope: Scope): Value {
@@ -89,7 +108,7 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
     case 'list':
       return expression.items.map(({ value }) => of(value))
     case 'object':
-      return new Map(expression.entries.map(({ key, value }) => [asString(of(key)), lazy(() => of(value))]))
+      return new Map(expression.entries.map(({ key, value }) => [asString(of(key)), lazyMember(value, () => scope)]))
     case 'template':
       return joinWithinLimit(expression.parts.map((part) => asString(of(part))))
     case 'condition':
@@ -100,6 +119,8 @@ function compute(expression: CompoundExpression, scope: Scope): Value {
       return call(expression, scope)
     case 'for':
       return loop(expression, scope)
+    case 'deferred':
+      return of(expression.generate())
   }
 }
 
@@ -138,21 +159,9 @@ function call({ name, args, spreads }: Extract<CompoundExpression, { kind: 'call
   return apply(...(spreads ? [...values.slice(0, -1), ...asList(values.at(-1))] : values))
 }
 
-function loop(
-  { keyName, valueName, collection, key, value, filter = true, groups }: ForExpression,
-  scope: Scope,
-): Value {
-  const source = evaluate(collection, scope)
-  const elements = Array.isArray(source)
-    ? source.map((element, index) => [index, () => element] as const)
-    : [...asObject(source)].sort(([a], [b]) => (a < b ? -1 : 1))
-  const scopes = elements
-    .map(([index, element]): Scope => {
-      spend(1)
-      const names = new Map(scope.names).set(valueName, element)
-      return { ...scope, names: keyName === undefined ? names : names.set(keyName, () => index) }
-    })
-    .filter((inner) => asBoolean(evaluate(filter, inner)))
+function loop(expression: ForExpression, scope: Scope): Value {
+  const { key, value, groups } = expression
+  const scopes = loopScopes(expression, scope)
   if (key === undefined) return scopes.map((inner) => evaluate(value, inner))
   const byKey = Map.groupBy(scopes, (inner) => asString(evaluate(key, inner)))
   return new Map(

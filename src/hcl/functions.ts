@@ -1,7 +1,9 @@
 import { posix } from 'node:path'
 import { parse as parseYaml } from 'yaml'
+import { metered } from './evaluation-budget.ts'
 import { MAX_FILE_LENGTH } from './file-fault.ts'
 import {
+  asBoolean,
   asList,
   asNumber,
   asObject,
@@ -10,6 +12,7 @@ import {
   fromJson,
   isObject,
   NotConstant,
+  type ObjectValue,
   type Value,
 } from './value.ts'
 
@@ -19,6 +22,21 @@ export type Functions = Readonly<Record<string, (...args: (Value | undefined)[])
 /** The YAML parser blocks the process for about a second a megabyte. */
 const MAX_YAML_LENGTH = 131_072
 
+/** Clients accept repeated keys, and the booleans of YAML 1.1. */
+const YAML_OPTIONS: Parameters<typeof parseYaml>[2] = {
+  merge: true,
+  uniqueKeys: false,
+  logLevel: 'error',
+  customTags: [
+    {
+      tag: 'tag:yaml.org,2002:bool',
+      default: true,
+      test: /^(?:[YyNn]|[Yy]es|YES|[Nn]o|NO|[Oo]n|ON|[Oo]ff|OFF)$/,
+      resolve: (text: string) => /^(?:y|on)/i.test(text),
+    },
+  ],
+}
+
 /** The functions of the language that sources and versions are built with. None has side effects. */
 export const PURE_FUNCTIONS: Functions = {
   basename: (path) => posix.basename(asString(path)),
@@ -27,11 +45,17 @@ export const PURE_FUNCTIONS: Functions = {
   concat: (...lists) => lists.flatMap(asList),
   contains: (list, value) => asList(list).includes(primitive(value)),
   dirname: (path) => posix.dirname(asString(path)),
-  element: (list, index) => asList(list).at(asNumber(index) % asList(list).length) ?? null,
+  distinct: (list) => [...new Set(asList(list).map(primitive))],
+  element: (list, index) =>
+    asList(list).length === 0
+      ? fail('the list is empty')
+      : (asList(list).at(asNumber(index) % asList(list).length) ?? null),
   endswith: (text, suffix) => asString(text).endsWith(asString(suffix)),
+  flatten: (list) => flatten(asList(list)),
   format,
   join: (separator, ...lists) => joinWithinLimit(lists.flatMap(asList).map(asString), asString(separator)),
   jsondecode: (text) => decode(asString(text), JSON.parse),
+  jsonencode: (value = null) => encodeJson(value),
   keys: (object) => [...asObject(object).keys()].sort(),
   length: (value) => (isObject(value) ? value.size : typeof value === 'string' ? value.length : asList(value).length),
   lookup,
@@ -39,7 +63,11 @@ export const PURE_FUNCTIONS: Functions = {
   merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asObject(object)]))),
   replace,
   reverse: (list) => asList(list).toReversed(),
-  slice: (list, start, end) => asList(list).slice(asNumber(start), asNumber(end)),
+  slice(list, start, end) {
+    const [items, from, to] = [asList(list), asNumber(start), asNumber(end)]
+    return from < 0 || from > to || to > items.length ? fail('slice() is out of range') : items.slice(from, to)
+  },
+  sort: (list) => asList(list).map(asString).sort(),
   split: (separator, text) => asString(text).split(asString(separator)),
   startswith: (text, prefix) => asString(text).startsWith(asString(prefix)),
   strcontains: (text, part) => asString(text).includes(asString(part)),
@@ -47,17 +75,19 @@ export const PURE_FUNCTIONS: Functions = {
     asString(text)
       .slice(asNumber(offset))
       .slice(0, asNumber(length) < 0 ? undefined : asNumber(length)),
-  tolist: asList,
-  tomap: asObject,
+  tobool: (value) => (value === null ? null : asBoolean(value)),
+  tolist: (value) => (value === null ? null : asList(value)),
+  tomap: (value) => (value === null ? null : asObject(value)),
   tostring: (value) => (value === null ? null : asString(value)),
   chomp: (text) => asString(text).replace(/(?<![\r\n])[\r\n]+$/, ''),
   trimprefix: (text, prefix) => without(asString(text), asString(prefix), 'start'),
   trimspace: (text) => asString(text).trim(),
   trimsuffix: (text, suffix) => without(asString(text), asString(suffix), 'end'),
   upper: (text) => asString(text).toUpperCase(),
+  values: (object) => sortedMembers(asObject(object)).map(([, member]) => member()),
   yamldecode(text) {
     if (asString(text).length > MAX_YAML_LENGTH) throw new NotConstant('the YAML text is too large')
-    return decode(asString(text), (yaml) => parseYaml(yaml, { merge: true, logLevel: 'error' }))
+    return decode(asString(text), (yaml) => parseYaml(yaml, YAML_OPTIONS))
   },
 }
 
@@ -72,6 +102,29 @@ export function joinWithinLimit(texts: readonly string[], separator = ''): strin
 export function primitive(value: Value | undefined): Value {
   if (typeof value === 'object' && value !== null) throw new NotConstant('lists and objects are not compared')
   return value ?? null
+}
+
+/** The members of an object in the order in which clients visit them. */
+export function sortedMembers(object: ObjectValue): [string, () => Value][] {
+  return [...object].sort(([a], [b]) => (a < b ? -1 : 1))
+}
+
+function encodeJson(value: Value): string {
+  if (Array.isArray(value))
+    return `[${joinWithinLimit(
+      value.map((item) => metered(() => encodeJson(item))),
+      ',',
+    )}]`
+  if (!isObject(value))
+    return JSON.stringify(value).replace(/[<>&]/g, (mark) => `\\u00${mark.charCodeAt(0).toString(16)}`)
+  const members = sortedMembers(value).map(
+    ([name, member]) => `${encodeJson(name)}:${metered(() => encodeJson(member()))}`,
+  )
+  return `{${joinWithinLimit(members, ',')}}`
+}
+
+function flatten(list: readonly Value[]): Value[] {
+  return list.flatMap((item) => (Array.isArray(item) ? metered(() => flatten(item)) : [item]))
 }
 
 function format(pattern: Value | undefined, ...values: (Value | undefined)[]): string {

@@ -40,6 +40,8 @@ export type CompoundExpression =
   | { readonly kind: 'operation'; readonly operator: string; readonly left: Expression; readonly right: Expression }
   | { readonly kind: 'condition'; readonly test: Expression; readonly yes: Expression; readonly no: Expression }
   | ForExpression
+  /** In a file that Terragrunt generates: a value whose text is only generated if it is needed. */
+  | { readonly kind: 'deferred'; readonly generate: () => Expression }
 
 /** `[for k, v in collection : value if filter]`. With `key`, it builds an object. */
 export interface ForExpression {

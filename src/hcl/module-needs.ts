@@ -42,13 +42,19 @@ const TEST_SCHEMA: JsonSchema = {
   provider: { labels: 1 },
 }
 
-/** Reads a root module as `init` does: with its variable files, its lock file and its tests. */
-export async function readRootModule(directory: Directory, reading: Reading, given?: Inputs): Promise<void> {
+/** Reads a root module as `init` does: with its variable files, its lock file and its tests. `forced` overrides all other values. */
+export async function readRootModule(
+  directory: Directory,
+  reading: Reading,
+  given?: Inputs,
+  forced?: Inputs,
+): Promise<void> {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
   if (names.includes(LOCK_FILE)) readLock(directory, reading)
   const variables = VariableFiles.of(directory, names)
-  const inputs: Inputs = (name) => variables.get(name) ?? tree.files.environment?.get(`TF_VAR_${name}`) ?? given?.(name)
+  const inputs: Inputs = (name) =>
+    forced?.(name) ?? variables.get(name) ?? tree.files.environment?.get(`TF_VAR_${name}`) ?? given?.(name)
   const tests = await readTests(directory, reading)
   const merge = await mergeFiles(directory, names, reading)
   // Only OpenTofu installs the providers that test files configure.

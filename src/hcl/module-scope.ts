@@ -19,7 +19,10 @@ export function moduleScope(
     if (given !== undefined) return given
     const fallback = defaults.get(name)
     if (fallback === undefined)
-      throw new NotConstant(`var.${name} has no default, and neither a file nor TF_VAR_${name} sets it`)
+      throw new NotConstant(
+        `var.${name} has no default, and neither a file nor TF_VAR_${name} sets it`,
+        `Pass --env TF_VAR_${name}=VALUE.`,
+      )
     return evaluate(fallback.value, EMPTY_SCOPE)
   }
   const scope: Scope = {

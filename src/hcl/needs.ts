@@ -7,7 +7,7 @@ import type { HclItem } from './hcl-body.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
 import { type Directory, UnreadableFile } from './source-tree.ts'
-import { asString, NotConstant } from './value.ts'
+import { asString, attempt, NotConstant } from './value.ts'
 
 /** A line of a file, from 1. */
 export interface Place {
@@ -30,6 +30,8 @@ export type ProblemKind = 'syntax' | 'invalid' | 'unknown' | 'missing'
 export interface Problem extends Place {
   readonly kind: ProblemKind
   readonly reason: string
+  /** Replaces the usual remedy for its kind. */
+  readonly remedy?: string | undefined
   /** The path of the missing directory. */
   readonly directory?: string
 }
@@ -48,6 +50,8 @@ export class Needs {
   readonly providers: (ProviderRequirement & Origin)[] = []
   readonly locked: (LockedProvider & Origin)[] = []
   readonly calls: RemoteCall[] = []
+  /** Those of other runs of `init`, which choose their own provider versions. They share the fields below with this one. */
+  readonly separate: Needs[] = []
   readonly problems: (Problem & Origin)[] = []
   /** Local directories that were read as modules or as shared configuration, and so are no roots. */
   readonly called = new Set<string>()
@@ -74,6 +78,13 @@ export interface Reading {
 /** Begins the reading of a root. */
 export function startReading(options: Pick<Reading, 'client' | 'defaultOrigin'> & Partial<Reading>): Reading {
   return { optional: false, ...options, needs: new Needs(), visits: { count: 0 } }
+}
+
+/** Continues a reading for another run of `init`, such as that of one unit of a stack. */
+export function readSeparately(reading: Reading): Reading {
+  const needs = { ...reading.needs, providers: [], locked: [], calls: [], separate: [] }
+  reading.needs.separate.push(needs)
+  return { ...reading, needs }
 }
 
 const MAX_VISITS = 20_000
@@ -132,11 +143,13 @@ export function evaluateString(item: HclItem | undefined, scope: Scope): string 
 
 /** Calls `compute`. If it needs something that is not constant, reports that about `what` and returns undefined. */
 export function orUnknown<T>(what: string, origin: Origin, { needs }: Reading, compute: () => T): T | undefined {
-  try {
-    return compute()
-  } catch (error) {
-    if (!(error instanceof NotConstant)) throw error
-    needs.problems.push({ ...origin, kind: 'unknown', reason: `${what} cannot be evaluated: ${error.message}` })
-    return undefined
-  }
+  const result = attempt(compute)
+  if (!(result instanceof NotConstant)) return result
+  needs.problems.push(unknownProblem(what, origin, result))
+  return undefined
+}
+
+/** The problem that `what` has no constant value. */
+export function unknownProblem(what: string, origin: Origin, { message, remedy }: NotConstant): Problem & Origin {
+  return { ...origin, kind: 'unknown', reason: `${what} cannot be evaluated: ${message}`, remedy }
 }

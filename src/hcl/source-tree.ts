@@ -3,6 +3,7 @@ import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { type JsonSchema, parseHclJson } from './json-syntax.ts'
+import type { ObjectValue } from './value.ts'
 
 /**
  * The files of a checkout or of a module package, as a plain object. Paths are normalized and relative to its top directory, whose path is
@@ -13,8 +14,12 @@ export interface SourceFiles {
   list(directory: string): Promise<readonly string[] | undefined>
   /** Undefined if the file is missing or unreadable. A package can only read from directories that were listed. */
   read(path: string): string | undefined
-  /** Whether a file or directory exists. Packages, which know only their configuration files, lack it. */
-  exists?(path: string): boolean
+  /** The syntax of a file that has no text of its own, because it is generated. @throws FileFault */
+  syntax?(path: string): HclBody | undefined
+  /** The values of a variable file, for files that keep track of the values that are used. */
+  variables?(path: string): ObjectValue | undefined
+  /** Whether a file or directory exists, if that is known. Packages, which know only their configuration files, lack it. */
+  exists?(path: string): boolean | undefined
   /** The directory that a symbolic link leads to; else `directory` itself. */
   realPath?(directory: string): string
   /** The module source of a directory that belongs to a git submodule. */
@@ -72,6 +77,8 @@ export class SourceTree {
 
   /** Parses a file in the syntax that its name implies. @throws FileFault */
   parse(path: string, schema: JsonSchema): HclBody {
+    const syntax = this.files.syntax?.(path)
+    if (syntax !== undefined) return syntax
     const text = this.files.read(path)
     if (text === undefined) throw new UnreadableFile('the file is missing, or larger than 1 MB')
     return parseText(path, text, schema)
@@ -105,7 +112,8 @@ export class SourceTree {
     return new SourceTree({
       list: routed(({ files }, path) => files.list(path)),
       read: routed(({ files }, path) => files.read(path)),
-      exists: routed(({ files }, path) => files.exists?.(path) ?? files.read(path) !== undefined),
+      variables: routed(({ files }, path) => files.variables?.(path)),
+      exists: routed(({ files }, path) => files.exists?.(path) ?? (files.read(path) !== undefined || undefined)),
       describe: routed((tree, path) => tree.describe(path)),
       isOptional: routed(({ files }, path) => files.isOptional?.(path) ?? false),
       environment: this.files.environment,

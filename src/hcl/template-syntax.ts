@@ -104,10 +104,18 @@ export class TemplateReader {
       if (opener !== '${' && opener !== '%{') throw this.#unterminated()
       const trims = cursor.text[cursor.offset + 2] === '~'
       cursor.offset += trims ? 3 : 2
-      if (trims) text = text.trimEnd()
-      return { text: this.#trimsNext ? text.trimStart() : text, opener }
+      return { text: this.#strip(text, trims), opener }
     }
-    return { text: this.#trimsNext ? text.trimStart() : text }
+    return { text: this.#strip(text, false) }
+  }
+
+  /** Applies the `~` markers around a text. Outside quotes, each of them reaches only one line. */
+  #strip(text: string, trimsEnd: boolean): string {
+    if (!this.#trimsNext && !trimsEnd) return text
+    const lines = this.#form.end === 'quote' ? [text] : text.split(/(?<=\n)/)
+    if (this.#trimsNext) lines[0] = lines[0]?.trimStart() ?? ''
+    if (trimsEnd) lines.push(lines.pop()?.trimEnd() ?? '')
+    return lines.join('')
   }
 
   #readPiece(): string | undefined {

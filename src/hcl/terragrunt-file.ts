@@ -1,25 +1,70 @@
 import { posix } from 'node:path'
-import { evaluate, lazyObject, type Scope } from './evaluation.ts'
-import { FileFault } from './file-fault.ts'
-import type { Functions } from './functions.ts'
+import { type Definition, evaluate, lazyObject, type Scope } from './evaluation.ts'
+import { parseTemplate } from './expression-syntax.ts'
+import { FileFault, withinLimits } from './file-fault.ts'
+import { type Functions, PURE_FUNCTIONS } from './functions.ts'
 import { blocksOf, type HclBlock, type HclBody } from './hcl-body.ts'
 import type { JsonSchema } from './json-syntax.ts'
 import { fileFunctions } from './module-scope.ts'
 import { type Directory, joinPath, parentOf, type SourceTree } from './source-tree.ts'
-import { asString, EvaluationError, lazy, NotConstant, type ObjectValue, objectOf, type Value } from './value.ts'
+import { argumentOf, argumentsOf, findInput, findSetting, generateSettingsOf, type Layer } from './terragrunt-layers.ts'
+import { readVariableFile } from './terragrunt-variable-file.ts'
+import {
+  asObject,
+  asString,
+  EvaluationError,
+  isObject,
+  lazy,
+  NotConstant,
+  type ObjectValue,
+  objectOf,
+  type Value,
+} from './value.ts'
 
 const SCHEMA: JsonSchema = {
-  terraform: { labels: 0 },
+  terraform: {
+    labels: 0,
+    blocks: { extra_arguments: { labels: 1 }, before_hook: { labels: 1 }, after_hook: { labels: 1 } },
+  },
   locals: { labels: 0 },
   include: { labels: 0 },
   generate: { labels: 1 },
   feature: { labels: 1 },
 }
 
+/** The arguments and blocks that Terragrunt exposes as they are written, and those that are not evaluated here. */
+const PLAIN_SETTINGS = [
+  'download_dir',
+  'iam_assume_role_duration',
+  'iam_assume_role_session_name',
+  'iam_role',
+  'iam_web_identity_token',
+  'prevent_destroy',
+  'remote_state',
+  'terraform_binary',
+  'terraform_version_constraint',
+  'terragrunt_version_constraint',
+]
+const OTHER_SETTINGS = [
+  'catalog',
+  'dependencies',
+  'dependency',
+  'engine',
+  'errors',
+  'exclude',
+  'feature',
+  'local',
+  'stack',
+  'unit',
+]
+const MISSING_FILE = 'Add the missing file, or skip the unit with --exclude.'
+
 /** The unit or stack that a file is evaluated for. */
 export interface TerragruntContext {
   /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
   readonly directory: Directory
+  /** The files of the same tree, as functions see them. */
+  readonly visible: SourceTree
   /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
   readonly original: string
   /** What the stack gives the unit. */
@@ -29,7 +74,7 @@ export interface TerragruntContext {
 }
 
 /** A Terragrunt configuration file. Only functions without side effects are evaluated: nothing is ever run. */
-export class TerragruntFile {
+export class TerragruntFile implements Layer {
   readonly path: string
   readonly body: HclBody
   readonly scope: Scope
@@ -52,7 +97,7 @@ export class TerragruntFile {
         feature: lazy(() => this.#features()),
         values: context.values,
       }),
-      functions: { ...fileFunctions({ tree, path: parentOf(path) }), ...this.#functions() },
+      functions: { ...fileFunctions({ tree: context.visible, path: parentOf(path) }), ...this.#functions() },
     }
   }
 
@@ -69,13 +114,15 @@ export class TerragruntFile {
     return file
   }
 
-  /** The value of an argument; null if it is not set. @throws NotConstant */
-  argument(name: string, { attributes }: HclBody = this.body): Value {
-    return evaluate(attributes.get(name)?.value ?? null, this.scope)
+  /** The layer that an `include` block adds to this file, unless it is not merged. @throws NotConstant */
+  layersOf(block: HclBlock): Layer[] {
+    const { path, body, scope } = this.included(block)
+    const strategy = argumentOf(this, 'merge_strategy', block.body)
+    return strategy === 'no_merge' ? [] : [{ path, body, scope, isDeep: strategy === 'deep' }]
   }
 
   #includedPath({ body }: HclBlock): string {
-    return this.#tree.resolve(this.#context.directory.path, asString(this.argument('path', body)))
+    return this.#tree.resolve(this.#context.directory.path, asString(argumentOf(this, 'path', body)))
   }
 
   #open(path: string, context: TerragruntContext): TerragruntFile {
@@ -84,18 +131,44 @@ export class TerragruntFile {
     } catch (error) {
       if (!(error instanceof FileFault)) throw error
       const place = [this.#tree.describe(path), error.line].filter(Boolean).join(':')
-      throw new NotConstant(`${place}: ${error.message}`)
+      const isMissing = context.visible.files.exists?.(path) === false
+      throw isMissing
+        ? new NotConstant(`${place} does not exist`, MISSING_FILE)
+        : new NotConstant(`${place}: ${error.message}`)
     }
   }
 
   /** The file as `include.NAME` and `read_terragrunt_config()` return it. */
   #asValue(): ObjectValue {
-    const [terraform] = blocksOf(this.body, 'terraform')
-    return objectOf({
-      locals: () => this.scope.names.get('local')?.() ?? null,
-      inputs: lazy(() => this.argument('inputs')),
-      terraform: () => lazyObject(terraform?.body.attributes ?? [], () => this.scope),
-    })
+    const layers = lazy(() => [...this.includes.flatMap((block) => this.layersOf(block)), this])
+    const unknown = (name: string) => (): never => {
+      throw new NotConstant(`it refers to ${name} of another file, which is not evaluated`)
+    }
+    const inputs = () => {
+      const [only, ...more] = layers()
+      if (only !== undefined && more.length === 0) return argumentOf(only, 'inputs')
+      const names = layers().flatMap((layer) => [...asObject(argumentOf(layer, 'inputs') ?? new Map()).keys()])
+      return new Map(names.map((name) => [name, () => findInput(layers(), name) ?? null]))
+    }
+    const terraform = (layer: Layer) =>
+      blocksOf(layer.body, 'terraform').flatMap((block) => [...argumentsOf(block, layer)])
+    return new Map([
+      ...PLAIN_SETTINGS.map((name) => [name, () => findSetting(layers(), name)] as const),
+      ...OTHER_SETTINGS.map((name) => [name, unknown(name)] as const),
+      ...objectOf({
+        locals: () => this.scope.names.get('local')?.() ?? null,
+        inputs: lazy(inputs),
+        terraform: () => new Map(layers().flatMap(terraform)),
+        generate: lazy(
+          () =>
+            new Map(
+              layers()
+                .flatMap(generateSettingsOf)
+                .map(({ label, settings }) => [label, settings]),
+            ),
+        ),
+      }),
+    ])
   }
 
   #exposed(): ObjectValue {
@@ -110,7 +183,7 @@ export class TerragruntFile {
       files.flatMap((file) =>
         blocksOf(file.body, 'feature').map(({ labels: [name = ''], body }) => [
           name,
-          () => objectOf({ value: () => file.argument('default', body) }),
+          () => objectOf({ value: () => argumentOf(file, 'default', body) }),
         ]),
       ),
     )
@@ -124,33 +197,69 @@ export class TerragruntFile {
     const workTree = () => tree.files.location?.workTree ?? fail('the directory is not in a git work tree')
     return {
       abspath: (path) => posix.resolve(own, asString(path)),
-      find_in_parent_folders: (name = 'terragrunt.hcl', fallback) =>
-        this.#findAbove(asString(name)) ?? fallback ?? fail('find_in_parent_folders() does not find its file'),
+      find_in_parent_folders: (name = '', fallback) =>
+        this.#findAbove(asString(name) || 'terragrunt.hcl') ??
+        fallback ??
+        fail('find_in_parent_folders() does not find its file', MISSING_FILE),
       get_env(name, fallback) {
         const value = tree.files.environment?.get(asString(name)) ?? fallback
-        if (value === undefined) throw new NotConstant(`it needs the environment variable ${asString(name)}`)
-        return value
+        if (value !== undefined) return value
+        throw new NotConstant(
+          `it needs the environment variable ${asString(name)}`,
+          `Pass --env ${asString(name)}=VALUE.`,
+        )
       },
       get_original_terragrunt_dir: () => tree.absolute(original),
       get_parent_terragrunt_dir: (name) => this.#parentDirectory(name),
       get_path_from_repo_root: () => relative(workTree(), own),
       get_path_to_repo_root: () => relative(own, workTree()),
       get_repo_root: workTree,
+      get_terraform_commands_that_need_input: () => ['apply', 'import', 'init', 'plan', 'refresh'],
+      get_terraform_commands_that_need_locking: () => [
+        'apply',
+        'destroy',
+        'import',
+        'plan',
+        'refresh',
+        'taint',
+        'untaint',
+      ],
+      get_terraform_commands_that_need_parallelism: () => ['apply', 'plan', 'destroy'],
+      get_terraform_commands_that_need_vars: () => ['apply', 'console', 'destroy', 'import', 'plan', 'push', 'refresh'],
       get_terragrunt_dir: () => own,
+      jsondecode: (text) => (isObject(text) ? text : (PURE_FUNCTIONS.jsondecode?.(text) ?? null)),
+      mark_as_read: asString,
       path_relative_from_include: (name) => relative(own, this.#parentDirectory(name)),
       path_relative_to_include: (name) => relative(this.#parentDirectory(name), own),
       read_terragrunt_config: (path, fallback) => this.#readConfig(asString(path), fallback),
+      // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
+      read_tfvars_file: (written) => {
+        const path = tree.resolve(directory.path, asString(written))
+        if (!this.#exists(path)) fail('read_tfvars_file() does not find its file', MISSING_FILE)
+        return readVariableFile(tree.files, path)
+      },
+      templatefile: (path = null, variables = null) => {
+        const { expression, scope } = openTemplate(this.scope, path, variables)
+        return evaluate(expression, scope)
+      },
     }
   }
 
   #findAbove(name: string): string | undefined {
     const tree = this.#tree
+    let isCertain = true
     for (let directory = tree.absolute(this.#context.directory.path); directory !== posix.dirname(directory); ) {
       directory = posix.dirname(directory)
       const candidate = posix.join(directory, name)
-      if (tree.files.exists?.(tree.resolve('', candidate))) return candidate
+      const exists = this.#context.visible.files.exists?.(tree.resolve('', candidate))
+      if (exists) return candidate
+      isCertain &&= exists === false
     }
-    return undefined
+    return isCertain ? undefined : unavailable()
+  }
+
+  #exists(path: string): boolean {
+    return this.#context.visible.files.exists?.(path) ?? unavailable()
   }
 
   /** The directory of the included file: this one, or the one that the block `name` includes. */
@@ -163,22 +272,38 @@ export class TerragruntFile {
 
   #readConfig(written: string, fallback: Value | undefined): Value {
     const tree = this.#tree
-    const { directory, original, values } = this.#context
+    const { directory, visible } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!tree.files.exists?.(named)) {
-      return fallback === undefined ? fail('read_terragrunt_config() does not find its file') : fallback
+    if (!this.#exists(named)) {
+      return fallback === undefined ? fail('read_terragrunt_config() does not find its file', MISSING_FILE) : fallback
     }
-    const path = tree.files.read(named)
-      ? named
-      : [joinPath(named, 'terragrunt.hcl')].find((each) => tree.files.exists?.(each))
-    return this.#open(path ?? named, {
-      directory: { tree, path: parentOf(path ?? named) },
-      original,
-      values,
-    }).#asValue()
+    const inside = joinPath(named, 'terragrunt.hcl')
+    const path = !tree.files.read(named) && visible.files.exists?.(inside) ? inside : named
+    if (visible.files.read(path) === undefined) unavailable()
+    const file = this.#open(path, { ...this.#context, directory: { tree, path: parentOf(path) }, isIncluded: false })
+    return path.endsWith('terragrunt.values.hcl') ? lazyObject(file.body.attributes, () => file.scope) : file.#asValue()
   }
 }
 
-function fail(reason: string): never {
-  throw new EvaluationError(reason)
+/** The template that `templatefile()` evaluates in `scope`, with its variables. @throws NotConstant */
+export function openTemplate({ functions = {} }: Scope, path: Value, variables: Value): Definition {
+  const text = asString(functions.file?.(path))
+  try {
+    return {
+      expression: withinLimits(text, () => parseTemplate(text)),
+      scope: { names: asObject(variables), functions },
+    }
+  } catch (error) {
+    throw error instanceof FileFault
+      ? new NotConstant(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
+      : error
+  }
+}
+
+function unavailable(): never {
+  throw new NotConstant('it needs a file that was not sent to the mirror')
+}
+
+function fail(reason: string, remedy?: string): never {
+  throw new EvaluationError(reason, remedy)
 }

@@ -1,123 +1,136 @@
-import { evaluate, type Scope } from './evaluation.ts'
+import { posix } from 'node:path'
+import { type Definition, findDefinition } from './evaluation.ts'
 import { kindOfFile } from './file-names.ts'
-import { blocksOf, type Expression, type HclBlock, type HclBody, isKind } from './hcl-body.ts'
-import { originAt, orUnknown, type Reading } from './needs.ts'
-import { type Directory, joinPath, SourceTree } from './source-tree.ts'
-import type { TerragruntFile } from './terragrunt-file.ts'
-import { asBoolean, asString, NotConstant } from './value.ts'
+import { type Expression, type HclBody, isKind } from './hcl-body.ts'
+import { type Origin, originAt, orUnknown, type Problem, pause, type Reading, unknownProblem } from './needs.ts'
+import { type Directory, joinPath } from './source-tree.ts'
+import { Assumptions } from './terragrunt-assumptions.ts'
+import { GeneratedContents } from './terragrunt-contents.ts'
+import { findSetting, generateSettingsOf, type Layer } from './terragrunt-layers.ts'
+import { asObject, asString, attempt, lazy, memberOrNull, NotConstant, type Value } from './value.ts'
 
-/** A file that Terragrunt puts into the directory of the module before it runs `init`. */
-export interface AddedFile {
-  readonly read: () => string | undefined
+/** A file that Terragrunt generates or removes before it runs `init`. */
+export interface GeneratedFile {
   /** Its name in messages. */
   readonly label: string
-  readonly isOptional: boolean
-  /** A file of the module with the same name is kept. */
-  readonly yields?: boolean
+  /** `yield` keeps an existing file with the same path. */
+  readonly action: 'write' | 'yield' | 'remove'
+  readonly read: () => string | undefined
+  /** Undefined if `read` has the text to parse. @throws FileFault */
+  readonly syntax?: () => HclBody | undefined
+  /** Reports the value that could not be generated, if there is one. Such a file is not to blame for its faults. */
+  readonly doubt?: () => (Problem & Origin) | undefined
 }
 
-/** Only the end of a generated text is searched for the context of an interpolation. */
-const CONTEXT_LENGTH = 2_000
+/** The generated files for one outcome of the unknown conditions, by their paths from the directory of the module. */
+export type GeneratedFiles = ReadonlyMap<string, GeneratedFile>
 
-/** The files of a unit's directory, and the configuration files of its `generate` blocks, by name. */
-export async function listAddedFiles(
+interface Block {
+  readonly what: string
+  readonly origin: Origin
+  readonly settings: () => Value
+}
+
+const MAX_OUTCOMES = 64
+
+/** Generates the files of a unit once for each way in which the conditions that cannot be evaluated can turn out. */
+export async function generateFiles(
   unit: Directory,
-  files: readonly TerragruntFile[],
+  layers: readonly Layer[],
   reading: Reading,
-): Promise<Map<string, AddedFile>> {
-  const { tree } = unit
-  const added = new Map<string, AddedFile>()
-  for (const name of (await tree.files.list(unit.path)) ?? []) {
-    const path = joinPath(unit.path, name)
-    const { file: label, optional: isOptional } = originAt({ tree, path }, 1, reading)
-    added.set(name, { read: () => tree.files.read(path), label, isOptional })
+): Promise<GeneratedFiles[]> {
+  const blocks = new Map<string, Block>()
+  for (const layer of layers) {
+    const at = (line = 1) => originAt({ ...unit, path: layer.path }, line, reading)
+    const attribute = at(layer.body.attributes.get('generate')?.line)
+    const found = orUnknown('the generate attribute', attribute, reading, () => generateSettingsOf(layer)) ?? []
+    for (const { label, line, settings } of found)
+      blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }
-  const blocks = files.flatMap((file) => generateBlocksOf(file.body).map((block) => ({ file, block })))
-  for (const [label, { file, block }] of new Map(blocks.map((each) => [each.block.labels[0], each]))) {
-    const origin = originAt({ tree, path: file.path }, block.line, reading)
-    const what = `the generate block "${label}"`
-    orUnknown(what, origin, reading, () => {
-      const name = asString(file.argument('path', block.body))
-      if (kindOfFile(name) !== 'module' || name.includes('/') || file.argument('disable', block.body) === true) return
-      const contents = block.body.attributes.get('contents')?.value ?? ''
-      const text = generateText('', contents, file.scope, (compute) => orUnknown(what, origin, reading, compute))
-      const yields = file.argument('if_exists', block.body) === 'skip'
-      added.set(name, { read: () => text, label: `${origin.file} (generated ${name})`, isOptional: true, yields })
-    })
+  const backend = generateBackend(layers)
+  let uncertain: (Problem & Origin) | undefined
+  const outcomes: GeneratedFiles[] = []
+  for (let assumptions: Assumptions | undefined = new Assumptions(); assumptions; assumptions = assumptions.next()) {
+    if (uncertain !== undefined && outcomes.length === MAX_OUTCOMES) {
+      const reason = `${uncertain.reason}, and its conditions have more than ${MAX_OUTCOMES} outcomes`
+      reading.needs.problems.push({ ...uncertain, reason })
+      break
+    }
+    const files = new Map(backend)
+    const assumed = assumptions
+    for (const block of blocks.values()) {
+      orUnknown(block.what, block.origin, reading, () => {
+        const [path, file] = generateFile(block, unit, assumed, reading) ?? []
+        if (path !== undefined && file !== undefined) files.set(path, file)
+      })
+      if (assumed.cause !== undefined) uncertain ??= unknownProblem(block.what, block.origin, assumed.cause)
+      await pause(reading)
+    }
+    outcomes.push(files)
   }
-  return added
+  return outcomes
 }
 
-/** Terragrunt also takes them as one argument: `generate = { label = { path = … } }`. */
-function generateBlocksOf(body: HclBody): HclBlock[] {
-  const entriesOf = (value: Expression = null) => (isKind(value, 'object') ? value.entries : [])
-  const written = entriesOf(body.attributes.get('generate')?.value).map(({ key, value, line }): HclBlock => {
-    const attributes = new Map(entriesOf(value).map((entry) => [String(entry.key), { ...entry, nameLine: entry.line }]))
-    return { type: 'generate', labels: [String(key)], line, body: { attributes, blocks: [] } }
+/** `remote_state` writes only a backend, but may do that over a file of the module. If that is unknown, the file is read. */
+function generateBackend(layers: readonly Layer[]): [string, GeneratedFile][] {
+  const path = attempt(() => {
+    const settings = memberOrNull(findSetting(layers, 'remote_state'), 'generate')
+    return memberOrNull(settings, 'if_exists') === 'overwrite' ? memberOrNull(settings, 'path') : null
   })
-  return [...blocksOf(body, 'generate'), ...written]
+  return typeof path === 'string' ? [[joinPath('', path), { label: path, action: 'write', read: () => '' }]] : []
 }
 
-/** The directory of a module after Terragrunt has added files to it. */
-export async function withAddedFiles(
-  { tree, path }: Directory,
-  all: ReadonlyMap<string, AddedFile>,
-): Promise<Directory> {
-  const { files } = tree
-  const own = (await files.list(path)) ?? []
-  const added = new Map(
-    [...all]
-      .filter(([name, { yields }]) => !yields || !own.includes(name))
-      .map(([name, file]) => [joinPath(path, name), file]),
+function generateFile(
+  { what, origin, settings }: Block,
+  unit: Directory,
+  assumptions: Assumptions,
+  { needs }: Reading,
+): [string, GeneratedFile] | undefined {
+  const names = asObject(settings())
+  const setting = (name: string): Definition => ({ expression: { kind: 'name', name }, scope: { names } })
+  const text = (name: string) => asString(memberOrNull(names, name))
+  const written = attempt(() => text('path'))
+  if (written instanceof NotConstant) {
+    if (!mayBeConfiguration(findDefinition(setting('path')).expression)) return undefined
+    throw written
+  }
+  // Terragrunt copies what it has written into the directory of the unit.
+  const path = joinPath(
+    '',
+    posix.isAbsolute(written) ? posix.relative(unit.tree.absolute(unit.path), written) : written,
   )
-  const names = [...new Set([...own, ...all.keys()])]
-  const merged = new SourceTree({
-    ...files,
-    list: async (directory) => (directory === path ? names : await files.list(directory)),
-    read: (file) => (added.has(file) ? added.get(file)?.read() : files.read(file)),
-    describe: (file) => added.get(file)?.label ?? tree.describe(file),
-    isOptional: (file) => added.get(file)?.isOptional ?? files.isOptional?.(file) ?? false,
-  })
-  return { tree: merged, path }
-}
-
-/**
- * Appends a part of the contents of a `generate` block to `text`. Interpolations that cannot affect what is installed get
- * a placeholder: they are often unknown, or secret. `orReport` catches the others if they are unknown.
- */
-function generateText(
-  text: string,
-  part: Expression,
-  scope: Scope,
-  orReport: (compute: () => string) => string | undefined,
-): string {
-  if (typeof part === 'string') return text + part
-  if (isKind(part, 'template'))
-    return part.parts.reduce<string>((before, each) => generateText(before, each, scope, orReport), text)
-  const placeholder = placeholderAfter(text.slice(-CONTEXT_LENGTH))
-  if (placeholder !== undefined) return text + placeholder
-  if (isKind(part, 'condition') && isKind(part.no, 'template') && part.no.parts.length === 0) {
-    return mayHold(part.test, scope) ? generateText(text, part.yes, scope, orReport) : text
+  const kind = kindOfFile(posix.basename(path))
+  const label = `${origin.file} (generated ${path})`
+  const read = lazy(() => [attempt(() => text('contents'))].find((each) => typeof each === 'string'))
+  if (attempt(() => memberOrNull(names, 'disable')) !== null && assumptions.holds(setting('disable'))) {
+    const removes = /^remove/.test(asString(memberOrNull(names, 'if_disabled') ?? ''))
+    return removes ? [path, { label, action: 'remove', read: () => undefined }] : undefined
   }
-  return text + (orReport(() => asString(evaluate(part, scope))) ?? '')
-}
-
-/** An unknown condition counts as true: fetching a provider too many is better than missing it. */
-function mayHold(test: Expression, scope: Scope): boolean {
-  try {
-    return asBoolean(evaluate(test, scope))
-  } catch (error) {
-    if (error instanceof NotConstant) return true
-    throw error
+  const action = memberOrNull(names, 'if_exists') === 'skip' ? 'yield' : 'write'
+  if (kind !== undefined && posix.isAbsolute(written) && path.startsWith('../'))
+    throw new NotConstant('it writes a configuration file outside the unit')
+  const syntax = path.endsWith('.json') ? 'json' : 'hcl'
+  if (kind === 'variables') {
+    // Few sources depend on a variable, so this waits until one does. By then, it is too late for assumptions.
+    const generate = lazy(() => {
+      const late = new Assumptions()
+      const contents = new GeneratedContents(setting('contents'), syntax, late)
+      const cause = contents.gap ?? late.cause
+      if (cause !== undefined) throw cause
+      return contents
+    })
+    return [path, { label, action, read: () => generate().json, syntax: () => generate().outline?.parse() }]
   }
+  if (kind === 'lock' || kind === 'test') text('contents')
+  if (kind !== 'module') return [path, { label, action, read }]
+  const contents = new GeneratedContents(setting('contents'), syntax, assumptions)
+  if (contents.gap !== undefined) needs.problems.push(unknownProblem(what, origin, contents.gap))
+  const doubt = () => contents.unknown && unknownProblem(what, origin, contents.gap ?? contents.unknown)
+  return [path, { label, action, read: () => contents.json, syntax: () => contents.outline?.parse(), doubt }]
 }
 
-/** What can stand for an interpolation after `text`; undefined if its value matters. */
-function placeholderAfter(text: string): string | undefined {
-  const line = text.slice(text.lastIndexOf('\n') + 1)
-  if (/\b(?:source|version|alias|provider)(?:\s*=)?\s*(?:"[^"]*)?$/.test(line)) return undefined
-  if (/=\s*$|=.*"|=\s*[[(]/.test(line)) return 'null'
-  // Whole lines only matter outside the settings of a provider or backend.
-  const settings = text.slice(Math.max(text.lastIndexOf('provider "'), text.lastIndexOf('backend "')))
-  return settings.split('{').length > settings.split('}').length && /^\w+ "/.test(settings) ? '' : undefined
+/** False if a path that cannot be evaluated ends with the extension of some other file. */
+function mayBeConfiguration(path: Expression): boolean {
+  const end = isKind(path, 'template') ? path.parts.at(-1) : undefined
+  return typeof end !== 'string' || !/\.(?!(?:tf|tofu|tfvars|json|hcl)$)\w+$/.test(end)
 }

@@ -3,12 +3,14 @@ import { EMPTY_SCOPE, lazyObject } from './evaluation.ts'
 import { type FileKind, kindOfFile } from './file-names.ts'
 import { blocksOf } from './hcl-body.ts'
 import { type Call, type Follow, followCall, readRootModule } from './module-needs.ts'
-import type { Inputs } from './module-scope.ts'
-import { evaluateString, originAt, orReport, orUnknown, type Reading } from './needs.ts'
+import { evaluateString, originAt, orReport, orUnknown, type Reading, readSeparately } from './needs.ts'
 import { type Directory, joinPath, parentOf } from './source-tree.ts'
+import { reportHooks } from './terragrunt-arguments.ts'
 import { TerragruntFile } from './terragrunt-file.ts'
-import { listAddedFiles, withAddedFiles } from './terragrunt-generate.ts'
-import { asObject, asString, EvaluationError, lazy, NotConstant, type Value } from './value.ts'
+import { UnitInit } from './terragrunt-init.ts'
+import { argumentOf, findSetting, type Layer } from './terragrunt-layers.ts'
+import { VisibleFiles } from './terragrunt-visible-files.ts'
+import { asString, attempt, EvaluationError, lazy, NotConstant, type Value } from './value.ts'
 
 const STACK_DIRECTORY = '.terragrunt-stack'
 const MAX_STACK_DEPTH = 10
@@ -19,83 +21,110 @@ interface Generated {
   /** Where its files were copied from. */
   readonly source: Directory
   readonly depth: number
+  /** Its `autoinclude` blocks, which override its own file. */
+  readonly overrides: readonly Layer[]
+  /** It comes from a package, or from a stack that does. */
+  readonly isFetched: boolean
 }
 
 /** Reads a Terragrunt unit: the module that it names, with the files that Terragrunt adds to it. */
 export async function readUnit(unit: Directory, reading: Reading, generated?: Generated): Promise<void> {
   const { tree } = unit
-  const own = await openFile(unit, 'terragruntUnit', reading, generated)
+  const visible = new VisibleFiles(unit, { isInStack: generated !== undefined, isFetched: generated?.isFetched })
+  const own = await openFile(unit, 'terragruntUnit', visible, reading, generated)
   if (own === undefined) return await readRootModule(unit, reading)
-  const at = (file: TerragruntFile, line: number) => originAt({ tree, path: file.path }, line, reading)
-  const included = own.includes.flatMap(
-    (block) =>
-      orUnknown('the include block', at(own, block.line), reading, () => {
-        const file = own.included(block)
-        if (kindOfFile(posix.basename(file.path)) === 'terragruntUnit') reading.needs.called.add(parentOf(file.path))
-        return own.argument('merge_strategy', block.body) === 'no_merge' ? [] : [file]
-      }) ?? [],
+  const at = ({ path }: Layer, line: number) => originAt({ tree, path }, line, reading)
+  const included = own.includes.map((block) =>
+    orUnknown('the include block', at(own, block.line), reading, () => {
+      const { path } = own.included(block)
+      if (kindOfFile(posix.basename(path)) === 'terragruntUnit') reading.needs.called.add(parentOf(path))
+      return own.layersOf(block)
+    }),
   )
-  // Later files override earlier ones.
-  const files = [...included, own]
-  for (const { value } of files.flatMap(({ body }) => body.attributes.get('terraform_binary') ?? [])) {
-    if (typeof value === 'string') reading.needs.clients.add(value.includes('tofu') ? 'tofu' : 'terraform')
-  }
-  const inputs: Inputs = (name) => {
-    const given = tree.files.environment?.get(`TF_VAR_${name}`)
-    if (given !== undefined) return given
-    for (const file of files.toReversed()) {
-      const object = file.argument('inputs')
-      const value = object === null ? undefined : asObject(object).get(name)?.()
-      if (value !== undefined) return value
-    }
-    return undefined
-  }
-  // Before the module is fetched, so that a reading which fetches nothing opens the same files.
-  const added = await listAddedFiles(unit, files, reading)
-  const follow: Follow = async (module, inner) => readRootModule(await withAddedFiles(module, added), inner, inputs)
+  const layers = [...included.flatMap((each) => each ?? []), own, ...(generated?.overrides ?? [])]
+  const binary = attempt(() => findSetting(layers, 'terraform_binary'))
+  if (binary instanceof NotConstant) reading.needs.clients.add('terraform').add('tofu')
+  else if (typeof binary === 'string')
+    reading.needs.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
+  reportHooks(unit, layers, reading)
+  const init = await UnitInit.prepare(unit, layers, visible, reading)
   const setting = (name: string) =>
-    files
-      .flatMap((file) =>
-        blocksOf(file.body, 'terraform').map(({ body }) => ({ file, item: body.attributes.get(name) })),
+    layers
+      .flatMap((layer) =>
+        blocksOf(layer.body, 'terraform').map(({ body }) => ({ layer, item: body.attributes.get(name) })),
       )
-      .findLast(({ item }) => item !== undefined)
+      .findLast(({ layer, item }) => attempt(() => evaluateString(item, layer.scope)) !== undefined)
   const [source, version] = [setting('source'), setting('version')]
-  if (source === undefined) return void (await follow(unit, reading, {}))
-  const origin = at(source.file, source.item?.line ?? 1)
-  const call = orUnknown(`the source of the unit ${tree.describe(unit.path) || '.'}`, origin, reading, () => ({
-    source: evaluateString(source.item, source.file.scope) ?? '.',
-    version: version && evaluateString(version.item, version.file.scope),
-  }))
-  if (call !== undefined) await followSource({ ...call, from: unit, origin }, reading, follow, generated)
+  let isRead = source === undefined
+  if (source === undefined) await init.read(unit, reading, '')
+  else {
+    const origin = at(source.layer, source.item?.line ?? 1)
+    const call = orUnknown(`the source of the unit ${tree.describe(unit.path) || '.'}`, origin, reading, () => ({
+      source: evaluateString(source.item, source.layer.scope) ?? '.',
+      version: version && evaluateString(version.item, version.layer.scope),
+    }))
+    const follow: Follow = (module, inner) => {
+      const subdirectory = visible.isClosed ? undefined : (call?.source.split('//')[1] ?? '')
+      isRead = true
+      return init.read(module, inner, subdirectory)
+    }
+    if (call !== undefined) await followSource({ ...call, from: unit, origin }, reading, follow, generated)
+  }
+  if (!isRead) await init.openOwnFiles(reading)
+  visible.close()
 }
 
 /** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */
 export async function readUnitStack(stack: Directory, reading: Reading, generated?: Generated): Promise<void> {
   const { tree } = stack
-  const file = await openFile(stack, 'terragruntStack', reading, generated)
+  const visible = new VisibleFiles(stack, { isInStack: true, isFetched: generated?.isFetched })
+  const file = await openFile(stack, 'terragruntStack', visible, reading, generated)
+  if (file === undefined) return
   const depth = (generated?.depth ?? 0) + 1
-  for (const { type, labels, body, line } of file?.body.blocks ?? []) {
-    if (file === undefined || (type !== 'unit' && type !== 'stack')) continue
-    const origin = originAt({ tree, path: file.path }, body.attributes.get('source')?.line ?? line, reading)
+  const included = file.includes.flatMap(
+    (block) =>
+      orUnknown('the include block', originAt({ tree, path: file.path }, block.line, reading), reading, () => [
+        { ...file, path: file.included(block).path, body: file.included(block).body },
+      ]) ?? [],
+  )
+  const all = [...included, file, ...(generated?.overrides ?? [])].flatMap((layer) =>
+    layer.body.blocks.map((block) => [`${block.type} ${block.labels[0]}`, { layer, ...block }] as const),
+  )
+  for (const { layer, type, labels, body, line } of new Map(all).values()) {
+    if (type !== 'unit' && type !== 'stack') continue
+    const origin = originAt({ tree, path: layer.path }, body.attributes.get('source')?.line ?? line, reading)
     const found = orUnknown(`the ${type} "${labels[0]}"`, origin, reading, () => {
       if (depth > MAX_STACK_DEPTH) throw new NotConstant(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
-      const below = file.argument('no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
-      const path = joinPath(joinPath(stack.path, below), asString(file.argument('path', body)))
-      return { source: asString(file.argument('source', body)), path }
+      const below = argumentOf(layer, 'no_dot_terragrunt_stack', body) === true ? '' : STACK_DIRECTORY
+      const path = joinPath(joinPath(stack.path, below), asString(argumentOf(layer, 'path', body)))
+      return { source: asString(argumentOf(layer, 'source', body)), path }
     })
     if (found === undefined) continue
-    const values = lazy(() => file.argument('values', body) ?? new Map())
+    const values = lazy(() => argumentOf(layer, 'values', body) ?? new Map())
+    const overrides = blocksOf(body, 'autoinclude').map((block) => ({
+      path: layer.path,
+      scope: layer.scope,
+      body: block.body,
+    }))
     const follow: Follow = async (source, inner) => {
+      const how = { values, source, depth, overrides, isFetched: visible.isClosed }
       // Files of a package are readable once their directory is listed.
       await source.tree.files.list(source.path)
       const copy = { tree: tree.mount(found.path, source), path: found.path }
-      await (type === 'unit' ? readUnit : readUnitStack)(copy, inner, { values, source, depth })
+      await (type === 'unit' ? readUnit(copy, readSeparately(inner), how) : readUnitStack(copy, inner, how))
     }
     await followSource({ from: stack, source: found.source, origin }, reading, follow, generated)
   }
+  visible.close()
 }
 
-async function openFile(directory: Directory, kind: FileKind, reading: Reading, generated?: Generated) {
+async function openFile(
+  directory: Directory,
+  kind: FileKind,
+  visible: VisibleFiles,
+  reading: Reading,
+  generated?: Generated,
+) {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
   const find = (wanted: FileKind) =>
@@ -106,7 +135,7 @@ async function openFile(directory: Directory, kind: FileKind, reading: Reading, 
     if (written === undefined) throw new EvaluationError('it needs the values of a stack')
     return lazyObject(written.attributes, () => EMPTY_SCOPE)
   }
-  const context = { directory, original: path, values: generated?.values ?? values }
+  const context = { directory, visible: visible.tree, original: path, values: generated?.values ?? values }
   return file && orReport(file, reading, () => new TerragruntFile(file.path, context))
 }
 

@@ -5,7 +5,15 @@ export type Value = string | number | boolean | null | readonly Value[] | Object
 export type ObjectValue = ReadonlyMap<string, () => Value>
 
 /** An expression has no constant value. The message says why, and never contains a value: it may be a secret. */
-export class NotConstant extends Error {}
+export class NotConstant extends Error {
+  /** What the user can do, if there is a remedy for this cause in particular. */
+  readonly remedy: string | undefined
+
+  constructor(reason: string, remedy?: string) {
+    super(reason)
+    this.remedy = remedy
+  }
+}
 
 /** The client fails to evaluate the expression too, so `try` and `can` catch it. */
 export class EvaluationError extends NotConstant {}
@@ -27,6 +35,16 @@ export function lazy<T>(compute: () => T): () => T {
   }
 }
 
+/** The result of `compute`, or the reason why it has none. */
+export function attempt<T>(compute: () => T): T | NotConstant {
+  try {
+    return compute()
+  } catch (error) {
+    if (error instanceof NotConstant) return error
+    throw error
+  }
+}
+
 /** An object with these members. */
 export function objectOf(members: Readonly<Record<string, () => Value>>): ObjectValue {
   return new Map(Object.entries(members))
@@ -37,6 +55,11 @@ export function fromJson(data: unknown): Value {
   if (Array.isArray(data)) return data.map(fromJson)
   if (typeof data !== 'object' || data === null) return (data ?? null) as Value
   return new Map(Object.entries(data).map(([name, member]) => [name, () => fromJson(member)]))
+}
+
+/** The value of a member; null if it is not set. @throws NotConstant */
+export function memberOrNull(object: Value, name: string): Value {
+  return object === null ? null : (asObject(object).get(name)?.() ?? null)
 }
 
 /** True for an object or a map. */

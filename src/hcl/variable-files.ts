@@ -29,6 +29,13 @@ export class VariableFiles {
     this.#paths = inOrder.sort((a, b) => isAuto(a) - isAuto(b)).map((name) => joinPath(directory.path, name))
   }
 
+  /** The variables that the files set. @throws NotConstant */
+  names(): string[] {
+    const items = this.#parse()
+    if (items instanceof NotConstant) throw items
+    return [...items.keys()]
+  }
+
   /** Undefined if no file sets the variable. @throws NotConstant */
   get(name: string): Value | undefined {
     const items = this.#parse()

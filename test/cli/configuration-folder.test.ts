@@ -143,7 +143,7 @@ test('of variable files, only the values that sources need are sent', async () =
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
-test('the variable files of a module that a Terragrunt unit names are not silently ignored', async () => {
+test('the variable files of a module that a Terragrunt unit names count', async () => {
   await write({
     '.git/config': '',
     'live/terragrunt.hcl': 'terraform {\n  source = "../net"\n}\n',
@@ -151,8 +151,55 @@ test('the variable files of a module that a Terragrunt unit names are not silent
     'net/terraform.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
   })
   const { configuration, calls, problems } = await read('live')
-  expect([calls, problems]).toEqual([[], [expect.stringContaining('was not sent')]])
+  expect([calls, problems]).toEqual([['a/b/c'], []])
   expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+test('of the variable files that Terragrunt files name, only the values that decide what is installed are sent', async () => {
+  await write({
+    '.git/config': '',
+    'stage.tfvars.json': '{"stage": "test", "token": "hush"}',
+    'pins.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
+    'secrets.yaml': 'token: hush',
+    'live/main.tf': `variable "from" {}\n${call('#{var.from}')}`,
+    'live/terragrunt.hcl': `locals {
+      settings = jsondecode(read_tfvars_file("../stage.tfvars.json"))
+      secrets  = yamldecode(file("../secrets.yaml"))
+    }
+    terraform {
+      extra_arguments "pins" {
+        commands           = ["init"]
+        required_var_files = ["#{get_repo_root()}/pins.tfvars"]
+      }
+    }
+    generate "more" {
+      path     = "more.tf"
+      contents = <<-E
+        module "n" {
+          source = "a/b/#{local.settings.stage}"
+          token  = "#{local.settings.token}#{local.secrets.token}"
+        }
+        provider "aws" {
+          %{ if local.secrets.token != "" }
+          token = "#{local.secrets.token}"
+          %{ endif }
+        }
+      E
+    }`,
+  })
+  const { configuration, calls, problems } = await read('live')
+  expect([calls, problems]).toEqual([['a/b/c', 'a/b/test'], []])
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+test('a directory that a Terragrunt unit copies over its remote module and calls is sent, and is no root', async () => {
+  await write({
+    'terragrunt.hcl': 'terraform {\n  source = "github.com/a/b"\n}\n',
+    'more.tf': call('./extra'),
+    'extra/main.tf': call('a/b/c'),
+  })
+  expect(await read()).toMatchObject({ roots: [''], problems: [] })
+  expect((await read('', { recursive: false })).configuration).toHaveProperty(['extra/main.tf'])
 })
 
 test.runIf(process.platform === 'linux')(

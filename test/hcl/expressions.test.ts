@@ -12,6 +12,11 @@ const VALUES: Readonly<Record<string, string>> = {
   '!(1 < 2) || 2 >= 2 && "a" != "b" ? "yes" : "no"': 'yes',
   '"%{ for k, v in { b = 2, a = 1 } ~} #{k}#{v}%{ if v == 1 },%{ endif }%{ endfor }"': 'a1,b2',
   '"a #{~ "b" ~} c$#{d}%%{e}\\u00e4"': 'abc#{d}%{e}ä',
+  'jsonencode(<<E\na\n  %{~ if true ~}\n  b\n\n%{~ endif ~}\n\nc\nE\n)': '"a\\n  b\\n\\nc\\n"',
+  'jsonencode({ b = sort(distinct(flatten([["y", ["x"]], "y"]))), a = values({ d = "<", c = tobool("true") }) })':
+    '{"a":[true,"\\u003c"],"b":["x","y"]}',
+  'jsonencode(yamldecode("{a: 1, a: [yes, Off, \'no\', true]}"))': '{"a":[true,false,"no",true]}',
+  'try(slice(["a"], 0, 2)[0], element([], 0), "b")': 'b',
   '<<E\nnet\nE\n': 'net',
   '{ a = { "b" = ["x", "y"] } }.a["b"].1': 'y',
   '[for n, v in ["a", "b", "c"] : upper(v) if n != 1][1]': 'C',

@@ -30,8 +30,15 @@ export async function readNeeds(files: Files, path = '', client: Client = 'terra
 }
 
 /** Each remote call as `SOURCE` or `SOURCE VERSION`. */
-export function callsOf({ calls }: Needs): string[] {
-  return calls.map(({ source, version }) => (version === undefined ? source : `${source} ${version}`))
+export function callsOf(needs: Needs): string[] {
+  return runsOf(needs).flatMap(({ calls }) =>
+    calls.map(({ source, version }) => (version === undefined ? source : `${source} ${version}`)),
+  )
+}
+
+/** The needs of each run of `init`. */
+export function runsOf(needs: Needs): Needs[] {
+  return [needs, ...needs.separate.flatMap(runsOf)]
 }
 
 /** Each problem as `FILE:LINE: REASON`. */

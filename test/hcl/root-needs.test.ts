@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { type Needs, startReading } from '../../src/hcl/needs.ts'
 import { DEFAULT_REGISTRIES } from '../../src/protocol/default-registry.ts'
-import { callsOf, type Files, problemsOf, readNeeds, treeOf } from './read-needs.ts'
+import { callsOf, type Files, problemsOf, readNeeds, runsOf, treeOf } from './read-needs.ts'
 
 const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`
 const unit = (source: string) => block('terraform', `source = "${source}"`)
@@ -9,7 +9,8 @@ const providersOf = ({ providers }: Needs) =>
   providers.map(({ source, constraint = '' }) => `${source.namespace}/${source.type} ${constraint}`.trim())
 
 /** The needs of the first remote call, if its package has these files. */
-async function follow({ calls: [call] }: Needs, files: Files, path = ''): Promise<Needs> {
+async function follow(needs: Needs, files: Files, path = ''): Promise<Needs> {
+  const [call] = runsOf(needs).flatMap(({ calls }) => calls)
   const reading = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
   await call?.follow({ tree: treeOf(files), path }, reading)
   return reading.needs
@@ -109,7 +110,7 @@ describe('a Terragrunt unit', () => {
     const contents = [
       block('terraform', block('required_providers', 'aws = { version = "#{local.aws}" }')),
       block('provider "dns"', 'token = "#{run_cmd("x")}"', '#{run_cmd("y")}'),
-      '%{ if get_env("X") == "" }provider "tls" {}%{ endif }',
+      '%{ if get_env("X", "") == "" }provider "tls" {}%{ endif }',
     ].join('')
     const needs = await read(`${include + unit('github.com/a/b')}inputs = { v = "2.0.0" }\n`, {
       'root.hcl':
@@ -154,6 +155,32 @@ describe('a Terragrunt stack', () => {
     expect(callsOf(needs)).toEqual(['github.com/a/c//u'])
     const inside = await follow(needs, { 'u/terragrunt.hcl': catalogUnit }, 'u')
     expect([callsOf(inside), inside.problems]).toEqual([['github.com/a/b?ref=v1'], []])
+  })
+
+  it('runs init in each unit separately, with what its autoinclude block adds', async () => {
+    const pinned = (name: string, version: string) =>
+      block(
+        `unit "${name}"`,
+        `source = "../u"\npath = "${name}"`,
+        block(
+          'autoinclude',
+          block('generate "v"', 'path = "v.tf"', `contents = "provider aws { version = \\"${version}\\" }"`),
+        ),
+      )
+    const needs = await readNeeds(
+      { 'live/terragrunt.stack.hcl': pinned('a', '4.0.0') + pinned('b', '5.0.0'), 'u/terragrunt.hcl': '' },
+      'live',
+    )
+    expect(runsOf(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
+  })
+
+  it('does not take a file for missing that only a fetched unit asks for', async () => {
+    const needs = await readNeeds({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
+    const ref = (name: string) => ({
+      'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
+    })
+    expect(callsOf(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
+    expect(problemsOf(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
   })
 
   it('may contain stacks, but not endlessly', async () => {

@@ -15,8 +15,7 @@ const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
 const PROBLEM_REMEDIES: Readonly<Record<ProblemKind, string>> = {
   syntax: FIX_FILE,
   invalid: FIX_FILE,
-  unknown:
-    'Pass a missing variable with --env, warm the module by name, or run init through this mirror before you export.',
+  unknown: 'Warm what it needs by name, or run init through this mirror before you export.',
   missing: 'Correct the path. If it is in a git submodule, run "git submodule update --init --recursive".',
 }
 const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
@@ -65,8 +64,8 @@ export class Coverage {
   }
 
   /** `item` names the failed item of the job that stands for the problem, if there is one. */
-  addProblem({ file, line, reason, kind }: Problem, item?: string): void {
-    this.add({ file, line, reason, remedy: PROBLEM_REMEDIES[kind], ...(item === undefined ? {} : { item }) })
+  addProblem({ file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind] }: Problem, item?: string): void {
+    this.add({ file, line, reason, remedy, ...(item === undefined ? {} : { item }) })
   }
 
   add(gap: NotCovered): void {

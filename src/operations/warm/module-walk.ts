@@ -53,6 +53,7 @@ export class ModuleWalk {
   readonly #parts: ModuleWalkParts
   readonly #work: WarmWork
   readonly #follows: boolean
+  readonly #separate: TreeProviders[] = []
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
   readonly #cloned = new Map<string, Promise<boolean>>()
@@ -80,7 +81,7 @@ export class ModuleWalk {
       await this.#work.each(steps, async (step) => void next.push(await this.#visit(step)))
       steps = next.flat()
     }
-    return growing.map(({ providers }) => providers)
+    return [...growing.map(({ providers }) => providers), ...this.#separate]
   }
 
   /** What clients reject in a root or its local modules is a failed item of the job. */
@@ -175,7 +176,12 @@ export class ModuleWalk {
   #take(needs: Needs, caller: Caller): Step[] {
     for (const problem of needs.problems) this.#work.coverage.addProblem(problem)
     caller.providers.add(needs)
-    return needs.calls.flatMap((call) => this.#stepOf(call, caller))
+    const separate = needs.separate.flatMap((each) => {
+      const providers = new TreeProviders(true)
+      this.#separate.push(providers)
+      return this.#take({ ...each, problems: [] }, { ...caller, providers })
+    })
+    return [...needs.calls.flatMap((call) => this.#stepOf(call, caller)), ...separate]
   }
 
   /** A call without `follow` is a git submodule. */

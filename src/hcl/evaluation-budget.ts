@@ -1,0 +1,30 @@
+import { NotConstant } from './value.ts'
+
+/** Limits the work for one expression and everything that it refers to. Large values count as several steps. */
+const MAX_STEPS = 100_000
+const CHARACTERS_PER_STEP = 64
+
+/** Evaluation is synchronous, so nested calls can share one budget. Undefined between evaluations. */
+let stepsLeft: number | undefined
+
+/** Counts `work` and its result as a step of the current evaluation, or begins one. @throws NotConstant */
+export function metered<T>(work: () => T): T {
+  const isOutermost = stepsLeft === undefined
+  try {
+    spend(1)
+    const value = work()
+    if (typeof value === 'string') spend(value.length / CHARACTERS_PER_STEP)
+    else if (value instanceof Map) spend(value.size / 8)
+    else if (Array.isArray(value)) spend(value.length / 8)
+    return value
+  } catch (error) {
+    throw isOutermost && error instanceof RangeError ? new NotConstant('it is nested too deeply') : error
+  } finally {
+    if (isOutermost) stepsLeft = undefined
+  }
+}
+
+function spend(steps: number): void {
+  stepsLeft = (stepsLeft ?? MAX_STEPS) - steps
+  if (stepsLeft < 0) throw new NotConstant('it takes too long to evaluate')
+}
