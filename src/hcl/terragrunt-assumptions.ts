@@ -48,7 +48,7 @@ export class Assumptions {
   }
 
   #equals({ expression, scope }: Definition, value: Value): boolean {
-    const key = JSON.stringify(expression, (name, part) => (name === 'line' ? undefined : part))
+    const key = metered(() => JSON.stringify(expression, (name, part) => (name === 'line' ? undefined : part)))
     const inScope = this.#facts.get(scope) ?? new Map<string, Map<Value, boolean>>()
     const facts = inScope.get(key) ?? new Map<Value, boolean>()
     this.#facts.set(scope, inScope.set(key, facts))

@@ -24,6 +24,7 @@ export class GeneratedContents {
   /** Undefined in the JSON syntax, which has `json` instead. */
   readonly outline: Outline | undefined
   json = ''
+  length = 0
   /** Why a part that may declare a provider or call a module is missing. */
   gap: NotConstant | undefined
   /** Why a value is unknown. That matters only if something needs the value. */
@@ -31,6 +32,7 @@ export class GeneratedContents {
   readonly #assumptions: Assumptions
   #names = 0
   #isInJsonString = false
+  #isAfterColon = false
 
   /** @throws NotConstant if the evaluation takes too long */
   constructor(contents: Definition, syntax: 'hcl' | 'json', assumptions: Assumptions) {
@@ -50,7 +52,7 @@ export class GeneratedContents {
       const position = this.#positionOf(expression)
       if (position === 'name') this.#append(`name${++this.#names}`)
       else if (position === 'value') this.outline?.defer(() => this.#evaluateLater(part))
-      else if (position === 'needed' || MAY_COUNT.test(sketch(expression))) {
+      else if (position === 'needed' || MAY_COUNT.test(metered(() => sketch(expression)))) {
         const parts = attempt(() => this.#partsOf(findDefinition(part)))
         if (!(parts instanceof NotConstant)) for (const each of parts) this.#write(each)
         else if (position === 'needed') this.#appendUnknown(parts)
@@ -62,7 +64,7 @@ export class GeneratedContents {
     if (this.outline === undefined) return 'needed'
     const { position, endsWithLine } = this.outline
     // A directive may begin in one statement or comment, and contain the next ones.
-    const hasStatements = position === 'value' && endsWithLine && /\n\s*\S/.test(sketch(expression))
+    const hasStatements = position === 'value' && endsWithLine && /\n[ \t]*\S/.test(metered(() => sketch(expression)))
     return hasStatements ? 'needed' : position
   }
 
@@ -75,14 +77,33 @@ export class GeneratedContents {
     const { name = '', args = [] } = isKind(expression, 'call') && !expression.spreads ? expression : {}
     const [first = null, second = null] = args
     if (name === 'templatefile') return [openTemplate(scope, evaluate(first, scope), evaluate(second, scope))]
+    if (name === 'format' && typeof first === 'string' && !/%[^sv]/.test(first))
+      return first.split(/%[sv]/).flatMap((text, index) => [...only(text), ...only(args[index + 1] ?? '')])
     if (this.outline?.startsStatement ?? this.json === '') {
       // Between statements, whitespace makes no difference.
       if (/^(?:trimspace|chomp|indent)$/.test(name)) return only(args.at(-1) ?? null)
       if (name === 'jsonencode' && !this.outline) return only(this.#encode(() => evaluate(first, scope), ''))
     }
-    const items =
-      name === 'join' && args.length === 2 ? itemsOf(findDefinition({ expression: second, scope })) : undefined
+    const items = name === 'join' && args.length === 2 ? this.#itemsOf({ expression: second, scope }) : undefined
     return items?.flatMap((item) => [...only(first), item]).slice(1) ?? only(asString(evaluate(expression, scope)))
+  }
+
+  /** The items of a list, if its expression shows them. */
+  #itemsOf(list: Definition): Definition[] | undefined {
+    const { expression, scope } = findDefinition(list)
+    if (isKind(expression, 'list')) return expression.items.map(({ value }) => ({ expression: value, scope }))
+    if (!isKind(expression, 'for') || expression.key !== undefined) return undefined
+    const scopes = attempt(() => loopScopes(expression, scope))
+    if (!(scopes instanceof NotConstant)) return scopes.map((inner) => ({ expression: expression.value, scope: inner }))
+    // An unknown collection is empty, or one unknown element stands for all of them.
+    if (!this.#assumptions.holds({ expression: expression.collection, scope })) return []
+    const names = new Map(scope.names)
+    for (const name of [expression.valueName, expression.keyName ?? expression.valueName]) {
+      names.set(name, () => {
+        throw scopes
+      })
+    }
+    return [{ expression: expression.value, scope: { ...scope, names } }]
   }
 
   #encode(member: () => Value, path: string): string {
@@ -110,10 +131,11 @@ export class GeneratedContents {
   }
 
   #append(text: string): void {
-    metered(() => text)
+    this.length += metered(() => text).length
     this.outline?.append(text)
     if (this.outline !== undefined) return
     this.json += text
+    if (text.trim() !== '') this.#isAfterColon = text.trimEnd().endsWith(':')
     for (const [mark] of text.matchAll(/\\.|"/g)) if (mark === '"') this.#isInJsonString = !this.#isInJsonString
   }
 
@@ -123,16 +145,9 @@ export class GeneratedContents {
       this.gap ??= cause
       if (!this.outline.startsStatement) this.#append(this.outline.isInString ? UNKNOWN_IN_STRING : UNKNOWN)
     } else if (this.#isInJsonString) this.#append(UNKNOWN_IN_STRING)
-    else if (this.json.trimEnd().endsWith(':')) this.#append(JSON.stringify(UNKNOWN_IN_STRING))
+    else if (this.#isAfterColon) this.#append(JSON.stringify(UNKNOWN_IN_STRING))
     else this.gap ??= cause
   }
-}
-
-/** The items of a list that is written as one, or as a `for` expression. */
-function itemsOf({ expression, scope }: Definition): Definition[] | undefined {
-  if (isKind(expression, 'list')) return expression.items.map(({ value }) => ({ expression: value, scope }))
-  if (!isKind(expression, 'for') || expression.key !== undefined) return undefined
-  return loopScopes(expression, scope).map((inner) => ({ expression: expression.value, scope: inner }))
 }
 
 /** All the text that a part of a template has in any of its branches, with `\0` for each interpolation. */

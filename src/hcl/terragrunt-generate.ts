@@ -15,6 +15,8 @@ export interface GeneratedFile {
   readonly label: string
   /** `yield` keeps an existing file with the same path. */
   readonly action: 'write' | 'yield' | 'remove'
+  /** Of the text that was generated in advance. */
+  readonly length?: number
   readonly read: () => string | undefined
   /** Undefined if `read` has the text to parse. @throws FileFault */
   readonly syntax?: () => HclBody | undefined
@@ -32,6 +34,8 @@ interface Block {
 }
 
 const MAX_OUTCOMES = 64
+/** Of all files and outcomes of a unit, which stay in memory until its module is fetched. */
+const MAX_TOTAL_LENGTH = 8_000_000
 
 /** Generates the files of a unit once for each way in which the conditions that cannot be evaluated can turn out. */
 export async function generateFiles(
@@ -48,6 +52,7 @@ export async function generateFiles(
       blocks.set(label, { what: `the generate block "${label}"`, origin: at(line), settings })
   }
   const backend = generateBackend(layers)
+  let length = 0
   let uncertain: (Problem & Origin) | undefined
   const outcomes: GeneratedFiles[] = []
   for (let assumptions: Assumptions | undefined = new Assumptions(); assumptions; assumptions = assumptions.next()) {
@@ -60,7 +65,9 @@ export async function generateFiles(
     const assumed = assumptions
     for (const block of blocks.values()) {
       orUnknown(block.what, block.origin, reading, () => {
+        if (length > MAX_TOTAL_LENGTH) throw new NotConstant('the generated files of its unit are too large')
         const [path, file] = generateFile(block, unit, assumed, reading) ?? []
+        length += file?.length ?? 0
         if (path !== undefined && file !== undefined) files.set(path, file)
       })
       if (assumed.cause !== undefined) uncertain ??= unknownProblem(block.what, block.origin, assumed.cause)
@@ -94,14 +101,11 @@ function generateFile(
     if (!mayBeConfiguration(findDefinition(setting('path')).expression)) return undefined
     throw written
   }
-  // Terragrunt copies what it has written into the directory of the unit.
-  const path = joinPath(
-    '',
-    posix.isAbsolute(written) ? posix.relative(unit.tree.absolute(unit.path), written) : written,
-  )
+  // A file that is written into the directory of the unit is copied from there, at the latest in the next run.
+  const relative = posix.isAbsolute(written) ? posix.relative(unit.tree.absolute(unit.path), written) : written
+  const path = joinPath('', relative)
   const kind = kindOfFile(posix.basename(path))
   const label = `${origin.file} (generated ${path})`
-  const read = lazy(() => [attempt(() => text('contents'))].find((each) => typeof each === 'string'))
   if (attempt(() => memberOrNull(names, 'disable')) !== null && assumptions.holds(setting('disable'))) {
     const removes = /^remove/.test(asString(memberOrNull(names, 'if_disabled') ?? ''))
     return removes ? [path, { label, action: 'remove', read: () => undefined }] : undefined
@@ -122,11 +126,21 @@ function generateFile(
     return [path, { label, action, read: () => generate().json, syntax: () => generate().outline?.parse() }]
   }
   if (kind === 'lock' || kind === 'test') text('contents')
-  if (kind !== 'module') return [path, { label, action, read }]
+  if (kind !== 'module') return [path, { label, action, read: () => text('contents') }]
   const contents = new GeneratedContents(setting('contents'), syntax, assumptions)
   if (contents.gap !== undefined) needs.problems.push(unknownProblem(what, origin, contents.gap))
   const doubt = () => contents.unknown && unknownProblem(what, origin, contents.gap ?? contents.unknown)
-  return [path, { label, action, read: () => contents.json, syntax: () => contents.outline?.parse(), doubt }]
+  return [
+    path,
+    {
+      label,
+      action,
+      length: contents.length,
+      read: () => contents.json,
+      syntax: () => contents.outline?.parse(),
+      doubt,
+    },
+  ]
 }
 
 /** False if a path that cannot be evaluated ends with the extension of some other file. */

@@ -1,6 +1,6 @@
 import { posix } from 'node:path'
 import { LOCK_FILE } from './lock-file.ts'
-import { readRootModule } from './module-needs.ts'
+import { followCall, readRootModule } from './module-needs.ts'
 import type { Inputs } from './module-scope.ts'
 import { Needs, type Reading, readSeparately } from './needs.ts'
 import { type Directory, filesInMemory, joinPath, SourceTree } from './source-tree.ts'
@@ -47,10 +47,7 @@ export class UnitInit {
    */
   async read(module: Directory, reading: Reading, subdirectory?: string): Promise<void> {
     const all: Needs[] = []
-    for (const generated of this.#outcomes) {
-      const needs = { ...reading.needs, providers: [], locked: [], calls: [], problems: [], called: new Set<string>() }
-      all.push(await this.#readCopy(module, generated, { ...reading, needs }, subdirectory))
-    }
+    for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, reading, subdirectory))
     // An outcome that the client would reject is not the real one, unless that goes for all of them.
     const faultsOf = ({ problems }: Needs) => problems.filter(({ kind }) => kind !== 'unknown').length
     const fewest = Math.min(...all.map(faultsOf))
@@ -103,13 +100,25 @@ export class UnitInit {
       if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? `Pass --env TF_VAR_${name}=VALUE.`)
       return stated
     }
-    await readRootModule(copy, reading, given, forced)
-    const { needs } = reading
+    const { called } = reading.needs
+    const needs: Needs = { ...reading.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }
+    await readRootModule(copy, { ...reading, needs }, given, forced)
+    // Generated files cannot reach the repository by a relative path, so they use an absolute one.
+    for (const { source, follow, version, ...origin } of needs.calls) {
+      if (!posix.isAbsolute(source)) continue
+      const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
+      await followCall(
+        { from: unit, source: relative, version, origin },
+        { ...reading, needs: { ...needs, called } },
+        follow,
+      )
+    }
+    const calls = needs.calls.filter(({ source }) => !posix.isAbsolute(source))
     const problems = needs.problems.map((problem) => {
       const file = [...generated.values()].find(({ label }) => label === problem.file)
       return (problem.kind !== 'unknown' && file?.doubt?.()) || problem
     })
-    return { ...needs, problems }
+    return { ...needs, calls, problems }
   }
 }
 

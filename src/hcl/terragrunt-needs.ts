@@ -48,6 +48,20 @@ export async function readUnit(unit: Directory, reading: Reading, generated?: Ge
     reading.needs.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
   reportHooks(unit, layers, reading)
   const init = await UnitInit.prepare(unit, layers, visible, reading)
+  const call = findSource(unit, layers, reading)
+  let isRead = false
+  const follow: Follow = (module, inner) => {
+    isRead = true
+    return init.read(module, inner, visible.isClosed ? undefined : (call?.source.split('//')[1] ?? ''))
+  }
+  if (call === null) await follow(unit, reading, {})
+  else if (call !== undefined) await followSource(call, reading, follow, generated)
+  if (!isRead) await init.openOwnFiles(reading)
+  visible.close()
+}
+
+/** The call of the module of a unit. Null if the unit has no source, and undefined if that is unknown. */
+function findSource(unit: Directory, layers: readonly Layer[], reading: Reading): Call | null | undefined {
   const setting = (name: string) =>
     layers
       .flatMap((layer) =>
@@ -55,23 +69,14 @@ export async function readUnit(unit: Directory, reading: Reading, generated?: Ge
       )
       .findLast(({ layer, item }) => attempt(() => evaluateString(item, layer.scope)) !== undefined)
   const [source, version] = [setting('source'), setting('version')]
-  let isRead = source === undefined
-  if (source === undefined) await init.read(unit, reading, '')
-  else {
-    const origin = at(source.layer, source.item?.line ?? 1)
-    const call = orUnknown(`the source of the unit ${tree.describe(unit.path) || '.'}`, origin, reading, () => ({
-      source: evaluateString(source.item, source.layer.scope) ?? '.',
-      version: version && evaluateString(version.item, version.layer.scope),
-    }))
-    const follow: Follow = (module, inner) => {
-      const subdirectory = visible.isClosed ? undefined : (call?.source.split('//')[1] ?? '')
-      isRead = true
-      return init.read(module, inner, subdirectory)
-    }
-    if (call !== undefined) await followSource({ ...call, from: unit, origin }, reading, follow, generated)
-  }
-  if (!isRead) await init.openOwnFiles(reading)
-  visible.close()
+  if (source === undefined) return null
+  const origin = originAt({ ...unit, path: source.layer.path }, source.item?.line ?? 1, reading)
+  return orUnknown(`the source of the unit ${unit.tree.describe(unit.path) || '.'}`, origin, reading, () => ({
+    from: unit,
+    origin,
+    source: evaluateString(source.item, source.layer.scope) ?? '.',
+    version: version && evaluateString(version.item, version.layer.scope),
+  }))
 }
 
 /** Reads a `terragrunt.stack.hcl`: each unit and stack, as if it were copied to where Terragrunt generates it. */

@@ -141,7 +141,7 @@ export class Outline {
       else if (token === '=' && closer === '') this.#valueAt ??= this.#statement.length
     }
     if (!wasInComment && !this.#isInComment && this.#head.length < MAX_HEAD_LENGTH)
-      this.#head = (this.#head + token).trimStart()
+      this.#head = (this.#head + token).trimStart().slice(0, MAX_HEAD_LENGTH)
   }
 
   #endStatement(): void {

@@ -237,6 +237,18 @@ describe('the files in which Terragrunt runs init', () => {
   )
 })
 
+it('a generated file calls a module of the repository by its absolute path, also over a fetched module', async () => {
+  const call = generate('m.tf', heredoc(block('module "m"', 'source = "#{get_repo_root()}//modules/app"')))
+  const files = { 'modules/app/main.tf': provider('a') }
+  const local = await readNeeds({ ...files, [UNIT]: call }, dirname(UNIT))
+  expect([installed(local), local.problems]).toEqual([['a'], []])
+  const remote = await readNeeds(
+    { ...files, [UNIT]: call + block('terraform', 'source = "github.com/a/b"') },
+    dirname(UNIT),
+  )
+  expect(remote.called).toContain('modules/app')
+})
+
 describe('a variable of a Terragrunt unit', () => {
   const extra = (name: string, commands: string, ...lines: string[]) =>
     block(`extra_arguments "${name}"`, `commands = ${commands}`, ...lines)
@@ -320,6 +332,14 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
     expect([installed(needs), needs.problems]).toEqual([expected, []])
   })
 
+  it('costs nothing in a loop over settings, or in the arguments of format()', async () => {
+    const loop = heredoc(`%{ for os in split(",", ${UNKNOWN}) }`, provider('a', 'alias = "#{os}"'), '%{ endfor }')
+    const needs = await read(
+      generate('a.tf', loop) + generate('b.tf', `format(${heredoc(provider('b', 'os = "%s"'))}, ${UNKNOWN})`),
+    )
+    expect([installed(needs), needs.problems]).toEqual([['a, b', 'b'], []])
+  })
+
   it('has an outcome with and without a block that may be disabled', async () => {
     const pin = generate('v.tf', heredoc(requires('a = "1.0.0"')), `disable = ${UNKNOWN} == "a"`)
     expect(installed(await read(pin, { 'live/app/main.tf': provider('a') }))).toEqual(['a', 'a 1.0.0'])
@@ -345,6 +365,10 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
     [generate('v.tf', heredoc(provider(`#{${UNKNOWN}}`))), 'it calls get_platform()'],
     [generate('v.tf', heredoc(block('module "m"', `source = "#{${UNKNOWN}}"`))), 'it calls get_platform()'],
     [generate('v.tf.json', `jsonencode({ provider = { a = { version = ${UNKNOWN} } } })`), 'it calls get_platform()'],
+    [
+      generate('v.tf', heredoc(requires(`%{ for name in ${UNKNOWN} }`, '#{name}', '%{ endfor }'))),
+      'it calls get_platform()',
+    ],
     [generate('.terraform.lock.hcl', UNKNOWN), 'it calls get_platform()'],
     [generate('/elsewhere/v.tf', '""'), 'outside the unit'],
     [generate('v.tf', heredoc(...many)), 'more than 64 outcomes'],
