@@ -131,7 +131,7 @@ export class RecordedFiles {
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */
   #isSharedHcl(path: string): boolean {
-    if (!/\.(?:hcl|tftpl|tfvars(?:\.json)?)$/.test(path) || this.#local.workTree !== undefined) return false
+    if (!path.endsWith('.hcl') || this.#local.workTree !== undefined) return false
     const [ancestor = ''] = /^(?:\.\.\/)*/.exec(this.#local.realPath(path)) ?? []
     return this.#entries(ancestor).some(({ name }) => /^[^.].*\.hcl$/.test(name))
   }

@@ -7,7 +7,7 @@ import type { HclItem } from './hcl-body.ts'
 import type { LockedProvider } from './lock-file.ts'
 import type { ProviderRequirement } from './provider-requirements.ts'
 import { type Directory, UnreadableFile } from './source-tree.ts'
-import { asString, attempt, NotConstant } from './value.ts'
+import { asString, attempt, EvaluationError, NotConstant } from './value.ts'
 
 /** A line of a file, from 1. */
 export interface Place {
@@ -87,6 +87,7 @@ export function readSeparately(reading: Reading): Reading {
   return { ...reading, needs }
 }
 
+const CHECK_EXPRESSION = 'Check the expression. If init accepts it, run init through this mirror before you export.'
 const MAX_VISITS = 20_000
 const BUSY_MS = 10
 let pausedAt = 0
@@ -150,6 +151,7 @@ export function orUnknown<T>(what: string, origin: Origin, { needs }: Reading, c
 }
 
 /** The problem that `what` has no constant value. */
-export function unknownProblem(what: string, origin: Origin, { message, remedy }: NotConstant): Problem & Origin {
-  return { ...origin, kind: 'unknown', reason: `${what} cannot be evaluated: ${message}`, remedy }
+export function unknownProblem(what: string, origin: Origin, cause: NotConstant): Problem & Origin {
+  const remedy = cause.remedy ?? (cause instanceof EvaluationError ? CHECK_EXPRESSION : undefined)
+  return { ...origin, kind: 'unknown', reason: `${what} cannot be evaluated: ${cause.message}`, remedy }
 }

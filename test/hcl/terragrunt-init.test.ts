@@ -393,6 +393,7 @@ describe('what cannot be evaluated in a Terragrunt unit', () => {
     [include(), 'Add the missing file'],
     [block('include', 'path = "gone.hcl"'), 'Add the missing file'],
     [block('terraform', 'source = get_env("FROM")'), '--env FROM=VALUE'],
+    [block('terraform', 'source = local.typo'), 'Check the expression'],
   ])('has a remedy for its cause: %j', async (text, remedy) => {
     expect((await read(text)).problems).toMatchObject([{ remedy: expect.stringContaining(remedy) }])
   })

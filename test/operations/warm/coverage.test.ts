@@ -125,3 +125,20 @@ describe('both clients', () => {
     expect(outcomes).toEqual(Object.fromEntries(providers.map((provider) => [`${provider} 1.0.0 linux_amd64`, 'done'])))
   })
 })
+
+it('the units of a Terragrunt stack choose their provider versions separately', async () => {
+  const parts = createWarm()
+  for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
+  const configuration = {
+    'terragrunt.stack.hcl': ['a', 'b']
+      .map((name) => `unit "${name}" {\nsource = "./${name}"\npath = "${name}"\n}\n`)
+      .join(''),
+    'a/main.tf': needs('widget'),
+    'b/main.tf': `${needs('widget')}provider "widget" { version = "< 2" }`,
+  }
+  const { outcomes } = await warmed(parts, { configuration, client: 'terraform' })
+  expect(outcomes).toEqual({
+    [`${HOST}/acme/widget 1.0.0 linux_amd64`]: 'done',
+    [`${HOST}/acme/widget 2.0.0 linux_amd64`]: 'done',
+  })
+})
