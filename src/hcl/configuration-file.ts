@@ -18,14 +18,17 @@ export interface Declarations {
   /** Of resources, data sources and imports: what needs a provider without saying so elsewhere. */
   readonly uses: ProviderUse[]
   readonly calls: CallDeclaration[]
-  /** The expressions of local values, and the defaults of variables, by name. */
+  /** By name. */
   readonly locals: Map<string, HclItem>
-  readonly defaults: Map<string, HclItem>
+  readonly variables: Map<string, VariableDeclaration>
   /** It says where state is stored, which only root modules do. */
   readonly hasBackend: boolean
   /** What could not be understood; everything else is valid. */
   readonly faults: FileFault[]
 }
+
+/** The arguments of a `variable` block that decide its value. */
+export type VariableDeclaration = { readonly [Name in (typeof VARIABLE_ARGUMENTS)[number]]?: Expression }
 
 /** An entry of `required_providers`. */
 export interface RequirementDeclaration {
@@ -53,7 +56,7 @@ export interface ProviderUse {
   readonly provider: string
   /** By the `provider` argument, not by the type alone. */
   readonly explicit: boolean
-  /** An `import` block. It needs its provider only if no resource has the same key. */
+  /** An `import` block. In Terraform, it needs its provider only if its resource is not declared here or `IN_MODULE`. */
   readonly isImport: boolean
   readonly line: number
 }
@@ -65,6 +68,10 @@ export interface CallDeclaration {
   readonly line: number
 }
 
+/** The key of an import into a called module. */
+export const IN_MODULE = 'module'
+
+const VARIABLE_ARGUMENTS = ['default', 'type', 'nullable'] as const
 const TYPED = { labels: 2 }
 
 /** The blocks that `readDeclarations` reads. */
@@ -100,7 +107,7 @@ class DeclarationReader implements Declarations {
   readonly uses: ProviderUse[] = []
   readonly calls: CallDeclaration[] = []
   readonly locals = new Map<string, HclItem>()
-  readonly defaults = new Map<string, HclItem>()
+  readonly variables = new Map<string, VariableDeclaration>()
   readonly faults: FileFault[] = []
   hasBackend = false
 
@@ -124,8 +131,9 @@ class DeclarationReader implements Declarations {
   }
 
   #readVariable({ labels: [name], body }: HclBlock): void {
-    const item = body.attributes.get('default')
-    if (name !== undefined && item !== undefined) this.defaults.set(name, item)
+    const written = VARIABLE_ARGUMENTS.filter((each) => body.attributes.has(each))
+    const declaration = Object.fromEntries(written.map((each) => [each, body.attributes.get(each)?.value]))
+    if (name !== undefined) this.variables.set(name, declaration)
   }
 
   #readRequirements(block: HclBlock): void {
@@ -152,9 +160,9 @@ class DeclarationReader implements Declarations {
   #readProvider(block: HclBlock): void {
     const [name] = this.#labels(block, 1)
     if (name === undefined) return
-    const alias = block.body.attributes.get('alias')?.value
+    const alias = this.#staticText(block.body.attributes.get('alias'), `the alias of the provider ${name}`)?.text ?? ''
     const version = this.#staticText(block.body.attributes.get('version'), `the version of the provider ${name}`)
-    this.providerBlocks.push({ name, alias: typeof alias === 'string' ? alias : '', version, line: block.line })
+    this.providerBlocks.push({ name, alias, version, line: block.line })
   }
 
   #readTyped(block: HclBlock): void {
@@ -165,9 +173,9 @@ class DeclarationReader implements Declarations {
 
   #readImport(block: HclBlock): void {
     const to = block.body.attributes.get('to')
-    const [type, name] = to === undefined ? [] : namesOf(to.value)
-    // Of a resource inside a module, that module says which provider it is.
-    if (type !== undefined && type !== 'module') this.#addUse(`resource ${type} ${name}`, type, block)
+    const names = to === undefined ? [] : namesOf(to.value)
+    const [type, name] = names.slice(-2)
+    if (type !== undefined) this.#addUse(names[0] === 'module' ? IN_MODULE : `resource ${type} ${name}`, type, block)
   }
 
   #addUse(key: string, type: string, { type: blockType, body, line }: HclBlock): void {
@@ -213,13 +221,16 @@ class DeclarationReader implements Declarations {
 
 /** `aws` and `west` of `aws.west[each.key]`, also where it is written as a string, as JSON and old configurations do. */
 function namesOf(reference: Expression): string[] {
-  if (typeof reference === 'string')
-    return /^[\p{ID_Start}_][\p{ID_Continue}.-]*/u.exec(reference)?.[0].split('.', 2) ?? []
+  if (typeof reference === 'string') {
+    const names = reference.replace(/\[[^[\]]*\]/g, '')
+    return /^[\p{ID_Start}_][\p{ID_Continue}.-]*/u.exec(names)?.[0].split('.') ?? []
+  }
+  const attributes: string[] = []
   let first: Expression = reference
-  let second: Expression = null
-  for (; isKind(first, 'index'); first = first.of) second = first.key
-  if (!isKind(first, 'name')) return []
-  return typeof second === 'string' ? [first.name, second] : [first.name]
+  for (; isKind(first, 'index'); first = first.of) if (!first.hasBrackets) attributes.push(String(first.key))
+  // In a reference, `null`, `true` and `false` are names.
+  if (first === null || typeof first === 'boolean') return [String(first), ...attributes.reverse()]
+  return isKind(first, 'name') ? [first.name, ...attributes.reverse()] : []
 }
 
 /** `aws` of `aws_instance`: all before the first underscore. */

@@ -1,4 +1,5 @@
 import { isMirrorError } from '../errors.ts'
+import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import { parseVersionConstraint } from '../protocol/version-constraint.ts'
@@ -9,14 +10,16 @@ import type {
   ProviderUse,
   RequirementDeclaration,
   StaticText,
+  VariableDeclaration,
 } from './configuration-file.ts'
+import { IN_MODULE } from './configuration-file.ts'
 import type { HclItem } from './hcl-body.ts'
 import { type Place, type Problem, problemOf } from './needs.ts'
 import { type ProviderRequirement, ProviderRequirements } from './provider-requirements.ts'
 import { parseProviderSource } from './provider-source.ts'
 
 /** What the files of one module declare together. Nothing is followed. */
-export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'defaults' | 'hasBackend'> {
+export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'variables' | 'hasBackend'> {
   readonly providers: readonly ProviderRequirement[]
   readonly calls: readonly Placed<CallDeclaration>[]
   readonly problems: readonly Problem[]
@@ -34,10 +37,14 @@ export class ModuleMerge {
   readonly #requirements = new Map<string, Placed<RequirementDeclaration>[]>()
   readonly #providerBlocks = new Map<string, Placed<ProviderDeclaration>>()
   readonly #uses = new Map<string, Placed<ProviderUse>>()
-  /** They count unless a resource has the same key. */
+  /** Imports, and the providers of test files. */
   readonly #otherUses: Placed<ProviderUse>[] = []
   readonly #calls = new Map<string, Placed<CallDeclaration>>()
-  readonly #values = { locals: new Map<string, HclItem>(), defaults: new Map<string, HclItem>(), hasBackend: false }
+  readonly #values = {
+    locals: new Map<string, HclItem>(),
+    variables: new Map<string, VariableDeclaration>(),
+    hasBackend: false,
+  }
   readonly #problems: Problem[] = []
 
   /** `registry` is the host of providers without one. */
@@ -99,7 +106,9 @@ export class ModuleMerge {
       const constraint = source && this.#constraint(block.file, block.version)
       if (source !== undefined) providers.add(source, constraint, block)
     }
-    for (const use of [...this.#uses.values(), ...this.#otherUses.filter(({ key }) => !this.#uses.has(key))]) {
+    const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
+    const others = this.#otherUses.filter(({ key }) => isTofu || (key !== IN_MODULE && !this.#uses.has(key)))
+    for (const use of [...this.#uses.values(), ...others]) {
       const source = this.#attempt(use, () => sourceOf(use.provider))
       if (source !== undefined) providers.add(source, undefined, use)
     }
@@ -164,7 +173,8 @@ export class ModuleMerge {
       const found = parse()
       for (const { line, message } of found.faults) this.#problem(file, line, message)
       for (const [name, item] of found.locals) this.#values.locals.set(name, item)
-      for (const [name, item] of found.defaults) this.#values.defaults.set(name, item)
+      const { variables } = this.#values
+      for (const [name, each] of found.variables) variables.set(name, { ...variables.get(name), ...each })
       this.#values.hasBackend ||= found.hasBackend
       return found
     } catch (error) {

@@ -13,6 +13,7 @@ import {
   lazy,
   NotConstant,
   type ObjectValue,
+  SETS,
   type Value,
 } from './value.ts'
 
@@ -77,7 +78,7 @@ export function findDefinition({ expression, scope }: Definition): Definition {
 export function loopScopes({ keyName, valueName, collection, filter = true }: ForExpression, scope: Scope): Scope[] {
   const source = evaluate(collection, scope)
   const elements = Array.isArray(source)
-    ? source.map((element, index) => [index, () => element] as const)
+    ? source.map((element, index) => [SETS.has(source) ? element : index, () => element] as const)
     : sortedMembers(asObject(source))
   return elements
     .map(([index, element]): Scope => {

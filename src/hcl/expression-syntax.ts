@@ -1,3 +1,4 @@
+import { withinLimits } from './file-fault.ts'
 import type { Expression, ForExpression, HclItem } from './hcl-body.ts'
 import { HclCursor } from './hcl-cursor.ts'
 import { TemplateReader } from './template-syntax.ts'
@@ -31,6 +32,14 @@ export function parseTemplate(text: string): Expression {
   return new TemplateReader(new HclCursor(text), GRAMMAR, { end: 'text' }).read()
 }
 
+/** Parses a text that is one expression. @throws FileFault */
+export function parseExpression(text: string): Expression {
+  const cursor = new HclCursor(text)
+  const expression = withinLimits(text, () => cursor.nested(true, () => readExpression(cursor)))
+  if (cursor.peek(true)) throw cursor.fault('Extra characters after expression')
+  return expression
+}
+
 function readOperation(cursor: HclCursor, lowest: number): Expression {
   let left = readOperand(cursor)
   for (;;) {
@@ -53,10 +62,11 @@ function readOperand(cursor: HclCursor): Expression {
   let of = readTerm(cursor)
   for (;;) {
     let key: Expression | undefined
-    if (cursor.take('[')) key = cursor.nested(true, () => readIndex(cursor))
+    const hasBrackets = cursor.take('[')
+    if (hasBrackets) key = cursor.nested(true, () => readIndex(cursor))
     else if (!cursor.text.startsWith('...', cursor.offset) && cursor.take('.')) key = readAttributeName(cursor)
     else return of
-    of = key === undefined ? { kind: 'splat', of } : { kind: 'index', of, key }
+    of = key === undefined ? { kind: 'splat', of } : { kind: 'index', of, key, hasBrackets }
   }
 }
 

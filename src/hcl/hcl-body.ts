@@ -28,10 +28,10 @@ export interface HclBlock {
 /** An unevaluated value. Literals stand for themselves. */
 export type Expression = string | number | boolean | null | CompoundExpression
 
-/** Every expression except a literal. `a.b` is parsed like `a["b"]`, and `-a` like `0 - a`. */
+/** Every expression except a literal. `a.b` is an index like `a["b"]`, and `-a` like `0 - a`. */
 export type CompoundExpression =
   | { readonly kind: 'name'; readonly name: string }
-  | { readonly kind: 'index'; readonly of: Expression; readonly key: Expression }
+  | { readonly kind: 'index'; readonly of: Expression; readonly key: Expression; readonly hasBrackets: boolean }
   | { readonly kind: 'splat'; readonly of: Expression }
   | { readonly kind: 'list'; readonly items: readonly HclItem[] }
   | { readonly kind: 'object'; readonly entries: readonly (HclItem & { readonly key: Expression })[] }

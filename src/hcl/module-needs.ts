@@ -1,21 +1,23 @@
+import { posix } from 'node:path'
 import { isMirrorError } from '../errors.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { parseModuleVersionConstraint } from '../protocol/version-constraint.ts'
 import { type ModuleConfiguration, ModuleMerge } from './configuration.ts'
 import { type CallDeclaration, MODULE_SCHEMA, readDeclarations } from './configuration-file.ts'
 import { evaluate, type Scope } from './evaluation.ts'
-import { isOverrideFile, isTofuFile, selectFiles, terraformTwinOf } from './file-names.ts'
+import { isOverrideFile, isTofuFile, kindOfFile, selectFiles, terraformTwinOf } from './file-names.ts'
 import { blocksOf, type HclBody } from './hcl-body.ts'
 import type { JsonSchema } from './json-syntax.ts'
 import { LOCK_FILE, type LockedProvider, readLockedProviders } from './lock-file.ts'
-import { type Inputs, moduleScope } from './module-scope.ts'
+import { type Inputs, moduleScope, type TypedInputs } from './module-scope.ts'
 import { evaluateString, mayVisit, type Origin, originAt, orReport, orUnknown, pause, type Reading } from './needs.ts'
 import { type Directory, joinPath, type SourceTree } from './source-tree.ts'
+import { findVariableArgument } from './variable-arguments.ts'
 import { VariableFiles } from './variable-files.ts'
 
 /** How a module is called. */
 export interface Caller {
-  readonly inputs: Inputs
+  readonly inputs: TypedInputs
   /** The directory that the client runs in, if it is in the same tree. */
   readonly root?: string
   /** The directories of the same tree that led here. */
@@ -33,6 +35,12 @@ export interface Call {
   readonly origin: Origin
 }
 
+/** Clients fail on a circle too, unless the arguments of the calls end it. */
+export const CIRCULAR_CALL = {
+  kind: 'unknown',
+  reason: 'the call leads back to one of its callers, so it is not followed',
+} as const
+
 const NO_CALLER: Caller = { inputs: () => undefined }
 const TEST_DIRECTORY = 'tests'
 const VARIABLES = { variables: { labels: 0 } }
@@ -42,19 +50,30 @@ const TEST_SCHEMA: JsonSchema = {
   provider: { labels: 1 },
 }
 
-/** Reads a root module as `init` does: with its variable files, its lock file and its tests. `forced` overrides all other values. */
+/**
+ * Reads a root module as `init` does: with its variable files, its lock file and its tests. `given` has values that reach the
+ * client as `TF_VAR_…`, and `forced` overrides all others.
+ */
 export async function readRootModule(
   directory: Directory,
   reading: Reading,
   given?: Inputs,
-  forced?: Inputs,
+  forced?: TypedInputs,
 ): Promise<void> {
   const { tree, path } = directory
   const names = (await tree.files.list(path)) ?? []
   if (names.includes(LOCK_FILE)) readLock(directory, reading)
   const variables = VariableFiles.of(directory, names)
-  const inputs: Inputs = (name) =>
-    forced?.(name) ?? variables.get(name) ?? tree.files.environment?.get(`TF_VAR_${name}`) ?? given?.(name)
+  const { environment } = tree.files
+  const inputs: TypedInputs = (name, type) => {
+    const overriding = forced?.(name, type)
+    if (overriding !== undefined) return overriding
+    const argument = findVariableArgument(name, environment)
+    const inFile = argument === undefined ? variables.get(name) : undefined
+    if (inFile !== undefined) return inFile
+    const value = argument ?? environment?.get(`TF_VAR_${name}`) ?? given?.(name)
+    return value === undefined ? undefined : type.read(value)
+  }
   const tests = await readTests(directory, reading)
   const merge = await mergeFiles(directory, names, reading)
   // Only OpenTofu installs the providers that test files configure.
@@ -185,14 +204,15 @@ export async function followCall(
   const path = tree.files.realPath?.(written) ?? written
   const submodule = tree.files.submoduleSource?.(path)
   if (submodule !== undefined) return addRemote(submodule)
-  // Clients reject modules that call each other in a circle; here the circle just ends.
-  if (chain.includes(path)) return
+  if (chain.includes(path)) return void needs.problems.push({ ...origin, ...CIRCULAR_CALL, optional: true })
   if ((await tree.files.list(path)) === undefined) {
     const reason = `the called directory ${source} does not exist, or has no configuration files`
     return void needs.problems.push({ ...origin, kind: 'missing', directory: tree.describe(path), reason })
   }
   needs.called.add(path)
-  await follow({ tree, path }, { ...reading, optional: origin.optional }, { root, chain: [...chain, path] })
+  // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
+  const optional = kindOfFile(posix.basename(origin.file)) === 'module' ? origin.optional : reading.optional
+  await follow({ tree, path }, { ...reading, optional }, { root, chain: [...chain, path] })
 }
 
 async function readConfigured(

@@ -3,27 +3,33 @@ import type { ModuleConfiguration } from './configuration.ts'
 import { EMPTY_SCOPE, evaluate, lazyObject, type Scope } from './evaluation.ts'
 import type { Functions } from './functions.ts'
 import type { Directory } from './source-tree.ts'
-import { asString, EvaluationError, lazy, NotConstant, objectOf, type Value } from './value.ts'
+import { asBoolean, asString, EvaluationError, lazy, NotConstant, objectOf, type Value } from './value.ts'
+import { VariableType } from './variable-types.ts'
 
 /** The value that the caller gives a variable; undefined if it gives none. @throws NotConstant */
 export type Inputs = (name: string) => Value | undefined
 
+/** As `Inputs`. A root module also gets values as text, whose meaning depends on the type of the variable. */
+export type TypedInputs = (name: string, type: VariableType) => Value | undefined
+
 /** What the expressions of a module can refer to during `init`. `root` is the directory that the client runs in. */
 export function moduleScope(
-  { locals, defaults }: ModuleConfiguration,
-  { directory, root, inputs }: { directory: Directory; root: string; inputs: Inputs },
+  { locals, variables }: ModuleConfiguration,
+  { directory, root, inputs }: { directory: Directory; root: string; inputs: TypedInputs },
 ): Scope {
   const { tree, path } = directory
   const variable = (name: string): Value => {
-    const given = inputs(name)
-    if (given !== undefined) return given
-    const fallback = defaults.get(name)
+    const { default: fallback, type: written, nullable = true } = variables.get(name) ?? {}
+    const type = new VariableType(name, written)
+    const given = inputs(name, type)
+    if (given !== undefined && (given !== null || asBoolean(evaluate(nullable, EMPTY_SCOPE))))
+      return type.convert(given)
     if (fallback === undefined)
       throw new NotConstant(
         `var.${name} has no default, and neither a file nor TF_VAR_${name} sets it`,
         `Pass --env TF_VAR_${name}=VALUE.`,
       )
-    return evaluate(fallback.value, EMPTY_SCOPE)
+    return type.convert(evaluate(fallback, EMPTY_SCOPE))
   }
   const scope: Scope = {
     names: objectOf({
@@ -33,6 +39,9 @@ export function moduleScope(
         objectOf({
           module: () => posix.relative(tree.absolute(root), tree.absolute(path)) || '.',
           root: () => '.',
+          cwd: () => {
+            throw new NotConstant('it refers to path.cwd, which depends on where init runs')
+          },
         }),
     }),
     functions: fileFunctions({ tree, path: root }),

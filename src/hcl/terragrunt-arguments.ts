@@ -1,11 +1,11 @@
-import { EMPTY_SCOPE, evaluate } from './evaluation.ts'
+import { evaluate } from './evaluation.ts'
 import { type Expression, isKind } from './hcl-body.ts'
 import { originAt, orUnknown, type Reading } from './needs.ts'
 import type { Directory } from './source-tree.ts'
 import { argumentOf, argumentsOf, type Layer, terraformBlocksOf } from './terragrunt-layers.ts'
-import { parseValue } from './terragrunt-outline.ts'
 import { readVariableFile } from './terragrunt-variable-file.ts'
 import { asList, asObject, asString, attempt, memberOrNull, NotConstant, type Value } from './value.ts'
+import type { VariableType } from './variable-types.ts'
 
 /** The hooks that run before `init`, by their commands. */
 const EARLY_HOOKS = {
@@ -43,7 +43,7 @@ export class InitArguments {
   }
 
   /** The value from the last `-var` or variable file that sets it. @throws NotConstant */
-  variable(name: string): Value | undefined {
+  variable(name: string, type: VariableType): Value | undefined {
     for (const settings of this.#settings()) {
       const list = (setting: string) => asList(memberOrNull(settings, setting) ?? []).map(asString)
       const words = list('arguments').flatMap((word) => /^(--?var(?:-file)?)=(.*)$/s.exec(word)?.slice(1) ?? word)
@@ -54,7 +54,7 @@ export class InitArguments {
       words.push(...files.flatMap((path) => ['-var-file', path]))
       for (const [index, word] of [...words.entries()].toReversed()) {
         const flag = words[index - 1]?.replace(/^--/, '-')
-        if (flag === '-var' && word.startsWith(`${name}=`)) return parseVariable(word.slice(name.length + 1))
+        if (flag === '-var' && word.startsWith(`${name}=`)) return type.read(word.slice(name.length + 1))
         const member = flag === '-var-file' && readVariableFile(this.#unit.tree.files, this.#resolve(word)).get(name)
         if (member) return member()
       }
@@ -63,10 +63,10 @@ export class InitArguments {
   }
 
   /** The value that `env_vars` gives a variable. @throws NotConstant */
-  environmentVariable(name: string): Value | undefined {
+  environmentVariable(name: string): string | undefined {
     for (const settings of this.#settings()) {
       const value = memberOrNull(memberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
-      if (value !== null) return parseVariable(asString(value))
+      if (value !== null) return asString(value)
     }
     return undefined
   }
@@ -109,9 +109,4 @@ export function reportHooks({ tree }: Directory, layers: readonly Layer[], readi
 
 function mayRunFor(commands: readonly string[], listed: () => Value): boolean {
   return attempt(() => commands.some((command) => asList(listed()).includes(command))) !== false
-}
-
-/** On the command line, objects and lists are written in HCL. */
-function parseVariable(text: string): Value {
-  return /^\s*[[{]/.test(text) ? evaluate(parseValue([text]), EMPTY_SCOPE) : text
 }

@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { LOCK_FILE } from './lock-file.ts'
 import { followCall, readRootModule } from './module-needs.ts'
-import type { Inputs } from './module-scope.ts'
+import type { Inputs, TypedInputs } from './module-scope.ts'
 import { Needs, type Reading, readSeparately } from './needs.ts'
 import { type Directory, filesInMemory, joinPath, SourceTree } from './source-tree.ts'
 import { InitArguments } from './terragrunt-arguments.ts'
@@ -10,6 +10,7 @@ import { type GeneratedFiles, generateFiles } from './terragrunt-generate.ts'
 import { findInput, type Layer } from './terragrunt-layers.ts'
 import type { VisibleFiles } from './terragrunt-visible-files.ts'
 import { attempt, NotConstant } from './value.ts'
+import { findVariableArgument } from './variable-arguments.ts'
 import { VariableFiles } from './variable-files.ts'
 
 /** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
@@ -93,12 +94,14 @@ export class UnitInit {
     const inFiles = await readVariableFiles(
       module.tree === unit.tree && module.path === unit.path ? [unit, copy] : [module, unit, copy],
     )
-    const forced: Inputs = (name) => {
-      const value = attempt(() => this.#arguments.variable(name) ?? inFiles(name))
+    const { environment } = unit.tree.files
+    const forced: TypedInputs = (name, type) => {
+      const unlessArgument = () => (findVariableArgument(name, environment) === undefined ? inFiles(name) : undefined)
+      const value = attempt(() => this.#arguments.variable(name, type) ?? unlessArgument())
       if (!(value instanceof NotConstant)) return value
-      const stated = unit.tree.files.environment?.get(`TF_VAR_${name}`)
+      const stated = environment?.get(`TF_VAR_${name}`)
       if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? `Pass --env TF_VAR_${name}=VALUE.`)
-      return stated
+      return type.read(stated)
     }
     const { called } = reading.needs
     const needs: Needs = { ...reading.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }

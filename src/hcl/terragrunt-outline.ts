@@ -1,8 +1,7 @@
-import { readExpression } from './expression-syntax.ts'
-import { FileFault, withinLimits } from './file-fault.ts'
+import { parseExpression } from './expression-syntax.ts'
+import { FileFault } from './file-fault.ts'
 import { joinWithinLimit } from './functions.ts'
 import { type Expression, type HclBody, isKind } from './hcl-body.ts'
-import { HclCursor } from './hcl-cursor.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { NotConstant } from './value.ts'
 
@@ -174,10 +173,10 @@ export class Outline {
 }
 
 /** Parses the text of one expression. @throws NotConstant */
-export function parseValue(pieces: readonly Piece[]): Expression {
+function parseValue(pieces: readonly Piece[]): Expression {
   const text = joinWithinLimit(pieces.map((piece) => (typeof piece === 'string' ? piece : piece())))
   try {
-    return withinLimits(text, () => readExpression(new HclCursor(`(${text}\n)`)))
+    return parseExpression(`${text}\n`)
   } catch (error) {
     throw error instanceof FileFault ? new NotConstant(`the generated value is invalid: ${error.message}`) : error
   }

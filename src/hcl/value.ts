@@ -4,6 +4,9 @@ export type Value = string | number | boolean | null | readonly Value[] | Object
 /** Members are evaluated on first use, so an unknown member does not make the others unknown. */
 export type ObjectValue = ReadonlyMap<string, () => Value>
 
+/** The lists that stand for sets. In a `for` expression, each of their elements is its own key. */
+export const SETS = new WeakSet<readonly Value[]>()
+
 /** An expression has no constant value. The message says why, and never contains a value: it may be a secret. */
 export class NotConstant extends Error {
   /** What the user can do, if there is a remedy for this cause in particular. */

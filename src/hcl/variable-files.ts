@@ -13,6 +13,7 @@ export class VariableFiles {
   readonly #directory: Directory
   readonly #paths: readonly string[]
   readonly #used = new Map<string, Value>()
+  readonly #requested = new Set<string>()
   /** The members of objects in `#used` that were read. */
   readonly #usedMembers = new WeakSet<() => Value>()
   #items: ReadonlyMap<string, HclItem> | NotConstant | undefined
@@ -36,8 +37,14 @@ export class VariableFiles {
     return [...items.keys()]
   }
 
+  /** The variables that `get` was called for. */
+  get requested(): string[] {
+    return [...this.#requested]
+  }
+
   /** Undefined if no file sets the variable. @throws NotConstant */
   get(name: string): Value | undefined {
+    this.#requested.add(name)
     const items = this.#parse()
     if (items instanceof NotConstant) throw items
     const item = items.get(name)

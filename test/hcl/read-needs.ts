@@ -13,11 +13,12 @@ export function interpolated(files: Files): Record<string, string> {
 }
 
 /** A checkout at `/repo`. */
-export function treeOf(files: Files): SourceTree {
+export function treeOf(files: Files, environment: Files = {}): SourceTree {
   const texts = new Map(Object.entries(interpolated(files)))
   return new SourceTree({
     ...filesInMemory(texts),
     exists: (path) => [...texts.keys()].some((each) => `${each}/`.startsWith(`${path}/`)),
+    environment: new Map(Object.entries(environment)),
     location: { directory: '/repo', workTree: '/repo' },
   })
 }

@@ -1,0 +1,28 @@
+import { NotConstant } from './value.ts'
+
+/** In the order in which clients put their arguments on the command line. */
+const ARGUMENT_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
+const WORD = /(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+/gs
+const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
+
+/**
+ * The text that `-var` in `TF_CLI_ARGS` or `TF_CLI_ARGS_init` gives a variable; undefined if there is none.
+ * @throws NotConstant if a `-var-file` could override it
+ */
+export function findVariableArgument(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
+  const words = ARGUMENT_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
+  for (const [index, word] of [...words.entries()].reverse()) {
+    const [, option, value = words[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
+    if (option === 'var-file')
+      throw new NotConstant(`var.${name} may be set by -var-file, which is not read; add -var after that option`)
+    if (option === 'var' && value.startsWith(`${name}=`)) return value.slice(name.length + 1)
+  }
+  return undefined
+}
+
+/** As a shell does, without any expansion. */
+function splitWords(text: string): string[] {
+  const unquote = (_: string, single?: string, double?: string, escaped = '') =>
+    single ?? double?.replace(/\\(.)/gs, '$1') ?? escaped
+  return Array.from(text.matchAll(WORD), ([word]) => word.replace(QUOTED, unquote))
+}

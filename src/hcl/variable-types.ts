@@ -1,0 +1,127 @@
+import { EMPTY_SCOPE, evaluate } from './evaluation.ts'
+import { parseExpression } from './expression-syntax.ts'
+import { FileFault } from './file-fault.ts'
+import { type Expression, isKind } from './hcl-body.ts'
+import {
+  asBoolean,
+  asList,
+  asNumber,
+  asObject,
+  asString,
+  EvaluationError,
+  lazy,
+  NotConstant,
+  SETS,
+  type Value,
+} from './value.ts'
+
+type Primitive = string | number | boolean
+
+const PRIMITIVES: ReadonlyMap<string, (value: Value) => Primitive> = new Map(
+  Object.entries({ string: asString, number: asNumber, bool: (value: Value) => asBoolean(BITS.get(value) ?? value) }),
+)
+const BITS: ReadonlyMap<Value, boolean> = new Map(Object.entries({ 0: false, 1: true }))
+/** A few lines of HCL can describe lists with billions of elements. */
+const MAX_VALUES = 100_000
+const ANY: Expression = { kind: 'name', name: 'any' }
+
+/** The `type` of one variable. Methods throw `NotConstant`, which `try` does not catch: clients reject such a value outright. */
+export class VariableType {
+  readonly #name: string
+  readonly #type: Expression | undefined
+  #converted = 0
+
+  constructor(name: string, written: Expression | undefined) {
+    this.#name = name
+    // The JSON syntax has the type in a string.
+    this.#type = typeof written === 'string' ? this.#parse(written, 'type') : written
+  }
+
+  /**
+   * What the client makes of `TF_VAR_…` or `-var`. The text is an expression only if the variable has a type that is not primitive.
+   * A value that is not a string stands for its JSON, which is how Terragrunt passes it.
+   */
+  read(given: Value): Value {
+    const type = this.#type
+    const isLiteral = type === undefined || (isKind(type, 'name') && PRIMITIVES.has(type.name))
+    if (isLiteral && given !== null && typeof given === 'object')
+      throw new NotConstant(`var.${this.#name} gets a list or an object as JSON text, because it has no such type`)
+    if (isLiteral) return given === null ? null : String(given)
+    return typeof given === 'string' ? this.#guard(() => evaluate(this.#parse(given, 'value'), EMPTY_SCOPE)) : given
+  }
+
+  /** Converts a value, and fills in optional attributes. Members of objects stay unevaluated until they are used. */
+  convert(value: Value): Value {
+    return this.#guard(() => this.#convert(value, this.#type ?? ANY))
+  }
+
+  #convert(value: Value, type: Expression): Value {
+    if (++this.#converted > MAX_VALUES) throw new NotConstant(`var.${this.#name} is too large`)
+    if (value === null) return null
+    const { name, args: [inner = ANY] = [] } = partsOf(type)
+    const primitive = PRIMITIVES.get(name)
+    if (primitive !== undefined) return primitive(value)
+    if (name === 'any') return value
+    if (name === 'list' || name === 'set') {
+      const items = unify(asList(value).map((item) => this.#convert(item, inner)))
+      return name === 'set' ? this.#toSet(items) : items
+    }
+    if (name === 'tuple' && isKind(inner, 'list'))
+      return asList(value).map((item, n) => this.#convert(item, inner.items[n]?.value ?? ANY))
+    if (name === 'map')
+      return new Map(Array.from(asObject(value), ([key, member]) => [key, this.#member(member, inner)]))
+    if (name === 'object' && isKind(inner, 'object')) {
+      const given = asObject(value)
+      return new Map(inner.entries.map(({ key, value }) => [String(key), this.#member(given.get(String(key)), value)]))
+    }
+    throw new NotConstant(`the type of var.${this.#name} is not understood`)
+  }
+
+  #member(given: (() => Value) | undefined, type: Expression): () => Value {
+    const { name, args: [inner = ANY, fallback = null] = [] } = partsOf(type)
+    return lazy(() =>
+      this.#guard(() => {
+        if (name === 'optional') return this.#convert(given?.() ?? evaluate(fallback, EMPTY_SCOPE), inner)
+        if (given === undefined) throw new EvaluationError('a required attribute is missing')
+        return this.#convert(given(), type)
+      }),
+    )
+  }
+
+  #toSet(items: readonly Value[]): Value {
+    const distinct = [...new Set(items)]
+    const primitives = distinct.filter((item) => typeof item !== 'object')
+    if (distinct.length > 1 && primitives.length < distinct.length)
+      throw new NotConstant(`var.${this.#name} has a set of objects or lists, which is not evaluated`)
+    const set = distinct.length > 1 ? primitives.sort((a, b) => (a < b ? -1 : 1)) : distinct
+    SETS.add(set)
+    return set
+  }
+
+  #parse(text: string, what: 'type' | 'value'): Expression {
+    try {
+      return parseExpression(text)
+    } catch (error) {
+      throw error instanceof FileFault ? new NotConstant(`the ${what} of var.${this.#name} is not valid HCL`) : error
+    }
+  }
+
+  #guard(compute: () => Value): Value {
+    try {
+      return compute()
+    } catch (error) {
+      throw error instanceof EvaluationError ? new NotConstant(`var.${this.#name} is invalid: ${error.message}`) : error
+    }
+  }
+}
+
+/** `list` alone means `list(any)`. */
+function partsOf(type: Expression): { readonly name: string; readonly args?: readonly Expression[] } {
+  return isKind(type, 'call') || isKind(type, 'name') ? type : { name: '' }
+}
+
+/** All elements of a list have one type, so numbers and booleans beside a string become strings. */
+function unify(items: readonly Value[]): readonly Value[] {
+  if (!items.some((item) => typeof item === 'string')) return items
+  return items.map((item) => (item === null ? null : asString(item)))
+}
