@@ -4,12 +4,13 @@ import type { Checkout, WarmRequest } from '../admin/schema/warm.ts'
 import { type FileKind, kindOfFile } from '../hcl/file-names.ts'
 import { Needs, startReading } from '../hcl/needs.ts'
 import { ROOT_FILES, readRoot } from '../hcl/root-needs.ts'
-import { joinPath, SourceTree } from '../hcl/source-tree.ts'
+import { joinPath, parentOf, SourceTree } from '../hcl/source-tree.ts'
 import { VariableFiles } from '../hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { wrongUse } from './command-error.ts'
 import { type WalkOptions, walkDirectories } from './directory-walk.ts'
 import { LocalDirectory } from './local-directory.ts'
+import { reportOtherVariableFiles } from './other-variable-files.ts'
 import { RecordedFiles } from './recorded-files.ts'
 
 /** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
@@ -25,7 +26,11 @@ interface Candidate {
   readonly isPlain: boolean
 }
 
-type ReadCandidate = Candidate & { readonly needs: Needs }
+type ReadCandidate = Candidate & {
+  readonly needs: Needs
+  /** Those that its sources depend on. */
+  readonly variables: readonly string[]
+}
 
 /**
  * Finds the roots in and below a directory, and reads the files that the mirror needs to know their calls. The same
@@ -48,13 +53,21 @@ export async function readConfigurationFolder(
     const reason = `not read: one request is limited to ${MAX_FILES} files and ${MAX_BYTES / 1_000_000} MB`
     notCovered.push({ file: path, reason, remedy: 'Warm this directory separately.' })
   }
-  notCovered.push(...recorded.skipped.values())
+  const required = listRequired(read)
+  for (const [path, gap] of recorded.skipped) {
+    const fails = recorded.skippedConfiguration.has(path) && required.has(parentOf(path))
+    notCovered.push(fails ? { ...gap, item: path } : gap)
+  }
   const roots = chooseRoots(read.filter(({ path }) => recorded.listed.get(path) !== undefined))
   if (roots.length === 0) {
     const [skipped] = notCovered
     if (skipped !== undefined) throw wrongUse(`${posix.join(folder, skipped.file)}: ${skipped.reason}`)
     const where = options.recursive ? 'in it or below it' : 'in it'
     throw wrongUse(`${folder} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`)
+  }
+  for (const { path, variables } of roots) {
+    const unset = variables.filter((name) => !Object.hasOwn(environment, `TF_VAR_${name}`))
+    notCovered.push(...reportOtherVariableFiles(local, path, unset))
   }
   const optional = listOptional(read, roots, recorded)
   const usesPaths = [...recorded.texts.keys()].some(
@@ -114,7 +127,8 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
       for (const late of [...recorded.texts.keys()].slice(before)) recorded.texts.delete(late)
       break
     }
-    read.push({ ...candidate, needs })
+    const { requested } = VariableFiles.of({ tree, path }, recorded.listed.get(path) ?? [])
+    read.push({ ...candidate, needs, variables: requested })
   }
   return read
 }
@@ -149,14 +163,24 @@ function listOptional(all: readonly Candidate[], roots: readonly ReadCandidate[]
   if (!all.some(({ isPlain }) => isPlain)) return []
   const isTopPlain = all.some(({ path, isPlain }) => path === '' && isPlain)
   const called = new Set(roots.flatMap(({ needs }) => [...needs.called]))
-  const decides = ({ path, kinds, isPlain }: Candidate) =>
-    isTopPlain ? path === '' : isPlain && (!called.has(path) || kinds.has('lock'))
+  const plain = new Set(all.filter(({ isPlain }) => isPlain).map(({ path }) => path))
+  const decides = ({ path, kinds, isPlain, needs }: ReadCandidate) => {
+    if (isTopPlain) return path === ''
+    return isPlain ? !called.has(path) || kinds.has('lock') : [...needs.called].some((each) => plain.has(each))
+  }
   const files = [...recorded.texts.keys()].filter(
     (path) =>
       recorded.linkedFiles.has(path) ||
       !/^(?:module|lock|test|variables)$/.test(kindOfFile(posix.basename(path)) ?? ''),
   )
   return [...roots.filter((root) => !decides(root)).map(({ path }) => path), ...files]
+}
+
+/** The directories in which a configuration file that cannot be read fails the job. */
+function listRequired(all: readonly ReadCandidate[]): Set<string> {
+  const plain = all.filter(({ isPlain }) => isPlain)
+  const deciding = plain[0]?.path === '' ? plain.slice(0, 1) : plain
+  return new Set(deciding.flatMap(({ path, needs }) => [path, ...needs.called]))
 }
 
 function isTerragrunt(path: string): boolean {

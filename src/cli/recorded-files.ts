@@ -24,6 +24,8 @@ export class RecordedFiles {
   readonly linkedFiles = new Set<string>()
   /** By path. */
   readonly skipped = new Map<string, NotCovered>()
+  /** Of those, the configuration and lock files that are not links, so that `init` certainly reads them. */
+  readonly skippedConfiguration = new Set<string>()
   /** The configuration files of each directory that was listed. */
   readonly listed = new Map<string, readonly string[] | undefined>()
   /** The size of `texts` as JSON. */
@@ -55,14 +57,17 @@ export class RecordedFiles {
     return this.listed.get(directory)
   }
 
-  #counts(directory: string, { name, kind, isDirectory }: Entry): boolean {
+  #counts(directory: string, { name, kind, isLink, isDirectory }: Entry): boolean {
     if (isDirectory || kindOfFile(name) === undefined) return false
     // A variable file that cannot be read only matters if a source needs a variable, which is then reported.
     if (kindOfFile(name) === 'variables') return kind !== 'broken'
     const path = joinPath(directory, name)
     if (this.#local.find(path) === undefined)
       this.#skip(path, 'its name is not UTF-8, or its directory lacks the execute permission')
-    return this.#read(path) !== undefined
+    if (this.#read(path) !== undefined) return true
+    if (kind === 'file' && !isLink && /^(?:module|lock)$/.test(kindOfFile(name) ?? ''))
+      this.skippedConfiguration.add(path)
+    return false
   }
 
   #entries(directory: string): Entry[] {

@@ -1,5 +1,7 @@
+import { posix } from 'node:path'
 import { WarmRequest } from '../admin/schema/warm.ts'
 import { isMirrorError } from '../errors.ts'
+import { isTofuFile, kindOfFile } from '../hcl/file-names.ts'
 import type { Client } from '../protocol/client-configuration.ts'
 import { parsePlatform } from '../protocol/platform.ts'
 import { parseWarmList, parseWarmSource, parseWarmWords } from '../protocol/warm-source.ts'
@@ -25,6 +27,7 @@ export interface WarmSelection {
   /** `NAME=VALUE`. */
   readonly env?: readonly string[]
   readonly dryRun: boolean
+  readonly strict?: boolean
 }
 
 /** Makes the request for the API of it. @throws CommandError wrong use */
@@ -64,7 +67,7 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
     lockFiles: await Promise.all(lockFile.map(readTextFile)),
-    ...configuration,
+    ...guardAgainstOlderMirrors(configuration, selection),
     ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
     platforms: readPlatforms(selection.platform),
     followModules,
@@ -78,6 +81,25 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
   if (parsed.success) return parsed.data
   const [issue] = parsed.error.issues
   throw wrongUse(`${issue?.path.join('.')}: ${issue?.message}`)
+}
+
+/**
+ * An older mirror skips the kinds of files that it does not know, and reports nothing that `--strict` could fail on. It does reject
+ * unknown keys, so this spells out the defaults of the keys that came with those features.
+ */
+function guardAgainstOlderMirrors(
+  sent: Partial<WarmRequest>,
+  { strict, env = [] }: WarmSelection,
+): Partial<WarmRequest> {
+  const names = Object.keys(sent.configuration ?? {}).map((path) => posix.basename(path))
+  const kinds = new Set(names.map(kindOfFile))
+  const hasArguments = env.some((each) => /^TF_CLI_ARGS(?:_init)?=.*-var/s.test(each))
+  return {
+    ...((kinds.has('lock') || names.some(isTofuFile)) && { configurationRoots: [''] }),
+    ...((strict || kinds.has('test') || kinds.has('stack')) && { checkout: {} }),
+    ...sent,
+    ...(hasArguments && { checkout: { ...sent.checkout, hasArguments } }),
+  }
 }
 
 /** As Terraform tells local modules from others. */

@@ -80,7 +80,7 @@ export function defineWarm(command: Command): void {
       )
       .option(
         '--env <name=value>',
-        'a variable that sources depend on: TF_VAR_…, or for get_env(); may be repeated',
+        'a variable that sources depend on: TF_VAR_…, TF_CLI_ARGS, or for get_env(); may be repeated',
         collect,
         [],
       )

@@ -3,6 +3,7 @@ import { FileFault } from './file-fault.ts'
 import type { HclBody } from './hcl-body.ts'
 import { parseHcl } from './hcl-syntax.ts'
 import { type JsonSchema, parseHclJson } from './json-syntax.ts'
+import { keptSyntax } from './kept-syntax.ts'
 import type { ObjectValue } from './value.ts'
 
 /**
@@ -71,6 +72,7 @@ export class SourceTree {
     const nodes = this.#keptNodes + countNodes(syntax)
     if (nodes > MAX_KEPT_NODES)
       throw new UnreadableFile('too many expressions to keep in memory with those of the other files')
+    keptSyntax.getStore()?.(nodes - this.#keptNodes)
     this.#keptNodes = nodes
     return syntax
   }

@@ -143,6 +143,22 @@ test('of variable files, only the values that sources need are sent', async () =
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
 
+test('a file for -var-file is reported if it sets a variable that a source needs, until --env gives the value', async () => {
+  await write({
+    'main.tf': `variable "v" {\n  default = "a"\n}\n${call('a/b/#{var.v}')}`,
+    'prod.tfvars': 'password = "planted"\nv = "b"',
+    'env/test.tfvars.json': '{"v": "c"}',
+    'other.tfvars': 'password = "planted"',
+    'root/main.tf': '',
+    'root/prod.tfvars': 'v = "d"',
+  })
+  const found = await read()
+  expect(found.skipped).toEqual(['env/test.tfvars.json', 'prod.tfvars'])
+  expect(JSON.stringify(found)).not.toContain('planted')
+  for (const environment of [{ TF_VAR_v: 'b' }, { TF_CLI_ARGS: '-var v=b' }])
+    expect(await read('', { environment })).toMatchObject({ skipped: [], calls: ['a/b/b'] })
+})
+
 test('the variable files of a module that a Terragrunt unit names count', async () => {
   await write({
     '.git/config': '',

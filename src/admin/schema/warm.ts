@@ -17,14 +17,16 @@ const Checkout = z.strictObject({
   location: z.strictObject({ directory: path.startsWith('/'), workTree: path.startsWith('/').optional() }).optional(),
   /** Called directories that are symbolic links, with the directories that they lead to. */
   links: z.record(path, path).optional(),
-  /** Environment variables that `init` will have: `TF_VAR_…`, and those that Terragrunt's `get_env` reads. */
+  /** Environment variables that `init` will have: `TF_VAR_…`, `TF_CLI_ARGS`, and those that Terragrunt's `get_env` reads. */
   environment: z.record(z.string().max(256), z.string().max(4_096)).optional(),
+  /** Says that `environment` has `-var` in `TF_CLI_ARGS`. Its only effect is that older mirrors, which would ignore that, reject it. */
+  hasArguments: z.literal(true).optional(),
   /** Roots and files whose needs are best effort: items that only they need count in `coverage.optionalFailures`. */
   optional: z
     .array(path)
     .max(2 * MAX_CONFIGURATION_FILES)
     .optional(),
-  /** What the sender could not read. It becomes part of `coverage`. */
+  /** What the sender could not read. It becomes part of `coverage`. An entry with `item` is also a failed item of the job. */
   notCovered: z.array(NotCovered).max(MAX_ENTRIES).optional(),
 })
 export type Checkout = z.infer<typeof Checkout>

@@ -1,6 +1,8 @@
 import { access, constants, lstat, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ConcurrencyLimit } from '../../concurrency/concurrency-limit.ts'
+import { findWriter } from '../../hcl/lock-file-format.ts'
+import { clientOfRegistry } from '../../protocol/default-registry.ts'
 import { formatProviderAddress } from '../../protocol/provider-address.ts'
 import type { CommandRunner, Ending } from '../exec/child-process.ts'
 import type { Session } from '../exec/session.ts'
@@ -92,7 +94,7 @@ async function createOffer(
   await settleStaging(init.dataDirectory)
   const file = join(init.directory, LOCK_FILE)
   const text = await readFile(file, 'utf8').catch(() => '')
-  const entries = parseLockEntries(text)
+  const entries = parseLockEntries(text)?.filter((entry) => !isOfOtherClient(entry, text, init))
   if (entries === undefined) throw new Error(`${file} is not understood`)
   const installed = await listInstalledProviders(init.dataDirectory)
   if (entries.length === 0) return undefined
@@ -166,6 +168,12 @@ async function unshareOthers(
     const isLeftAlone = isOutdated || prepared.some(({ entry }) => isOf(entry, each))
     if (!isLeftAlone || settings.linkMode === 'copy') await unshare(each)
   }
+}
+
+/** After a team has switched clients, the entries for the registry of the previous one are dropped, not installed. */
+function isOfOtherClient({ address }: LockEntry, lockFile: string, { client }: InitCommand): boolean {
+  const owner = clientOfRegistry(address.hostname) ?? client
+  return owner !== client && owner === findWriter(lockFile, [])
 }
 
 function isOf(entry: LockEntry, { source, version }: InstalledProvider): boolean {

@@ -1,10 +1,10 @@
 import { posix } from 'node:path'
 import { MirrorError } from '../../errors.ts'
-import { kindOfFile } from '../../hcl/file-names.ts'
+import { kindOfFile, selectFiles } from '../../hcl/file-names.ts'
 import { addLocked } from '../../hcl/module-needs.ts'
 import { type Reading, startReading } from '../../hcl/needs.ts'
 import { readRoot } from '../../hcl/root-needs.ts'
-import { filesInMemory, parentOf, SourceTree } from '../../hcl/source-tree.ts'
+import { filesInMemory, joinPath, parentOf, SourceTree } from '../../hcl/source-tree.ts'
 import type { Client } from '../../protocol/client-configuration.ts'
 import { clientOfRegistry } from '../../protocol/default-registry.ts'
 import type { Hostname } from '../../protocol/hostname.ts'
@@ -36,6 +36,7 @@ export async function readConfigurations(
     if (roots.length === 1 || path === '') addLocked(locked, reading)
     if ((await tree.files.list(path)) !== undefined) await readRoot({ tree, path }, reading)
     else needs.problems.push({ file: path || '.', line: 1, optional, kind: 'syntax', reason: 'this root has no files' })
+    if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
     return reading
   }
   // A first reading finds the signs of a client, which may be in any local module.
@@ -75,6 +76,17 @@ function treeOf({ configuration, checkout }: WarmRequest): SourceTree {
     environment: new Map(Object.entries(checkout?.environment ?? {})),
     location: checkout?.location,
   })
+}
+
+/** Terraform finds nothing in such a directory, so the user has probably named the wrong client. */
+async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional }: Reading): Promise<void> {
+  for (const directory of new Set([root, ...needs.called])) {
+    const names = (await tree.files.list(directory)) ?? []
+    const [name] = selectFiles(names, 'module', 'tofu')
+    if (name === undefined || selectFiles(names, 'module', 'terraform').length > 0) continue
+    const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
+    needs.problems.push({ file: joinPath(directory, name), line: 1, optional, kind: 'unknown', reason })
+  }
 }
 
 /** Such a root cannot be initialized, and there is no other. */

@@ -1,7 +1,9 @@
+import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { formatModuleName } from '../../cache/item-name.ts'
 import { isMirrorError } from '../../errors.ts'
-import { readModule } from '../../hcl/module-needs.ts'
+import { kindOfFile } from '../../hcl/file-names.ts'
+import { CIRCULAR_CALL, readModule } from '../../hcl/module-needs.ts'
 import { Needs, type Origin, pause, type Reading, type RemoteCall } from '../../hcl/needs.ts'
 import { type Directory, joinPath } from '../../hcl/source-tree.ts'
 import { showSource } from '../../mirror/modules/module-calls.ts'
@@ -69,7 +71,7 @@ export class ModuleWalk {
 
   /** Handles the modules of all trees, and returns the providers of each. @throws the reason of the signal of the work */
   async walk(trees: readonly CallTree[]): Promise<TreeProviders[]> {
-    const growing = trees.map((tree) => ({ tree, providers: new TreeProviders('root' in tree) }))
+    const growing = trees.map((tree) => ({ tree, providers: new TreeProviders(tree.reading.client, 'root' in tree) }))
     let steps = growing.flatMap(({ tree, providers }): Step[] => {
       const caller = { reading: tree.reading, providers, chain: [] }
       if ('module' in tree) return [{ ...caller, target: tree.module, origin: NAMED, follow: readModule }]
@@ -84,13 +86,16 @@ export class ModuleWalk {
     return [...growing.map(({ providers }) => providers), ...this.#separate]
   }
 
-  /** What clients reject in a root or its local modules is a failed item of the job. */
+  /**
+   * What clients reject in a root or its local modules is a failed item of the job. So is what cannot be worked out in their
+   * `.tf` and `.tofu` files, because scripts rely on the exit code before they export.
+   */
   #failInvalid({ root, reading }: Extract<CallTree, { root: string }>): void {
     for (const problem of reading.needs.problems) {
       const { kind, optional, directory = root, file, line } = problem
-      if (optional || kind === 'unknown') continue
+      if (optional || (kind === 'unknown' && kindOfFile(posix.basename(file)) !== 'module')) continue
       const item = directory.startsWith('..') ? directory : `./${directory}`
-      const code = kind === 'missing' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
+      const code = kind === 'missing' || kind === 'unknown' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
       this.#work.refuse(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
       this.#work.coverage.addProblem(problem, item)
     }
@@ -101,8 +106,11 @@ export class ModuleWalk {
     const { target, origin, chain } = step
     const name = nameOf(target)
     await pause(this.#work)
-    // Modules may call each other in a circle.
-    if (chain.includes(keyOf(target))) return []
+    if (chain.includes(keyOf(target))) {
+      // Git submodules may contain each other, and have no arguments that could change what they need.
+      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL })
+      return []
+    }
     if (chain.length >= MAX_DEPTH) return this.#refuse(name, origin, tooDeep)
     return await ('wanted' in target ? this.#visitModule(step, target) : this.#visitRepository(step, target))
   }
@@ -177,7 +185,7 @@ export class ModuleWalk {
     for (const problem of needs.problems) this.#work.coverage.addProblem(problem)
     caller.providers.add(needs)
     const separate = needs.separate.flatMap((each) => {
-      const providers = new TreeProviders(true)
+      const providers = new TreeProviders(caller.reading.client, true)
       this.#separate.push(providers)
       return this.#take({ ...each, problems: [] }, { ...caller, providers })
     })

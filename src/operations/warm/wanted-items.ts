@@ -51,6 +51,8 @@ export interface WantedItems {
   /** From the lock files that were given on their own. */
   readonly locked: readonly Lock[]
   readonly trees: readonly CallTree[]
+  /** True if the request names its clients, so that no other needs to be served. */
+  readonly namesClients: boolean
   /** What the sender of the request could not read. */
   readonly notCovered: readonly NotCovered[]
   /** Applies to everything except `providers`, which have their own. */

@@ -8,6 +8,7 @@ import { formatModuleAddress } from '../../protocol/module-address.ts'
 import { parsePlatform } from '../../protocol/platform.ts'
 import { isRepositoryName } from '../../protocol/repository-address.ts'
 import { findRepository } from './call-target.ts'
+import { carryOverLocks } from './carried-locks.ts'
 import { readConfigurations } from './configuration-tree.ts'
 import type {
   CallTree,
@@ -61,15 +62,17 @@ export async function parseWarmRequest(
     })
     return { providers, trees }
   })
-  const locked: Lock[] = []
+  const byFile: Lock[][] = []
   for (const [n, text] of request.lockFiles.entries()) {
     const file = request.lockFiles.length === 1 ? LOCK_FILE : `lock file ${n + 1}`
-    locked.push(...(await readLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
+    byFile.push((await readLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
     await pause({ signal })
   }
+  const locked = byFile.flat()
   return {
     providers: named.flatMap(({ providers }) => providers),
-    locked,
+    locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(carryOverLocks)] : locked,
+    namesClients: clients.length > 0,
     trees: [
       ...(await readConfigurations(request, { locked, defaultOrigin }, signal)),
       ...named.flatMap(({ trees }) => trees),

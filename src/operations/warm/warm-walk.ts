@@ -43,9 +43,11 @@ class WarmWalk {
   }
 
   async run(): Promise<void> {
-    const { locked, platforms, trees, followModules } = this.#wanted
+    const { locked, platforms, trees, followModules, namesClients } = this.#wanted
+    for (const { item, file, reason } of this.#wanted.notCovered)
+      if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
     const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules }).walk(trees)
-    const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked)])
+    const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) => this.#want({ ...lock, platforms, origin: lock }, lock))
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))

@@ -11,6 +11,7 @@ import type { RepositoryOperations } from '../repositories/repository-operations
 import { Coverage } from './coverage.ts'
 import { Fetching } from './fetching.ts'
 import { type PlannedItem, Planning, type WarmPlan } from './planning.ts'
+import { SyntaxBudget } from './syntax-budget.ts'
 import { VersionChoice } from './version-choice.ts'
 import type { WantedItems } from './wanted-items.ts'
 import { WarmRequest } from './warm-request.ts'
@@ -52,6 +53,7 @@ export interface WarmParts {
 export class Warm {
   readonly #parts: WarmParts
   readonly #choice: VersionChoice
+  readonly #syntax = new SyntaxBudget()
   /** The job kind `warm`. */
   readonly kind: JobKind<WarmRequest>
 
@@ -69,11 +71,18 @@ export class Warm {
   /**
    * What a job with this request would fetch. Reads documents of origins, but downloads nothing. Items that it cannot look up
    * within a minute are `failed`, with that reason.
-   * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`; the reason of the signal
+   * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`; the reason of the signal
    */
-  async plan(request: WarmRequest, signal: AbortSignal): Promise<WarmPlan> {
+  plan(request: WarmRequest, signal: AbortSignal): Promise<WarmPlan> {
+    return this.#syntax.run(request, signal, async (onParsed) => {
+      const wanted = await this.#parse(request, signal)
+      onParsed()
+      return await this.#plan(wanted, signal)
+    })
+  }
+
+  async #plan(wanted: WantedItems, signal: AbortSignal): Promise<WarmPlan> {
     const { planLimitMs: limitMs = PLAN_MS } = this.#parts
-    const wanted = await this.#parse(request, signal)
     const planning = new Planning(
       { ...this.#parts, follows: wanted.followModules, limitMs },
       signal,
@@ -93,7 +102,9 @@ export class Warm {
   async #check(request: WarmRequest): Promise<void> {
     // Among several roots, an invalid one does not invalidate the request, so they need not be read twice.
     const hasSeveral = (request.configurationRoots?.length ?? 1) > 1
-    await this.#parse(hasSeveral ? { ...request, configurationRoots: [] } : request, AbortSignal.timeout(CHECK_MS))
+    const checked = hasSeveral ? { ...request, configurationRoots: [] } : request
+    const signal = AbortSignal.timeout(CHECK_MS)
+    await this.#syntax.run(checked, signal, async () => void (await this.#parse(checked, signal)))
   }
 
   async #run(request: WarmRequest, job: JobContext): Promise<void> {

@@ -119,6 +119,15 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
       },
     )
 
+    test('does not prepare what the other client has locked in its own registry', async () => {
+      const [other, host] = name === 'tofu' ? ['terraform', 'terraform.io'] : ['tofu', 'opentofu.org']
+      const entry = `\nprovider "registry.${host}/hashicorp/gone" {\n  version = "1.0.0"\n}\n`
+      const run = await compare([name, 'init'], {
+        [LOCK_FILE]: lock.replace(`"${name} init"`, `"${other} init"`) + entry,
+      })
+      expect(run).toMatchObject({ code: 0, summary: expect.not.stringContaining('hashicorp/gone') })
+    })
+
     test('fails in the same way', async () => {
       const files = { 'broken.tf': 'module "m" {}\n', [LOCK_FILE]: lock.replace(/.*h1:.*\n/, '') }
       expect((await compare([name, 'init'], files)).code).toBe(1)

@@ -142,3 +142,59 @@ it('the units of a Terragrunt stack choose their provider versions separately', 
     [`${HOST}/acme/widget 2.0.0 linux_amd64`]: 'done',
   })
 })
+
+describe('a lock file that Terraform wrote', () => {
+  const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
+  const lock = (provider: string, version = '1.0.0', hashes = '') =>
+    `provider "${provider}" {\n  version = "${version}"\n  ${hashes}\n}\n`
+  const root = (source: string, text: string): Partial<WarmRequest> => ({
+    configuration: {
+      'main.tf': `terraform {\n  required_providers {\n    a = { source = "${source}" }\n  }\n}\n`,
+      '.terraform.lock.hcl': text,
+    },
+  })
+  const written = lock(`${TERRAFORM}/hashicorp/a`)
+
+  it.each<[string, Partial<WarmRequest>, string[]]>([
+    [
+      'keeps hashicorp/* at its version, without its hashes',
+      root('hashicorp/a', lock(`${TERRAFORM}/hashicorp/a`, '1.0.0', `hashes = ["zh:${'0'.repeat(64)}"]`)),
+      [`${TOFU}/hashicorp/a 1.0.0`],
+    ],
+    ['does not lock other namespaces', root('acme/a', lock(`${TERRAFORM}/acme/a`)), [`${TOFU}/acme/a 2.0.0`]],
+    [
+      'yields to an entry of OpenTofu',
+      root('hashicorp/a', written + lock(`${TOFU}/hashicorp/a`, '2.0.0')),
+      [`${TOFU}/hashicorp/a 2.0.0`],
+    ],
+    [
+      'counts as it is for a source with that host',
+      root(`${TERRAFORM}/hashicorp/a`, written),
+      [`${TERRAFORM}/hashicorp/a 1.0.0`],
+    ],
+    [
+      'counts for both registries on its own',
+      { lockFiles: [written] },
+      [TOFU, TERRAFORM].map((host) => `${host}/hashicorp/a 1.0.0`),
+    ],
+    [
+      'counts for both registries if Terraform is named too',
+      { ...root('hashicorp/a', written), clients: ['terraform'] },
+      [TOFU, TERRAFORM].map((host) => `${host}/hashicorp/a 1.0.0`),
+    ],
+  ])('for OpenTofu %s', async (_, wanted, releases) => {
+    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    for (const provider of [TERRAFORM, TOFU].flatMap((host) => [`${host}/hashicorp/a`, `${host}/acme/a`]))
+      for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish(provider, version)
+    const { outcomes } = await warmed(parts, { ...wanted, client: 'tofu' })
+    expect(outcomes).toEqual(Object.fromEntries(releases.map((release) => [`${release} linux_amd64`, 'done'])))
+  })
+})
+
+it('a registry module that calls itself is reported', async () => {
+  const parts = createWarm()
+  const configuration = { 'main.tf': call(`${HOST}/acme/net/aws`) }
+  parts.modulesUpstream.publish('acme/net/aws', '1.0.0', configuration)
+  const { job } = await warmed(parts, { configuration })
+  expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringContaining('leads back') }])
+})
