@@ -1,7 +1,7 @@
+import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
-import { findConfigFile } from '../config/config-file.ts'
 import { unlessMissing } from '../store/disk/storage-error.ts'
 import { parseJsonObject } from './http-request.ts'
 import { findCacheDirectory, findConfigDirectory } from './user-directories.ts'
@@ -56,5 +56,6 @@ export async function readLocalMirror({ state }: Instance): Promise<LocalMirror 
 
 /** It may not exist. */
 export function findLocalConfigFile(): string {
-  return join(findConfigDirectory(), findConfigFile(findConfigDirectory()))
+  const [usual, other] = [join(findConfigDirectory(), 'config.yaml'), join(findConfigDirectory(), 'config.yml')]
+  return existsSync(usual) || !existsSync(other) ? usual : other
 }

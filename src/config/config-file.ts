@@ -1,14 +1,38 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-
-const NAMES = ['config.yaml', 'config.yml']
+import { parseConfigDocument } from './config-document.ts'
+import { findNearestWord } from './nearest-word.ts'
+import { createSections } from './schema.ts'
 
 /** The names of the configuration files in a directory. Without `--config`, the first one is read. */
 export function listConfigFiles(directory: string): string[] {
-  return NAMES.filter((name) => existsSync(join(directory, name)))
+  return [
+    ...(existsSync(join(directory, 'config.yaml')) ? ['config.yaml'] : []),
+    ...(hasOurSettings(directory, 'config.yml') ? ['config.yml'] : []),
+  ]
 }
 
 /** The name of the file that is read without `--config`. It may not exist. */
 export function findConfigFile(directory: string): string {
   return listConfigFiles(directory)[0] ?? 'config.yaml'
+}
+
+/** Many other programs have a `config.yml`. It counts only if most of its top-level keys are settings, even misspelled ones. */
+function hasOurSettings(directory: string, name: string): boolean {
+  const keys = readKeys(join(directory, name))
+  const settings = keys.length === 0 ? [] : Object.keys(createSections(directory).shape)
+  // Between short words, two edits are no typo.
+  const isSetting = (key: string) => settings.includes(key) || (key.length > 5 && findNearestWord(key, settings))
+  return keys.filter(isSetting).length > keys.length / 2
+}
+
+function readKeys(file: string): string[] {
+  let text = ''
+  try {
+    text = readFileSync(file, 'utf8')
+    return Object.keys(Object(parseConfigDocument(text, file).settings))
+  } catch {
+    // A syntax error or UTF-16 must not make a file pass for that of another program.
+    return Array.from(text.replace(/[\0\ufeff\ufffd]/g, '').matchAll(/^["']?([\w.-]+)["']?:/gm), ([, key = '']) => key)
+  }
 }

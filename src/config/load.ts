@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { MirrorError } from '../errors.ts'
@@ -24,8 +25,10 @@ const LF = 10
 
 /** Where the configuration comes from. */
 export interface LoadOptions {
-  /** `--config FILE`, relative to `cwd`; without it `config.yaml` or `config.yml` in `cwd` is read if it exists. */
+  /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
   readonly file?: string
+  /** True to read no file at all. */
+  readonly skipsFile?: boolean
   /** The values of `--set`, in order; they win over the file. */
   readonly set: readonly string[]
   readonly cwd: string
@@ -112,11 +115,15 @@ interface Source {
   readonly folder: string
 }
 
-async function openDocument({ file, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
+async function openDocument({ file, skipsFile, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
+  const defaults = { document: parseConfigDocument('', 'defaults'), folder: cwd }
+  if (skipsFile) return defaults
   const name = file ?? findConfigFile(cwd)
   const path = resolve(cwd, name)
   const [, ignored] = file === undefined ? listConfigFiles(cwd) : []
   if (ignored !== undefined) onWarning?.(`${ignored} is ignored, because ${name} exists too; delete one of them`)
+  if (file === undefined && !existsSync(path) && existsSync(resolve(cwd, 'config.yml')))
+    onWarning?.('config.yml is ignored, because it does not look like a configuration of the mirror; --config reads it')
   try {
     const bytes = await readFile(path)
     if (onFile !== undefined && (await stat(path)).isFile()) onFile({ path, text: bytes.toString() })
@@ -126,9 +133,7 @@ async function openDocument({ file, cwd, onFile, onWarning }: LoadOptions): Prom
     return { document: parseConfigDocument(decoded.text, name), folder: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    if (file === undefined && errorCode(error) === 'ENOENT') {
-      return { document: parseConfigDocument('', 'defaults'), folder: cwd }
-    }
+    if (file === undefined && errorCode(error) === 'ENOENT') return defaults
     const message = `configuration file ${relative(cwd, path) || path} cannot be read (${errorCode(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }

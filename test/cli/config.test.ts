@@ -1,10 +1,12 @@
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test, vi } from 'vitest'
+import { OriginList } from '../../src/admin/schema/stock.ts'
 import { textOf } from '../../src/cli/text-files.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { parseWarmSource } from '../../src/protocol/warm-source.ts'
 import { makeTempFolder } from '../store/temp-folder.ts'
+import { MockedAdminApi } from './mocked-admin-api.ts'
 import { runCommand } from './run-command.ts'
 
 const AUTH = `auth:\n  tokens:\n    ci: { sha256: ${'9f2c'.repeat(16)} }\n`
@@ -57,6 +59,36 @@ describe('terramirror config', () => {
     const { stdout, stderr } = await runIn({ 'config.yaml': yaml }, 'config', flag)
     expect(stdout.match(/\[secret]/g), stderr).toHaveLength(6)
     expect(stdout).not.toContain('planted')
+  })
+
+  test.each([
+    ['other keys', 'version: 0.1\nlog: { level: loud }\nstorage: {}\nhttp: {}\nauth: { htpasswd: x }\n'],
+    ['a list', '- auth\n- listen\n'],
+    ['a template', '{{ range .x }}\nname: {{ . }}\n{{ end }}\n'],
+  ])("ignores another program's config.yml with %s, and says so only where it validates", async (_, text) => {
+    const files = { 'config.yml': text }
+    const warning = expect.stringContaining('config.yml is ignored')
+    expect(await runIn(files, 'config', '--quiet')).toEqual({ code: 0, stdout: '', stderr: warning })
+    expect(await runIn(files, 'client-config')).toEqual(await runIn({}, 'client-config'))
+  })
+
+  test.each([
+    ['typos', `${AUTH}orgins: {}\npolicys: {}\n`],
+    ['a syntax error', `${AUTH}origins: [\n`],
+    ['UTF-16', [...AUTH].join('\0')],
+  ])('does not take its own config.yml with %s for that of another program', async (_, text) => {
+    expect(await runIn({ 'config.yml': text }, 'config')).toMatchObject({
+      code: 1,
+      stderr: expect.stringMatching(/^config.yml/),
+    })
+  })
+
+  test('a command with --server and a token needs no valid file in its directory', async () => {
+    using api = new MockedAdminApi()
+    api.answer('GET origins', OriginList, { items: [], next: null })
+    const files = { 'config.yaml': 'listen: [', 'config.yml': 'listen: [' }
+    expect((await runIn(files, 'origins', ...api.options)).code).toBe(0)
+    expect((await runIn(files, 'origins', '--config', 'config.yml', ...api.options)).code).toBe(1)
   })
 
   test('reads config.yml, and warns if config.yaml hides it', async () => {

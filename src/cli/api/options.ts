@@ -1,4 +1,5 @@
 import { type Command, Option } from 'commander'
+import { isMirrorError } from '../../errors.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../config-options.ts'
 import { withWaitNotice } from '../wait-notice.ts'
 import { AdminClient } from './client.ts'
@@ -59,7 +60,13 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     })
   }
   const given = server === undefined ? undefined : parseEndpoint(server)
-  const config = await loadConfigFor(options, { only: ['admin', 'listen', 'dataDir', 'stateDir'] })
+  const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
+  const config = await loadConfigFor(options, { only }).catch((error: unknown) => {
+    // A file that happens to be here may belong to another program. It is needed only for the address or the token.
+    const isNeeded = given === undefined || (given.isOurs && !(token ?? tokenFile ?? process.env[TOKEN_VARIABLE]))
+    if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
+    return loadConfigFor(options, { only, skipsFile: true })
+  })
   const endpoint = given ?? configuredEndpoint(config)
   const places = { ...(token === undefined ? {} : { token }), ...(tokenFile === undefined ? {} : { tokenFile }) }
   return new AdminClient({
