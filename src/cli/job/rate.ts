@@ -5,10 +5,10 @@ const WINDOW_MS = 10_000
 export class Rate {
   readonly #samples: { readonly at: number; readonly bytes: number }[] = []
 
-  /** `at` in milliseconds of any clock that does not jump. Fewer bytes than before start a new measurement. */
+  /** `at` in milliseconds of any clock that does not jump. Fewer bytes than before, or a long pause, start a new measurement. */
   add(bytes: number, at: number): void {
     const last = this.#samples.at(-1)
-    if (last !== undefined && bytes < last.bytes) this.#samples.length = 0
+    if (last !== undefined && (bytes < last.bytes || at - last.at > WINDOW_MS)) this.#samples.length = 0
     this.#samples.push({ at, bytes })
     this.#forget(at)
   }

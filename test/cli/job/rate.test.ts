@@ -28,3 +28,12 @@ test('fewer bytes than before, as after a restart, start a new measurement', () 
   rate.add(2000, 3000)
   expect(rate.perSecond(3000)).toBe(1000)
 })
+
+test('the first bytes after a long pause do not predict the rest', () => {
+  const rate = new Rate()
+  rate.add(4_000_000, 0)
+  rate.add(4_064_000, 30_000)
+  expect(rate.perSecond(30_000)).toBeUndefined()
+  rate.add(5_064_000, 31_000)
+  expect(rate.perSecond(31_000)).toBe(1_000_000)
+})
