@@ -2,7 +2,7 @@ import type { z } from 'zod'
 import { COLLECTIONS, ItemPage, type UncachedItem } from '../admin/schema/stock.ts'
 import { SYNTAX } from '../protocol/item-address.ts'
 import type { AdminClient, Page, Query } from './api/client.ts'
-import { Refusal } from './api/failure.ts'
+import { TooOld } from './api/failure.ts'
 import { CommandError } from './command-error.ts'
 import { formatItem, type Item } from './item.ts'
 import { note } from './terminal/output.ts'
@@ -33,7 +33,7 @@ export async function* pagesWithPublished<Cached extends Named, Uncached extends
     }
   } catch (error) {
     // An older mirror lists only its cache.
-    if (!(error instanceof Refusal) || !error.problem.problems?.includes('query.published: unknown')) throw error
+    if (!(error instanceof TooOld) || !error.unknown.includes('query.published')) throw error
     yield* client.pages(request)
   }
 }
@@ -45,12 +45,24 @@ export async function findCached(
   { scope, published }: { scope?: 'fleet' | undefined; published?: boolean } = {},
 ): Promise<CachedItems> {
   const segments = SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
-  const query = { ...Object.fromEntries(segments), scope, version, platform, limit: 500 }
-  const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
-  const pages = await Array.fromAsync<Page<CachedItems['items'][number]>>(
-    published ? pagesWithPublished(client, request) : client.pages(request),
-  )
-  return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
+  const list = async (filter: Query): Promise<CachedItems> => {
+    const query = { ...Object.fromEntries(segments), scope, ...filter, limit: 500 }
+    const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
+    const pages = await Array.fromAsync<Page<CachedItems['items'][number]>>(
+      published ? pagesWithPublished(client, request) : client.pages(request),
+    )
+    return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
+  }
+  try {
+    return await list({ version, platform })
+  } catch (error) {
+    if (!(error instanceof TooOld) || !error.unknown.includes('query.version')) throw error
+    // An older mirror cannot filter by version or platform.
+    const { items, replica } = await list({})
+    const isNamed = (each: CachedItems['items'][number]) =>
+      each.version === version && (platform === undefined || ('platform' in each && each.platform === platform))
+    return { items: items.filter(isNamed), replica }
+  }
 }
 
 /**

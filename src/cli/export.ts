@@ -2,8 +2,10 @@ import { createHash } from 'node:crypto'
 import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
+import { Statistics } from '../admin/schema/stock.ts'
 import { parseTime } from '../config/units.ts'
 import type { AdminClient, Query } from './api/client.ts'
+import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { findPrefix } from './cached-prefix.ts'
 import { CommandError, wrongUse } from './command-error.ts'
@@ -66,7 +68,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   const write = await openOutput(file)
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
-  const scope = options.replica ? 'replica' : undefined
+  const scope = options.replica ? 'replica' : 'fleet'
   const exported = await receive(client, { query: { scope, prefix, pins, since }, write, quiet })
   if (json) return await printJson({ file, ...exported })
   const { items, bytes, sha256 } = exported
@@ -80,7 +82,7 @@ async function exportFolder(command: Command, folder: string, options: Options &
   if (folder === '-') throw wrongUse('--layout mirror writes a directory: give its path')
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
-  const scope = options.replica ? 'replica' : undefined
+  const scope = options.replica ? 'replica' : 'fleet'
   const write: Write = (bytes) => unpackMirrorFolder(folder, bytes)
   const { items, bytes } = await receive(client, { query: { scope, prefix, pins, since, layout }, write, quiet })
   if (json) return await printJson({ file: folder, items, bytes })
@@ -98,10 +100,7 @@ async function receive(
   const hash = createHash('sha256')
   let bytes = 0
   try {
-    const { headers, body } = await client.download(
-      { path: ['export'], query },
-      AbortSignal.any([signal, leaving.signal]),
-    )
+    const { headers, body } = await download(client, query, AbortSignal.any([signal, leaving.signal]))
     const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
     const warning = headers['terramirror-warning']
     if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
@@ -121,6 +120,20 @@ async function receive(
     throw error
   } finally {
     leaving.abort()
+  }
+}
+
+/** An older mirror has no `scope`, and exports its own directory. On a replica, that must not pass for the whole fleet. */
+async function download(client: AdminClient, { scope, ...query }: Query, signal: AbortSignal) {
+  try {
+    return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
+  } catch (error) {
+    if (!(error instanceof TooOld) || error.unknown.join() !== 'query.scope') throw error
+    if (scope === 'fleet' && (await client.ask({ path: ['stats'], schema: Statistics })).replica !== undefined) {
+      const advice = 'upgrade it, or pass --replica to export only what this replica has'
+      throw new CommandError(`the mirror at ${client.name} is too old to export its whole fleet; ${advice}`)
+    }
+    return await client.download({ path: ['export'], query }, signal)
   }
 }
 

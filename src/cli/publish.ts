@@ -6,7 +6,7 @@ import { PublishResult } from '../admin/schema/publish.ts'
 import { isMirrorError } from '../errors.ts'
 import { assertItemVersion, parseFullAddress } from '../protocol/item-address.ts'
 import type { AdminClient, Query } from './api/client.ts'
-import { Refusal } from './api/failure.ts'
+import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { CommandError, wrongUse } from './command-error.ts'
 import { Interruption } from './job/interruption.ts'
@@ -89,9 +89,7 @@ async function publish(command: Command, words: readonly string[], options: Opti
   const send = (force?: string) => upload(client, release, { query: { address, version, force }, isModule, ...options })
   const result = await send(options.force ? 'true' : undefined).catch((error: unknown) =>
     // An older mirror has neither the parameter nor the checks.
-    error instanceof Refusal && error.problem.problems?.includes('query.force: unknown')
-      ? send()
-      : Promise.reject(error),
+    error instanceof TooOld && error.unknown.includes('query.force') ? send() : Promise.reject(error),
   )
   const added = result.warnings.filter((warning) => !warnings.includes(warning))
   await (options.json

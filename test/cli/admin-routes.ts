@@ -15,6 +15,7 @@ export interface SeenRequest {
 /** What a route answers. */
 export interface RouteAnswer {
   readonly status?: number
+  readonly headers?: Record<string, string>
   readonly body: unknown
 }
 
@@ -48,8 +49,8 @@ export class AdminRoutes {
     if (handler === undefined) return refuse(404, 'ROUTE_NOT_FOUND')
     const answer = handler(seen)
     if (Symbol.asyncIterator in answer) return streamEvents(answer)
-    const { status = 200, body } = await answer
-    return Response.json(body, { status })
+    const { status = 200, headers = {}, body } = await answer
+    return Response.json(body, { status, headers })
   }
 }
 

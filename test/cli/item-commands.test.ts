@@ -5,7 +5,7 @@ import { ModulePage, OriginList, PackagePage, Statistics } from '../../src/admin
 import { problem } from './admin-routes.ts'
 import { MockedAdminApi } from './mocked-admin-api.ts'
 import { runCommand } from './run-command.ts'
-import { cachedModule, cachedPackage, TIME } from './samples.ts'
+import { cachedModule, cachedPackage, statistics, TIME } from './samples.ts'
 
 let api: MockedAdminApi
 
@@ -347,21 +347,6 @@ describe('terramirror explain', () => {
 })
 
 test('terramirror stats tells what was saved, how full it is and what is used most', async () => {
-  const statistics = {
-    startedAt: TIME,
-    mode: 'online' as const,
-    packages: { count: 12, bytes: 3_000_000_000 },
-    modules: { count: null, bytes: null },
-    disk: { used: 3_100_000_000, reserved: 8_000_000, maxSize: 100_000_000_000, free: 50_000_000_000, minFree: null },
-    answers: { hit: 90, miss: 10 },
-    hitRatio: 0.9,
-    sentBytes: 30_000_000_000,
-    receivedBytes: 3_000_000_000,
-    savedBytes: 27_000_000_000,
-    top: [{ item: 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64', hits: 80, lastUsedAt: TIME }],
-    evictions: { items: 0, bytes: 0 },
-    quarantine: { files: 0, bytes: 0 },
-  }
   api.answer('GET stats', Statistics, statistics)
   const { code, stdout } = await run('stats')
   expect(code).toBe(0)

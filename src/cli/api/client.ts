@@ -6,7 +6,7 @@ import { Problem } from '../../admin/schema/common.ts'
 import { CommandError } from '../command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
-import { API_PATH, explainFailure, explainForeignAnswer, Refusal, Unreachable } from './failure.ts'
+import { API_PATH, explainFailure, explainForeignAnswer, explainProblem, Unreachable } from './failure.ts'
 import type { FoundToken } from './token.ts'
 import type { Trust } from './trust.ts'
 
@@ -67,7 +67,7 @@ export interface AdminClientParts {
 /**
  * Speaks to the admin API of one mirror. Every answer is parsed by its schema.
  * All methods throw CommandError with words for people: `Unreachable` if the connection failed, `Refusal` for a problem
- * that the API tells.
+ * that the API tells, `TooOld` for a request that it does not know.
  */
 export class AdminClient {
   readonly #parts: AdminClientParts
@@ -252,7 +252,9 @@ export class AdminClient {
     }
     // The clients' port knows no other methods than GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
-    return success && !isElsewhere ? new Refusal(status, data) : explainForeignAnswer(endpoint, status, body)
+    return success && !isElsewhere
+      ? explainProblem(endpoint, status, data)
+      : explainForeignAnswer(endpoint, status, body)
   }
 
   /** An answer that is good by its status and no document that we know: mostly of another version. */

@@ -26,6 +26,30 @@ export class Refusal extends CommandError {
   }
 }
 
+/** The mirror does not know a part of the request, and has done nothing. */
+export class TooOld extends CommandError {
+  override readonly name = 'TooOld'
+  /** What it does not know, such as `query.version`. */
+  readonly unknown: readonly string[]
+
+  constructor(mirror: string, unknown: readonly string[] = []) {
+    const parts = unknown.length === 0 ? '' : ` (${unknown.join(', ')})`
+    super(
+      `the mirror at ${mirror} is too old and does not support this yet${parts}; use the same version of terramirror as the mirror`,
+    )
+    this.unknown = unknown
+  }
+}
+
+/** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
+export function explainProblem({ name }: Endpoint, status: number, problem: Problem): Refusal | TooOld {
+  const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
+  if (unknown.length > 0) return new TooOld(name, unknown)
+  // The first release has no git repositories, and takes their names and bundles for invalid input.
+  const isAboutGit = /not an address: "git::|the record git-bundles\/\S+ belongs to no export/.test(problem.error)
+  return isAboutGit ? new TooOld(name, ['git repositories']) : new Refusal(status, problem)
+}
+
 /** What the words of a failure are made from. */
 export interface FailureContext {
   readonly endpoint: Endpoint
@@ -113,9 +137,7 @@ export function explainForeignAnswer(endpoint: Endpoint, status: number, body: u
     )
   }
   if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${API_PATH}`)) {
-    return new CommandError(
-      `the mirror at ${name} is too old and does not support this yet; use the same version of terramirror as the mirror`,
-    )
+    return new TooOld(name)
   }
   return new CommandError(
     `${name} is where the mirror serves clients, not its admin API, which listens on a port or socket of its own (admin.listen; default https://localhost:8444/)`,
