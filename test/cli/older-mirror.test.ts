@@ -45,12 +45,19 @@ test('show and purge take only the named version and platform', async () => {
   expect(api.seen.filter(({ method }) => method === 'DELETE')).toMatchObject([{ path }])
 })
 
-test('an option or a git repository that it does not know is not blamed on the user', async () => {
+test('an option that it does not know is not blamed on the user', async () => {
   answerPackages()
   expect(await run('show', 'hashicorp/aws', '5.2.0', '--fleet')).toMatchObject(TOO_OLD)
-  const body = problem('REQUEST_INVALID', 'the request is not valid: not an address: "git::https://a.example/b"')
-  api.route('GET explain', () => ({ status: 400, body }))
-  expect(await run('explain', 'git::https://a.example/b')).toMatchObject(TOO_OLD)
+})
+
+test.each([
+  'not an address: "git::https://a.example/b"',
+  'not a provider address: "registry.terraform.io/git::https://a.example/b"',
+  'the record git-bundles/a.example/b belongs to no export',
+  'body: needs a Content-Length',
+])('its words for a feature that it lacks are recognized: %s', async (text) => {
+  api.route('GET stats', () => ({ status: 400, body: problem('REQUEST_INVALID', text) }))
+  expect(await run('stats')).toMatchObject(TOO_OLD)
 })
 
 test.each([

@@ -5,6 +5,12 @@ import type { Endpoint } from './endpoint.ts'
 /** Where the API is below its endpoint. */
 export const API_PATH = 'admin/api/v1/'
 
+/** How earlier releases reject a feature that they lack, where they take it for invalid input. */
+const OLD_SYMPTOMS = {
+  'git repositories': /not (?:an|a provider) address: "(?:[^"/]+\/)?git::|record git-bundles\/\S+ belongs to no export/,
+  publishing: /body: needs a Content-Length/,
+}
+
 /** The connection failed or broke: it may be better in a moment. */
 export class Unreachable extends CommandError {
   override readonly name = 'Unreachable'
@@ -26,7 +32,7 @@ export class Refusal extends CommandError {
   }
 }
 
-/** The mirror does not know a part of the request, and has done nothing. */
+/** The mirror does not know a part of the request. */
 export class TooOld extends CommandError {
   override readonly name = 'TooOld'
   /** What it does not know, such as `query.version`. */
@@ -44,10 +50,8 @@ export class TooOld extends CommandError {
 /** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
 export function explainProblem({ name }: Endpoint, status: number, problem: Problem): Refusal | TooOld {
   const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
-  if (unknown.length > 0) return new TooOld(name, unknown)
-  // The first release has no git repositories, and takes their names and bundles for invalid input.
-  const isAboutGit = /not an address: "git::|the record git-bundles\/\S+ belongs to no export/.test(problem.error)
-  return isAboutGit ? new TooOld(name, ['git repositories']) : new Refusal(status, problem)
+  for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
+  return unknown.length > 0 ? new TooOld(name, unknown) : new Refusal(status, problem)
 }
 
 /** What the words of a failure are made from. */
