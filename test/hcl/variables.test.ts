@@ -8,6 +8,7 @@ import { startReading } from '../../src/hcl/needs.ts'
 import { readRoot } from '../../src/hcl/root-needs.ts'
 import { findVariableArgument } from '../../src/hcl/variable-arguments.ts'
 import { DEFAULT_REGISTRIES } from '../../src/protocol/default-registry.ts'
+import { findPrograms } from '../clients.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { makeTempFolder } from '../store/temp-folder.ts'
 import { callsOf, type Files, interpolated, problemsOf, readNeeds, treeOf } from './read-needs.ts'
@@ -118,7 +119,10 @@ describe('a variable', () => {
       await writeFile(join(folder.path, name), text)
     }
     const env = { PATH: process.env.PATH, HOME: folder.path, ...environment }
-    await promisify(execFile)('tofu', ['init', '-input=false', '-no-color'], { cwd: folder.path, env })
+    await promisify(execFile)(findPrograms('tofu')[0] ?? '', ['init', '-input=false', '-no-color'], {
+      cwd: folder.path,
+      env,
+    })
     const { Modules } = JSON.parse(await readFile(join(folder.path, '.terraform/modules/modules.json'), 'utf8'))
     expect(Modules.map(({ Dir }: { Dir: string }) => Dir)).toEqual(expect.arrayContaining(called))
   })
