@@ -136,6 +136,8 @@ export interface ErrorFields {
   BUCKET_REFUSED: { operation: string }
   /** A record in the bucket is not what a replica wrote last. */
   BUCKET_RECORD_INVALID: { record: string }
+  /** An operator purged the item while a replica was still fetching it. */
+  ITEM_PURGED: { item: string }
   /** The configuration is wrong; the message names the key and the place. */
   CONFIGURATION: { key?: string }
   /** A module is being fetched, and it takes longer than a client waits. */

@@ -3,7 +3,7 @@ import { parseItemName } from '../cache/item-name.ts'
 import { each } from '../concurrency/each.ts'
 import { forAddress, formatItemName } from '../protocol/item-address.ts'
 import { parseRepositoryName } from '../protocol/repository-address.ts'
-import { blobName, ORPHAN_AGE_MS } from '../store/bucket/bucket-blobs.ts'
+import { type BlobObject, blobName, isSpare, ORPHAN_AGE_MS } from '../store/bucket/bucket-blobs.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { BucketIndex } from './bucket-index.ts'
 import type { FleetParts, SharedKinds } from './fleet-parts.ts'
@@ -43,28 +43,43 @@ export class BucketCleanup {
   async deleteBlobs(released: Iterable<string> = []) {
     const { store, indexCache, shutdown: signal, log } = this.#parts
     const orphanedBefore = store.bucket.now() - ORPHAN_AGE_MS
-    // Before the records, so that the index has the record of every old blob in the list.
     const blobs = await store.waits.patiently(() => Array.fromAsync(store.blobs.list()))
-    const { index } = await indexCache.current()
-    const { isComplete } = index
-    if (!isComplete)
+    let { index } = await indexCache.current()
+    if (!index.isComplete)
       log.warn(
         'the bucket has invalid records; archives without a record are kept until the invalid records are replaced',
       )
-    const old = new Set(blobs.flatMap(({ digest, modifiedAt }) => (modifiedAt < orphanedBefore ? digest : [])))
-    const isNeeded = index.findNeeded()
-    const unneeded = new Set([...released, ...(isComplete ? old : [])].filter((digest) => !isNeeded(digest)))
-    const deleted = new Set<string>()
-    const remove = async (digest: string): Promise<void> => {
-      // An upload since the listing means that the blob is getting a record which the index lacks.
-      const stored = old.has(digest) ? await store.bucket.stat(blobName(digest)) : undefined
-      if (stored !== undefined && stored.modifiedAt >= orphanedBefore) return
-      await store.blobs.delete(digest)
-      deleted.add(digest)
+    const doomed = new Set(released)
+    const objects = new Map<string, BlobObject>(blobs.map((blob) => [blob.name, blob]))
+    // A listing may lack the newest objects.
+    for (const digest of doomed) {
+      const name = blobName(digest)
+      if (!objects.has(name)) objects.set(name, { name, digest, size: 0, modifiedAt: Infinity })
     }
-    await each(unneeded, { atOnce: AT_ONCE, signal }, (digest) => store.waits.patiently(() => remove(digest)))
+    const isOld = ({ modifiedAt }: Pick<BlobObject, 'modifiedAt'>): boolean => modifiedAt < orphanedBefore
+    const findKept = (among: readonly BlobObject[]): Set<BlobObject> => {
+      const [isNeeded, { isComplete }] = [index.findNeeded(), index]
+      return new Set(
+        among.filter((each) => isNeeded(each.digest) || !(doomed.has(each.digest) || (isComplete && isOld(each)))),
+      )
+    }
+    const kept = findKept([...objects.values()])
+    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpare(object))
+    const names = await store.blobs.delete(candidates, async () => {
+      index = (await indexCache.current()).index
+      const needed = findKept(candidates)
+      // Older replicas ignore announcements. They upload an old blob again before they give it a record.
+      await each(candidates.filter(isOld), { atOnce: AT_ONCE, signal }, async (object) => {
+        const stored = await store.waits.patiently(() => store.bucket.stat(object.name))
+        if (stored !== undefined && !isOld(stored)) needed.add(object)
+      })
+      return needed
+    })
+    const sizes = new Map(blobs.flatMap(({ name, digest, size }) => (names.has(name) ? [] : [[digest, size] as const])))
+    const deleted = new Set(
+      candidates.flatMap(({ name, digest }) => (names.has(name) && !sizes.has(digest) ? digest : [])),
+    )
     if (deleted.size > 0) log.info({ archives: deleted.size }, 'deleted unreferenced archives from the bucket')
-    const sizes = new Map(blobs.flatMap(({ digest, size }) => (deleted.has(digest) ? [] : [[digest, size] as const])))
     return { index, sizes, deleted }
   }
 
@@ -125,7 +140,11 @@ export class BucketCleanup {
     const evict = async (name: string): Promise<void> => {
       if (pins.isPinned(name)) return
       const id = parseItemName(name)
-      if (id === undefined) return void (await purgeSharedRepository(store, parseRepositoryName(name), false))
+      if (id === undefined) {
+        const { bundles } = await purgeSharedRepository(store, parseRepositoryName(name), false)
+        for (const digest of bundles) released.add(digest)
+        return
+      }
       const claim = (item: { name: string; digest: string }) => item.name === name && Boolean(released.add(item.digest))
       changed.push({ topic: kinds[id.kind].topic, name: formatItemName({ ...id, platform: undefined }) })
       await forAddress(kinds, id).purge(id.version, { forget: false, claim })

@@ -24,6 +24,8 @@ export type IndexedKinds = { readonly [K in StoredKind]: IndexedKind<K> }
 
 interface Entry {
   readonly etag: string
+  /** Missing in the saved copy. */
+  readonly generation?: number
   /** A `RecordSummary` as JSON, which needs far less memory than objects. Undefined for an invalid record. */
   readonly text: string | undefined
 }
@@ -87,7 +89,8 @@ export class BucketIndex {
     await each(keys, { atOnce: READS_AT_ONCE, signal }, async (key) => {
       const before = this.#entries.get(key.join('\0'))
       const state = await records.inspect(key)
-      if (this.#entries.get(key.join('\0')) === before) this.apply(key, state)
+      if (this.#entries.get(key.join('\0')) === before) this.#apply(key, state)
+      else if (state !== undefined) this.applyIfNewer(key, state)
     })
     if (this.#unsaved >= Math.max(MIN_UNSAVED, this.#entries.size / 20)) {
       this.#unsaved = 0
@@ -95,12 +98,20 @@ export class BucketIndex {
     }
   }
 
-  /** Takes the new state of any record; undefined if it was deleted. */
-  apply(key: RecordKey, state: RecordState | undefined): void {
+  /** Takes a state of any record. The response to a write can arrive after a read has found a later state. */
+  applyIfNewer(key: RecordKey, state: RecordState): void {
+    if (state.generation > (this.#entries.get(key.join('\0'))?.generation ?? 0)) this.#apply(key, state)
+  }
+
+  /** `state` is undefined if the record was deleted. */
+  #apply(key: RecordKey, state: RecordState | undefined): void {
     const kind = this.#kindOf(key)
     if (kind === undefined) return
     const summary = state && this.#kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
-    this.#set(key, state && { etag: unquoted(state.etag), text: summary && JSON.stringify(summary) })
+    this.#set(
+      key,
+      state && { etag: unquoted(state.etag), generation: state.generation, text: summary && JSON.stringify(summary) },
+    )
     this.#unsaved++
   }
 

@@ -5,11 +5,12 @@ import type { MirrorObserver } from '../cache/observer.ts'
 import type { Log } from '../log.ts'
 import type { Sources } from '../mirror/upstreams.ts'
 import type { Part } from '../operations/kinds/kind.ts'
-import type { Addresses, ItemKind } from '../protocol/item-address.ts'
+import type { Addresses, ItemAddress, ItemKind } from '../protocol/item-address.ts'
 import type { Version } from '../protocol/version.ts'
 import type { BlobLeases } from '../store/blob-leases.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { IndexedKind } from './record-summary.ts'
 
@@ -25,6 +26,11 @@ export interface FleetParts {
   /** A replica keeps what it knows as pinned, even if one that lacked the pin has purged it. */
   readonly pins: { isPinned(item: string): boolean }
   readonly removal: ItemRemoval
+  /** Deletes a blob from the bucket in the background, unless a record needs it. For an upload that ended after a purge. */
+  readonly releaseBlob: (digest: string) => void
+  /** Call it when something was cached. Runs `SharedVersions.remember` in the background. */
+  readonly rememberVersions: (item: ItemAddress) => void
+  readonly metadata: MetadataCache
   readonly observer: MirrorObserver
   readonly shutdown: AbortSignal
   readonly log: Log

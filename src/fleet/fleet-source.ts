@@ -7,6 +7,7 @@ import { notCached } from '../mirror/upstreams.ts'
 import { formatRepositoryAddress, parseRepositoryName, type RepositoryAddress } from '../protocol/repository-address.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { IncomingBundle, ReleaseTags, UpdatedCopy, UpdateOptions } from '../upstream/repository-copies.ts'
+import { BundleRemoval } from './bundle-removal.ts'
 import { SharedBundles } from './shared-bundles.ts'
 import {
   type FleetSourceParts,
@@ -18,7 +19,7 @@ import {
   UNKNOWN,
 } from './shared-tags.ts'
 
-/** How long the update of a cached repository waits for the bucket. */
+/** How long a list of repositories waits for the bucket, if it is optional. */
 const BRIEF_MS = 1_500
 /** A bundle has the whole history, so a busy branch alone replaces it no more often than this. */
 const BUNDLE_MS = 10 * 60_000
@@ -38,12 +39,14 @@ export class FleetSource implements RepositorySource {
   readonly #parts: FleetSourceParts
   readonly #shared: SharedTags
   readonly #bundles: SharedBundles
+  readonly #removal: BundleRemoval
   readonly #listings = new SingleFlight<string[]>()
 
   constructor(parts: FleetSourceParts) {
     this.#parts = parts
     this.#shared = new SharedTags(parts)
-    this.#bundles = new SharedBundles(parts, this.#shared)
+    this.#removal = new BundleRemoval(parts.store, parts.shutdown)
+    this.#bundles = new SharedBundles(parts, this.#shared, this.#removal)
   }
 
   /** From now on, `updates` hears what operators do at any replica. Every update reads the record too, so none is missed. */
@@ -112,7 +115,8 @@ export class FleetSource implements RepositorySource {
   }
 
   async purge(address: RepositoryAddress, { forget }: { readonly forget: boolean }): Promise<number> {
-    const record = await purgeSharedRepository(this.#parts.store, address, forget)
+    const { record, bundles } = await purgeSharedRepository(this.#parts.store, address, forget)
+    await this.#removal.delete(bundles)
     return await this.#shared.applyPurge(address, record)
   }
 
@@ -122,12 +126,12 @@ export class FleetSource implements RepositorySource {
     return seen
   }
 
-  /** Clients of a cached repository do not wait for the bucket: the update fails, and they get the copy as it is. */
+  /** Clients of a cached repository wait only seconds for the bucket. Then the update fails, and they get the copy as it is. */
   async #readFor(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<SharedRepository> {
     const { store, copies } = this.#parts
     if (request.accepted !== undefined) return (await this.#read(address, signal).catch(skipInvalid)) ?? UNKNOWN
     if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
-    const seen = await store.waits.within(BRIEF_MS, () => this.#shared.read(address))
+    const seen = await store.waits.firmly(() => this.#shared.read(address))
     await this.#apply(address, seen)
     return seen
   }

@@ -37,7 +37,7 @@ export class IndexCache {
     this.#kinds = kinds
     this.#usage = usage
     this.#shutdown = shutdown
-    store.records.writeListeners.add((key, state) => this.#index?.apply(key, state))
+    store.records.writeListeners.add((key, state) => this.#index?.applyIfNewer(key, state))
   }
 
   /** For exports and deletions: includes everything that was written before the call. @throws MirrorError `BUCKET_*` */

@@ -1,3 +1,4 @@
+import { ModuleRecord } from '../mirror/modules/module-record.ts'
 import { moduleRow } from '../operations/kinds/module/module-rows.ts'
 import { parseModuleAddressText } from '../protocol/module-address.ts'
 import type { FleetParts, SharedKind } from './fleet-parts.ts'
@@ -36,10 +37,12 @@ function summarizeModule(content: unknown): RecordSummary<'module'> | undefined 
 export function moduleVersions(parts: FleetParts) {
   return new SharedVersions(parts, {
     keyOf: modulesKey,
+    schema: ModuleRecord.pick({ version: true, tieOrder: true }),
     async describe(key) {
       const shared = await parts.store.records.read(key, SharedModule)
       if (!shared?.record || shared.purged) return undefined
-      return { version: shared.record.version, tieOrder: shared.record.tieOrder }
+      const { version, tieOrder } = shared.record
+      return { version, ...(tieOrder && { tieOrder }) }
     },
   })
 }

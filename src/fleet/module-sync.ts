@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { formatModuleName, type ModuleId, parseItemName } from '../cache/item-name.ts'
 import { SerialByKey } from '../concurrency/serial-by-key.ts'
-import { MirrorError } from '../errors.ts'
+import { isMirrorError, MirrorError } from '../errors.ts'
 import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
 import { isChanged } from '../mirror/modules/module-change.ts'
 import { ModuleRecord, moduleItem, statesOf } from '../mirror/modules/module-record.ts'
@@ -12,6 +12,7 @@ import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts, VersionPurge } from './fleet-parts.ts'
+import { assertRequestedSincePurge, PurgedAt } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
 export const SharedModule = z.object({
@@ -21,6 +22,7 @@ export const SharedModule = z.object({
   purged: z.boolean(),
   /** True once an operator has decided about this version: replicas then give up other copies of it. */
   overrules: z.boolean(),
+  purgedAt: PurgedAt,
 })
 export type SharedModule = z.infer<typeof SharedModule>
 
@@ -59,16 +61,27 @@ export class ModuleSync implements ChangeFollower {
     })
   }
 
-  /** As `FleetModules.keep`. */
-  keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord> {
-    const { store } = this.#parts
+  /** As `FleetModules.keep`. `requestedAt` is when the first try began, as `performance.now()`. */
+  keep(
+    id: ModuleId,
+    record: ModuleRecord,
+    { before, requestedAt }: { before: ModuleRecord | undefined; requestedAt: number },
+  ): Promise<ModuleRecord> {
+    const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
+    const change = (current: SharedModule | undefined) => {
+      assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
+      return succeed(current, record, before)
+    }
     return this.#inTurn(id, async () => {
       await store.blobs.upload(record.state.digest, { renew: true })
-      const shared = await store.records.update(keyOf(id), SharedModule, (current) => succeed(current, record, before))
+      const shared = await store.records.update(keyOf(id), SharedModule, change).catch((error: unknown) => {
+        if (isMirrorError(error) && error.is('ITEM_PURGED')) releaseBlob(record.state.digest)
+        throw error
+      })
       const winner = shared?.record && (await this.#follow(id, shared)) ? shared.record : record
       const kept = await this.#copy(id, winner)
-      if (kept === undefined) {
+      if (kept === undefined || !(await this.#secure(id, kept))) {
         throw new MirrorError('BUCKET_UNAVAILABLE', `the archive of ${name} vanished from the bucket; try again`, {
           operation: 'read',
         })
@@ -86,7 +99,7 @@ export class ModuleSync implements ChangeFollower {
       const create = async (current: SharedModule | undefined) => (current ? undefined : await this.#describe(id))
       const shared = await store.records.update(keyOf(id), SharedModule, create)
       const own = shared && (await this.#follow(id, shared)) && (await catalogue.find(id))
-      if (own) await store.blobs.upload(own.state.digest)
+      if (own) await this.#secure(id, own)
     })
   }
 
@@ -99,6 +112,7 @@ export class ModuleSync implements ChangeFollower {
         await waits.patiently(() =>
           records.update(keyOf(id), SharedModule, () => own && { ...own, overrules: true }, { repair: true }),
         )
+        if (own?.record) await this.#secure(id, own.record)
       })
     await this.pull(id).catch((error: unknown) => skipInvalid(error) ?? overrule())
     const result = await refresh()
@@ -115,7 +129,8 @@ export class ModuleSync implements ChangeFollower {
       const change = (shared: SharedModule = { record: own, purged: false, overrules: false }) => {
         const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
         if (!states.every((state) => claim({ name: formatModuleName(id), ...state }))) return undefined
-        return forget ? FORGOTTEN_MODULE : { ...shared, purged: true }
+        const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
+        return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
       const shared = await store.records.update(keyOf(id), SharedModule, change, { repair: forget })
       if (shared !== undefined) await this.#follow(id, shared)
@@ -144,18 +159,27 @@ export class ModuleSync implements ChangeFollower {
   async #describe(id: ModuleId): Promise<SharedModule | undefined> {
     const { store, catalogue } = this.#parts
     const record = await catalogue.find(id)
-    return record && (await store.blobs.upload(record.state.digest, { renew: true }))
+    return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
       ? { record, purged: false, overrules: false }
       : undefined
   }
 
+  /** Call it after the record was written or read. False if neither the bucket nor this replica has the archive. */
+  async #secure(id: ModuleId, { state: { digest } }: ModuleRecord): Promise<boolean> {
+    const { store, releaseBlob } = this.#parts
+    const result = await store.blobs.secure(digest)
+    if (result === 'uploaded' && (await this.read(id))?.purged) releaseBlob(digest)
+    return result !== 'lost'
+  }
+
   async #copy(id: ModuleId, record: ModuleRecord, also?: Sha256): Promise<ModuleRecord | undefined> {
-    const { store, catalogue, pending } = this.#parts
+    const { store, catalogue, pending, rememberVersions } = this.#parts
     const digests = statesOf(record).map(({ digest }) => digest)
     using _kept = await pending.keep(digests)
     if (!(await store.blobs.download(record.state.digest))) return undefined
     if (also !== undefined && digests.includes(also)) await store.blobs.download(also)
     if (!isDeepStrictEqual(await catalogue.find(id), record)) await catalogue.save(id, record)
+    rememberVersions({ kind: 'module', address: id.address })
     return record
   }
 

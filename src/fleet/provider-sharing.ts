@@ -1,4 +1,5 @@
 import { redactUrl } from '../errors.ts'
+import { StoredVersionEntry } from '../mirror/providers/provider-lists.ts'
 import { packageRow } from '../operations/kinds/provider/package-rows.ts'
 import { parsePlatform } from '../protocol/platform.ts'
 import { parseProviderAddressText } from '../protocol/provider-address.ts'
@@ -58,6 +59,7 @@ function summarizeRelease(
 export function providerVersions(parts: FleetParts) {
   return new SharedVersions(parts, {
     keyOf: releasesKey,
+    schema: StoredVersionEntry,
     async describe(key) {
       const shared = await parts.store.records.read(key, SharedRelease)
       const names = shared === undefined ? [] : storedPlatforms(shared)

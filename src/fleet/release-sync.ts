@@ -1,5 +1,6 @@
+import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
-import { formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
 import { SerialByKey } from '../concurrency/serial-by-key.ts'
 import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
 import type { CachedVersion } from '../mirror/providers/provider-records.ts'
@@ -13,11 +14,13 @@ import { assertVersion } from '../protocol/version.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { FleetParts, VersionPurge } from './fleet-parts.ts'
+import { assertRequestedSincePurge } from './purged-at.ts'
 import {
   FORGOTTEN_RELEASE,
   findConflict,
   growShared,
   isOverruled,
+  isPurged,
   planAdoption,
   SharedRelease,
   sharedReleaseKey,
@@ -59,7 +62,7 @@ export class ReleaseSync implements ChangeFollower {
   /** True if an operator has purged a package, and no replica has fetched it since. */
   async isPurged(id: PackageId): Promise<boolean> {
     const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedRelease)
-    return shared?.release === null || shared?.archives[formatPlatform(id.platform)]?.state === 'purged'
+    return isPurged(shared, id)
   }
 
   /** Takes what the bucket has. True if it has a release. */
@@ -81,11 +84,13 @@ export class ReleaseSync implements ChangeFollower {
     }
   }
 
-  /** As `FleetArchives.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` too */
-  async freeze(id: PackageId, digest: Sha256): Promise<void> {
-    const { trust, blobs } = this.#parts
+  /** As `FleetArchives.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED` too */
+  async freeze(id: PackageId, digest: Sha256, requestedAt: number): Promise<void> {
+    const { trust, blobs, store } = this.#parts
     const platform = formatPlatform(id.platform)
     await this.#update(id, async (shared, cached) => {
+      const purgedAt = isPurged(shared, id) ? shared?.purgedAt : undefined
+      assertRequestedSincePurge(formatPackageName(id), { purgedAt, requestedAt }, store.bucket)
       if (cached.release?.platforms[platform]?.digest !== digest) return undefined
       if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
       const grown = await this.#offer(id, shared, cached)
@@ -97,15 +102,16 @@ export class ReleaseSync implements ChangeFollower {
     })
   }
 
-  /** Records that an archive was uploaded, unless it was purged or replaced meanwhile. */
-  async markStored(id: PackageId, digest: Sha256): Promise<void> {
+  /** Records that an archive was uploaded. False if it was purged or replaced meanwhile. */
+  async markStored(id: PackageId, digest: Sha256): Promise<boolean> {
     const platform = formatPlatform(id.platform)
-    await this.#update(id, async (shared) => {
+    const after = await this.#update(id, async (shared) => {
       const archive = shared?.archives[platform]
       if (shared?.release?.platforms[platform]?.digest !== digest || archive?.state !== 'fetched') return undefined
       const stored = { ...archive, state: 'stored', storedAt: this.#parts.store.bucket.now() } as const
       return { ...shared, archives: { ...shared.archives, [platform]: stored } }
     })
+    return after?.release?.platforms[platform]?.digest === digest && !isPurged(after, id)
   }
 
   /** Runs an operator's `refresh --accept`, and makes its result the release of all replicas. Replaces an invalid record too. */
@@ -150,7 +156,8 @@ export class ReleaseSync implements ChangeFollower {
           archives[platform] = { state: 'purged', size }
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
-      return forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }
+      const purgedAt = isDeepStrictEqual(archives, shared.archives) ? shared.purgedAt : store.bucket.now()
+      return { ...(forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
     }
     await this.#update(id, change, { repair: forget })
     return true

@@ -1,7 +1,7 @@
 import { formatPackageName, type PackageId } from '../cache/item-name.ts'
 import { ConcurrencyLimit } from '../concurrency/concurrency-limit.ts'
+import { SerialByKey } from '../concurrency/serial-by-key.ts'
 import type { FleetArchives } from '../mirror/providers/provider-fleet.ts'
-import { SingleFlight } from '../mirror/single-flight.ts'
 import { notCached } from '../mirror/upstreams.ts'
 import type { Sha256 } from '../protocol/package-hash.ts'
 import { formatPlatform } from '../protocol/platform.ts'
@@ -13,7 +13,8 @@ export class SharedArchives implements FleetArchives {
   readonly #parts: ReleaseSyncParts
   readonly #sync: ReleaseSync
   readonly #resumed = new ConcurrencyLimit(2)
-  readonly #uploads = new SingleFlight<void>()
+  /** A caller does not join a running upload, which may have read the record before a purge. */
+  readonly #uploads = new SerialByKey()
   /** Bytes of running uploads, by digest. They count as progress of the lease. */
   readonly #uploaded = new Map<Sha256, number>()
 
@@ -44,13 +45,12 @@ export class SharedArchives implements FleetArchives {
     return this.#parts.store.blobs.uploadEarly(digest, incoming, size)
   }
 
-  freeze(id: PackageId, digest: Sha256): Promise<void> {
-    return this.#parts.store.waits.patiently(() => this.#sync.freeze(id, digest))
+  freeze(id: PackageId, digest: Sha256, requestedAt: () => number): Promise<void> {
+    return this.#parts.store.waits.patiently(() => this.#sync.freeze(id, digest, requestedAt()))
   }
 
   publish(id: PackageId): Promise<void> {
-    return this.#uploads.run(formatPackageName(id), () => this.#parts.store.waits.patiently(() => this.#upload(id)))
-      .done
+    return this.#parts.store.waits.patiently(() => this.#uploads.run(formatPackageName(id), () => this.#upload(id)))
   }
 
   publishLater(id: PackageId, lease: Disposable): void {
@@ -67,18 +67,20 @@ export class SharedArchives implements FleetArchives {
   }
 
   async #upload(id: PackageId): Promise<void> {
-    const { store, catalogue, leases } = this.#parts
+    const { store, catalogue, leases, releaseBlob, rememberVersions } = this.#parts
     const platform = formatPlatform(id.platform)
     const digest = (await catalogue.find(id)).archives.get(platform)?.digest
     if (digest === undefined) return
+    rememberVersions({ kind: 'provider', address: id.address })
     using _notEvicted = await leases.lease(digest)
     const shared = await this.#sync.exchange(id)
     const state = shared?.archives[platform]?.state
     if (shared?.release?.platforms[platform]?.digest !== digest || state === 'purged') return
     const count = (bytes: number) => this.#uploaded.set(digest, bytes + (this.#uploaded.get(digest) ?? 0))
-    const isStored = await store.blobs
-      .upload(digest, { onBytes: count, renew: state !== 'stored' })
+    const result = await store.blobs
+      .secure(digest, { onBytes: count, renew: state !== 'stored' })
       .finally(() => this.#uploaded.delete(digest))
-    if (isStored && state !== 'stored') await this.#sync.markStored(id, digest)
+    if (result === 'lost' || (result === 'present' && state === 'stored')) return
+    if (!(await this.#sync.markStored(id, digest))) releaseBlob(digest)
   }
 }

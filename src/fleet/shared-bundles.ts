@@ -4,10 +4,11 @@ import { SerialByKey } from '../concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../errors.ts'
 import { recordKey } from '../mirror/repositories/frozen-tags.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../protocol/repository-address.ts'
-import type { ObjectBody } from '../store/bucket/bucket.ts'
+import type { ObjectBody, ObjectStat } from '../store/bucket/bucket.ts'
 import { blobName } from '../store/bucket/bucket-blobs.ts'
 import { sha256 } from '../store/digest.ts'
 import type { Bundle, IncomingBundle, UpdateOptions } from '../upstream/repository-copies.ts'
+import type { BundleRemoval } from './bundle-removal.ts'
 import { type FleetSourceParts, SharedRepository, type SharedTags, UNKNOWN } from './shared-tags.ts'
 
 /** Bundles that are made and uploaded at the same time. */
@@ -28,14 +29,16 @@ export interface PublishOptions {
 export class SharedBundles {
   readonly #parts: FleetSourceParts
   readonly #shared: SharedTags
+  readonly #removal: BundleRemoval
   /** The digest of the last bundle that has nothing new for a copy. */
   readonly #known = new LRUCache<string, string>({ max: 10_000 })
   readonly #serial = new SerialByKey()
   readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
 
-  constructor(parts: FleetSourceParts, shared: SharedTags) {
+  constructor(parts: FleetSourceParts, shared: SharedTags, removal: BundleRemoval) {
     this.#parts = parts
     this.#shared = shared
+    this.#removal = removal
   }
 
   /**
@@ -48,8 +51,12 @@ export class SharedBundles {
     const repository = formatRepositoryAddress(address)
     if (bundle === undefined) return false
     if (this.#known.get(repository) === bundle.digest && (await copies.has(address))) return false
+    let object: Pick<ObjectStat, 'name' | 'etag'> | undefined
+    const incoming = this.#open(bundle, options.signal, (opened) => {
+      object = opened
+    })
     try {
-      const { isChanged } = await copies.import(address, this.#open(bundle, options.signal), options)
+      const { isChanged } = await copies.import(address, incoming, options)
       this.#known.set(repository, bundle.digest)
       return isChanged
     } catch (err) {
@@ -58,7 +65,7 @@ export class SharedBundles {
       if (code === 'NOT_CACHED') return false
       if (!err.is('CHECKSUM_MISMATCH', 'MODULE_INVALID', 'UPSTREAM_TOO_LARGE')) throw err
       log.error({ repository, err }, 'rejected a git bundle in the bucket')
-      if (code === 'CHECKSUM_MISMATCH') await store.blobs.delete(bundle.digest)
+      if (code === 'CHECKSUM_MISMATCH' && object !== undefined) await store.blobs.deleteDamaged(object)
       return false
     }
   }
@@ -78,8 +85,9 @@ export class SharedBundles {
     if (bundle !== undefined && (await store.blobs.has(bundle.digest))) {
       if (bundle.refs === own.refs) this.#known.set(formatRepositoryAddress(address), bundle.digest)
       // The bundle may have the last copy of a release that the origin has lost.
-      if (bundle.refs === own.refs || own.releases < bundle.releases) return false
-      if (own.releases === bundle.releases && Math.abs(store.bucket.now() - bundle.at) < maxAgeMs) return false
+      if (own.releases < bundle.releases) return false
+      const isRecent = own.releases === bundle.releases && Math.abs(store.bucket.now() - bundle.at) < maxAgeMs
+      if ((bundle.refs === own.refs || isRecent) && (await store.blobs.isSecure(bundle.digest))) return false
     }
     return await this.#uploads.run(() => this.#replace(address, { before: record, own, signal }))
   }
@@ -93,9 +101,9 @@ export class SharedBundles {
     await using created = await copies.export(address, signal)
     if (created === undefined) return false
     const { digest, size, head } = created
-    await store.bucket.upload(blobName(digest), created)
+    await store.blobs.upload(digest, { source: created, renew: true })
     this.#known.set(formatRepositoryAddress(address), digest)
-    const unneeded = new Set([digest])
+    const unneeded = new Set<string>([digest])
     const after = await store.records.update(recordKey(address), SharedRepository, (current = UNKNOWN) => {
       const { purged, bundle, releases } = current
       const isOvertaken = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
@@ -104,19 +112,31 @@ export class SharedBundles {
       if (bundle !== undefined) unneeded.add(bundle.digest)
       return { ...current, bundle: { digest, size, head, ...own, at: store.bucket.now() } }
     })
-    for (const each of unneeded) if (each !== after?.bundle?.digest) await store.blobs.delete(each)
-    return after?.bundle?.digest === digest
+    const isRecorded = after?.bundle?.digest === digest
+    const isLate = isRecorded && (await store.blobs.secure(digest, { source: created })) === 'uploaded'
+    // The record may have been purged during a late upload.
+    if (!isLate) unneeded.delete(after?.bundle?.digest ?? '')
+    await this.#removal.delete(unneeded)
+    return isRecorded
   }
 
-  #open(bundle: Bundle, signal: AbortSignal): IncomingBundle {
-    const { bucket, waits } = this.#parts.store
+  #open(
+    bundle: Bundle,
+    signal: AbortSignal,
+    onOpen: (object: Pick<ObjectStat, 'name' | 'etag'>) => void,
+  ): IncomingBundle {
+    const { blobs, waits } = this.#parts.store
     const item = blobName(bundle.digest)
     return {
       ...bundle,
       async receive(save) {
-        // An object of another size is not read, so it fails the check of the digest without filling the disk.
-        const take = ({ size, bytes }: ObjectBody) => save(size === bundle.size ? bytes : []).then(() => true)
-        if (await waits.patiently(() => bucket.download(item, take, signal), signal)) return
+        const take = async ({ size, bytes, etag }: ObjectBody, name: string): Promise<true> => {
+          onOpen({ name, etag })
+          // An object of another size is not read, so it fails the check of the digest without filling the disk.
+          await save(size === bundle.size ? bytes : [])
+          return true
+        }
+        if (await waits.patiently(() => blobs.read(bundle.digest, take, signal), signal)) return
         throw new MirrorError('NOT_CACHED', `the bucket no longer has ${item}`, { item })
       },
     }

@@ -37,7 +37,7 @@ export class SharedCopies {
       await forAddress(kinds, parseFullAddress(address)).purge(version, { forget: true, claim: () => true })
       await store.changes.announce(kinds[item.kind].topic, [`${address} ${version}`])
     }
-    for (const digest of digests) if (await store.bucket.stat(blobName(digest))) stored.add(digest)
+    for (const digest of digests) if (await store.blobs.has(digest)) stored.add(digest)
     const result: Removal = { removed: [], remaining: [] }
     if (stored.size === 0) return result
     const { deleted, index } = await cleanup.deleteBlobs(stored)

@@ -1,11 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { type FleetHistory, History } from '../mirror/visibility/version-history.ts'
+import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts } from './fleet-parts.ts'
-
-/** How long a replica without dates of its own waits for those of the fleet. */
-const FIRST_READ_MS = 5_000
 
 /** When any replica first saw each version, so that a waiting time neither starts again nor is skipped at a new replica. */
 export class SharedHistory implements FleetHistory {
@@ -27,22 +25,23 @@ export class SharedHistory implements FleetHistory {
   ): Promise<History> {
     const { store, sources, freshForMs } = this.#parts
     const { records, waits, timing } = store
-    const read = Promise.withResolvers<History>()
-    const join = (shared: History = { format: 1, published: {} }): History | undefined => {
-      const joined = change(joinHistories(shared, own))
-      read.resolve(joined)
-      return isDeepStrictEqual(joined, shared) ? undefined : joined
-    }
     // Clients wait for the read alone. If another replica writes first, the dates differ by that moment until the next exchange.
     const update = (): Promise<History> => {
+      const read = Promise.withResolvers<History>()
+      const join = (shared: History = { format: 1, published: {} }): History | undefined => {
+        const joined = change(joinHistories(shared, own))
+        read.resolve(joined)
+        return isDeepStrictEqual(joined, shared) ? undefined : joined
+      }
       const updating = records.update(key, History, join, { repair: own.appeared !== undefined })
       waits.later(`share ${key.join('/')}`, updating)
       updating.catch(read.reject)
       return read.promise
     }
-    const history = isNeeded
-      ? await waits.within(FIRST_READ_MS, update)
-      : ((await waits.briefly(update))?.value ?? change(own))
+    const history = await waits.firmly(update).catch((error: unknown) => {
+      if (isNeeded || !isBucketFailure(error)) throw error
+      return change(own)
+    })
     const [, , host = ''] = key
     const ttl = Math.ceil(Math.max(timing.syncEvery, sources.isSealed(host) ? 0 : freshForMs))
     this.#recent.set(key.join('/'), true, { ttl })

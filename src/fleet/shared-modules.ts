@@ -1,13 +1,14 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { formatModuleName, type ModuleId } from '../cache/item-name.ts'
+import { chooseFailure } from '../mirror/fleet-failure.ts'
 import type { FleetModules, OriginFetch } from '../mirror/modules/module-fleet.ts'
 import type { ModuleRecord } from '../mirror/modules/module-record.ts'
 import { SingleFlight } from '../mirror/single-flight.ts'
 import type { Sha256 } from '../protocol/package-hash.ts'
-import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { FleetParts } from './fleet-parts.ts'
 import type { ModuleSync } from './module-sync.ts'
+import { assertRequestedSincePurge } from './purged-at.ts'
 
 /** How long the bucket may take for a record after the origin has failed. Clients wait 10 seconds in all. */
 const LAST_CHANCE_MS = 5_000
@@ -28,8 +29,9 @@ export class SharedModules implements FleetModules {
     })
   }
 
-  async fetch(id: ModuleId, { locate, abandoned, onLocated, onDelayed }: OriginFetch): Promise<ModuleRecord> {
-    const { store, sources, shutdown } = this.#parts
+  async fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord> {
+    const { locate, abandoned, onLocated, onDelayed, requestedAt } = origin
+    const { store, shutdown } = this.#parts
     const signal = AbortSignal.any([shutdown, abandoned])
     const read = () => this.#sync.read(id)
     const take = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
@@ -46,18 +48,19 @@ export class SharedModules implements FleetModules {
       const fetchFiles = await locate()
       if (looked === undefined) onDelayed?.()
       // Not awaited here, so that `catch` handles only the failure to locate it.
-      return this.#fetchOnce(id, fetchFiles, signal)
+      return this.#fetchOnce(id, fetchFiles, { signal, requestedAt })
     } catch (error) {
       if (looked !== undefined) throw error
       const shared = await store.waits.within(LAST_CHANCE_MS, read).catch((failure: unknown) => {
-        throw isBucketFailure(failure) && !sources.isSealed(id.address.hostname) ? error : failure
+        throw chooseFailure(error, failure)
       })
       return (await take(shared?.record)) ?? Promise.reject(error)
     }
   }
 
   keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord> {
-    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, record, before))
+    const requestedAt = performance.now()
+    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, record, { before, requestedAt }))
   }
 
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
@@ -67,6 +70,10 @@ export class SharedModules implements FleetModules {
   async obtain(id: ModuleId, digest: Sha256): Promise<void> {
     const pull = () => this.#parts.store.waits.patiently(() => this.#sync.pull(id, digest))
     await this.#flights.run(`${formatModuleName(id)} ${digest}`, pull).done
+  }
+
+  publish(id: ModuleId): Promise<void> {
+    return this.#parts.store.waits.patiently(() => this.#sync.exchange(id))
   }
 
   used(id: ModuleId): void {
@@ -82,9 +89,9 @@ export class SharedModules implements FleetModules {
   async #fetchOnce(
     id: ModuleId,
     fetchFiles: Awaited<ReturnType<OriginFetch['locate']>>,
-    signal: AbortSignal,
+    { signal, requestedAt }: Pick<OriginFetch, 'requestedAt'> & { signal: AbortSignal },
   ): Promise<ModuleRecord> {
-    const { waits, leases } = this.#parts.store
+    const { bucket, waits, leases } = this.#parts.store
     let taken: ModuleRecord | undefined
     const isDone = async (): Promise<boolean> => {
       taken = await this.#sync.pull(id)
@@ -94,6 +101,9 @@ export class SharedModules implements FleetModules {
       () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
       signal,
     )
-    return taken ?? (await fetchFiles(await this.find(id)))
+    if (taken !== undefined) return taken
+    const { record, purgedAt } = (await waits.patiently(() => this.#sync.read(id))) ?? {}
+    assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
+    return await fetchFiles(record ?? undefined)
   }
 }

@@ -1,12 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import type { ReleaseId } from '../cache/item-name.ts'
+import type { PackageId, ReleaseId } from '../cache/item-name.ts'
 import type { CachedVersion } from '../mirror/providers/provider-records.ts'
 import { type ChangedFile, lastGeneration, MAX_OUTDATED } from '../mirror/providers/release-growth.ts'
 import { allChecksums, evidenceOf, Release, type ReleasePackage } from '../mirror/providers/release-record.ts'
 import type { Adoption } from '../mirror/providers/release-recorder.ts'
+import { formatPlatform } from '../protocol/platform.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import type { RecordKey } from '../store/record-store.ts'
+import { PurgedAt } from './purged-at.ts'
 
 /** A frozen release in the bucket. It only grows, unless an operator replaces it. */
 export const SharedRelease = z.object({
@@ -26,6 +28,7 @@ export const SharedRelease = z.object({
   ),
   /** True once an operator has decided about this version: replicas then give up other copies of it. */
   overrules: z.boolean(),
+  purgedAt: PurgedAt,
 })
 export type SharedRelease = z.infer<typeof SharedRelease>
 
@@ -45,6 +48,11 @@ export function sharedReleaseKey({ address, version }: ReleaseId): RecordKey {
 /** The platforms whose archive is in the bucket, as `OS_ARCH`. */
 export function storedPlatforms({ archives }: SharedRelease): string[] {
   return Object.keys(archives).filter((name) => archives[name]?.state === 'stored')
+}
+
+/** True if an operator has purged a package, and no replica has fetched it since. */
+export function isPurged(shared: SharedRelease | undefined, { platform }: PackageId): boolean {
+  return shared?.release === null || shared?.archives[formatPlatform(platform)]?.state === 'purged'
 }
 
 /** A file for which this replica knows another digest than the fleet. */

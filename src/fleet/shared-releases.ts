@@ -2,6 +2,7 @@ import { LRUCache } from 'lru-cache'
 import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
 import { isMirrorError } from '../errors.ts'
 import { type Answer, type Call, currentUntil } from '../mirror/call.ts'
+import { chooseFailure } from '../mirror/fleet-failure.ts'
 import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
 import { SingleFlight } from '../mirror/single-flight.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
@@ -14,6 +15,8 @@ export class SharedReleases implements FleetReleases {
   readonly #pulls = new SingleFlight<boolean>()
   readonly #recent: LRUCache<string, true>
   readonly #doubted = new LRUCache<string, true>({ max: 1_000 })
+  /** Releases whose last read failed. */
+  readonly #unread = new LRUCache<string, true>({ max: 5_000 })
   /** How many exchanges run or wait, by release. */
   readonly #exchanges = new Map<string, number>()
 
@@ -29,7 +32,9 @@ export class SharedReleases implements FleetReleases {
     const { release, frozen } = await catalogue.find(id)
     const isFrozen = release !== undefined && frozen !== undefined
     const isDoubted = this.#doubted.delete(name)
-    if (isFrozen && release.complete && !sources.isSealed(id.address.hostname) && !isDoubted) return await answer()
+    // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has named.
+    const needsBucket = isDoubted || sources.isSealed(id.address.hostname)
+    if (isFrozen && release.complete && !needsBucket) return await answer()
     const until = performance.now() + store.timing.syncEvery
     const isRecent = release !== undefined && !isDoubted && this.#recent.has(name)
     const wasRead = isRecent || (await this.#pullBriefly(id, { isFrozen }))
@@ -41,16 +46,18 @@ export class SharedReleases implements FleetReleases {
       // The bucket is the last chance now, so it gets the rest of the time.
       const isShared = await store.waits
         .within(call.deadline.remainingMs(), () => this.#pull(id))
-        .catch((failure: unknown) => {
-          throw isBucketFailure(failure) && !sources.isSealed(id.address.hostname) ? error : failure
-        })
+        .catch((failure: unknown) => Promise.reject(chooseFailure(error, failure)))
       if (!isShared) throw error
       return currentUntil(until, await answer())
     }
-    if (wasRead || isFrozen) return currentUntil(until, first)
-    // The origin may have other bytes by now than the fleet serves.
-    const late = await store.waits.firmly(call.deadline.remainingMs(), () => this.#pull(id)).catch(unlessStorage)
-    return currentUntil(until, late?.value ? await answer() : first)
+    if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
+    // Also, the origin may have other bytes by now than the fleet serves.
+    const late = await store.waits
+      .firmly(() => this.#pull(id), call.deadline.remainingMs())
+      .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
+    if (!isBucketFailure(late)) return currentUntil(until, late ? await answer() : first)
+    this.#unread.set(name, true)
+    return { value: first.value, outcome: 'stale', reason: late }
   }
 
   doubt(id: ReleaseId): void {
@@ -62,23 +69,20 @@ export class SharedReleases implements FleetReleases {
   }
 
   hasArchive(id: ReleaseId, platform: string): boolean {
-    return this.#sync.storedPlatforms(id).includes(platform)
+    return this.#unread.has(formatReleaseName(id)) || this.#sync.storedPlatforms(id).includes(platform)
   }
 
-  /** False if the bucket was not read. A full disk stops no document, and an invalid record only one that is not frozen here. */
-  async #pullBriefly(id: ReleaseId, { isFrozen }: { isFrozen: boolean }): Promise<boolean> {
-    try {
-      return (await this.#parts.store.waits.briefly(() => this.#pull(id))) !== undefined
-    } catch (error) {
-      if (!isMirrorError(error) || (error.is('BUCKET_RECORD_INVALID') && !isFrozen)) throw error
-      return false
-    }
+  /** False if the bucket was not read. */
+  async #pullBriefly(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
+    const pulling = this.#parts.store.waits.briefly(() => this.#pull(id))
+    return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
   }
 
   async #pull(id: ReleaseId): Promise<boolean> {
     const name = formatReleaseName(id)
     const isShared = await this.#pulls.run(name, () => this.#sync.pull(id)).done
     this.#recent.set(name, true)
+    this.#unread.delete(name)
     return isShared
   }
 
@@ -94,6 +98,7 @@ export class SharedReleases implements FleetReleases {
   }
 }
 
-function unlessStorage(error: unknown): undefined {
-  if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
+/** A full disk stops no document, and an invalid record only one that is not frozen here. */
+function skipUnusable(error: unknown, { isFrozen }: { isFrozen: boolean }): undefined {
+  if (!isMirrorError(error) || (error.is('BUCKET_RECORD_INVALID') && !isFrozen)) throw error
 }

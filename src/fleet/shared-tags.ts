@@ -48,6 +48,7 @@ export interface FleetSourceParts extends RepositorySourceParts {
   readonly store: SharedStore
   /** The records of this replica. */
   readonly records: RecordStore
+  readonly shutdown: AbortSignal
   readonly log: Log
 }
 
@@ -115,12 +116,12 @@ export class SharedTags {
   }
 }
 
-/** Orders all replicas to delete their copies, and deletes the bundle. @throws MirrorError `BUCKET_*` */
+/** Orders all replicas to delete their copies. The caller deletes the `bundles`, which are digests. @throws MirrorError `BUCKET_*` */
 export async function purgeSharedRepository(
-  { records, blobs, changes }: SharedStore,
+  { records, changes }: SharedStore,
   address: RepositoryAddress,
   forget: boolean,
-): Promise<SharedRepository> {
+): Promise<{ record: SharedRepository; bundles: ReadonlySet<string> }> {
   const purged = randomUUID()
   const bundles = new Set<string>()
   const change = ({ bundle, ...rest } = UNKNOWN): SharedRepository => {
@@ -128,9 +129,8 @@ export async function purgeSharedRepository(
     return forget ? { ...UNKNOWN, purged, forgotten: purged } : { ...rest, purged }
   }
   const record = await records.update(recordKey(address), SharedRepository, change, { repair: forget })
-  for (const digest of bundles) await blobs.delete(digest)
   await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
-  return record ?? UNKNOWN
+  return { record: record ?? UNKNOWN, bundles }
 }
 
 /** True if the record has a commit for each of the tags. */

@@ -1,8 +1,6 @@
 import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { stat } from 'node:fs/promises'
-import { PassThrough } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import type { PrivateKey } from 'openpgp'
 import { z } from 'zod'
 import { MirrorError } from '../errors.ts'
@@ -13,6 +11,7 @@ import { formatPlatform, parsePlatform } from '../protocol/platform.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
 import type { Version } from '../protocol/version.ts'
 import type { UploadSource } from '../store/bucket/bucket.ts'
+import { readObject } from '../store/bucket/read-object.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { loadOpenPgp } from '../verify/openpgp-config.ts'
 import {
@@ -144,15 +143,8 @@ export class BucketStore implements ReleaseStore {
   /** Anyone who can write to the bucket can replace a file, so its digest is checked at the end. */
   async *#download(digest: string): AsyncGenerator<Buffer> {
     const { bucket } = this.#store
-    const pieces = new PassThrough()
     const hash = createHash('sha256')
-    bucket
-      .download(fileName(digest), ({ bytes }) => pipeline(bytes, pieces))
-      .then(
-        () => pieces.end(),
-        (error: Error) => pieces.destroy(error),
-      )
-    for await (const piece of pieces) {
+    for await (const piece of readObject(bucket, fileName(digest))) {
       hash.update(piece)
       yield piece
     }

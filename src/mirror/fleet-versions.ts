@@ -1,3 +1,4 @@
+import type { MirrorError } from '../errors.ts'
 import type { Version } from '../protocol/version.ts'
 import type { Call } from './call.ts'
 
@@ -8,8 +9,9 @@ export interface FleetVersions<Address, Entry> {
   /** Those that the origin's list does not have: withdrawn ones, and newer ones. Does without a bucket that fails. */
   unlisted(address: Address, listed: readonly { version: Version }[], call: Call): Promise<Entry[]>
   /**
-   * All of them, while no origin gives a list. `isNeeded`: this replica has none of its own, so the bucket gets all the time.
-   * @throws MirrorError `BUCKET_*` if it is needed and the mirror is sealed
+   * All of them, while no origin gives a list. With a `failure` of the bucket, they are those of its last complete listing.
+   * `hasOwn`: this replica has cached a version itself.
+   * @throws MirrorError `BUCKET_*` if the mirror is sealed and there is no such listing
    */
-  all(address: Address, options: { call: Call; isNeeded: boolean }): Promise<Entry[]>
+  all(address: Address, options: { call: Call; hasOwn: boolean }): Promise<{ entries: Entry[]; failure?: MirrorError }>
 }

@@ -31,12 +31,14 @@ import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.t
 import type { Releases } from '../mirror/providers/releases.ts'
 import type { Purge } from '../operations/maintenance/purge.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
-import { forAddress, type ItemVersion } from '../protocol/item-address.ts'
+import { forAddress, type ItemAddress, type ItemVersion } from '../protocol/item-address.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { SharedParts } from './shared-parts.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
+const DAY_MS = 24 * 3_600_000
+const LIST_VERSIONS = 'list the versions in the bucket'
 
 /** The parts of this replica that the fleet keeps up to date. */
 export interface ReplicaParts {
@@ -56,7 +58,13 @@ export function createFleet(
   { catalogue, moduleCatalogue, releases }: ReplicaParts,
 ) {
   const { config, pins, clientWork, metrics, log } = shared
-  const parts = fleetParts(store, shared)
+  const releaseBlob = (digest: string): void =>
+    store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
+  const remember = (item: ItemAddress): Promise<void> =>
+    item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
+  const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, remember(item))
+  const parts: FleetParts = { ...fleetParts(store, shared), releaseBlob, rememberVersions }
+  const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
   const sharedPins = new SharedPins(store, pins)
   const resumeUpload = (id: PackageId): void => archives.resume(id)
   const providerParts = { ...parts, resumeUpload, catalogue, releases, trust: new SharedTrust(store, catalogue) }
@@ -78,9 +86,9 @@ export function createFleet(
     replica,
     releases: new SharedReleases(providerParts, releaseSync),
     archives,
-    providerVersions: providerVersions(parts),
+    providerVersions: versions.provider,
     modules: new SharedModules(parts, moduleSync),
-    moduleVersions: moduleVersions(parts),
+    moduleVersions: versions.module,
     history: new SharedHistory(parts),
     linkKeys: store.keys.derive('links'),
     sessionKey: store.keys.derive('console sessions')[0],
@@ -95,6 +103,7 @@ export function createFleet(
     sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
+    exchange: (id: ItemVersion) => store.waits.patiently(() => forAddress(kinds, id).exchange(id.version)),
     isPurged: (id: ItemVersion) => forAddress(kinds, id).isPurged(id),
     async maintain(signal: AbortSignal) {
       await signAgain(store, signal)
@@ -110,6 +119,12 @@ export function createFleet(
       store.repeat('compare pins with the bucket', store.scanEveryMs, () => sharedPins.changedAll())
       store.repeat('report usage to the bucket', store.scanEveryMs / 2, () => usage.flush())
       store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
+      if (config.mode === 'sealed') {
+        store.repeat(LIST_VERSIONS, DAY_MS, async () => {
+          for await (const address of catalogue.records.providers()) await remember({ kind: 'provider', address })
+          for await (const address of moduleCatalogue.modules()) await remember({ kind: 'module', address })
+        })
+      }
       if (limits !== undefined)
         store.repeat('apply the limits of the bucket', store.scanEveryMs, () => cleanup.runIfDue())
     },
@@ -121,8 +136,8 @@ export function createFleet(
 
 function fleetParts(
   store: SharedStore,
-  { config, sources, blobs, inventory, space, pins, removal, metrics, shutdown, log }: SharedParts,
-): FleetParts {
+  { config, sources, blobs, inventory, space, pins, removal, lists, metrics, shutdown, log }: SharedParts,
+): Omit<FleetParts, 'releaseBlob' | 'rememberVersions'> {
   return {
     store,
     sources,
@@ -132,6 +147,7 @@ function fleetParts(
     leases: space.leases,
     pins,
     removal,
+    metadata: lists.cache,
     observer: metrics.verification,
     shutdown,
     log,

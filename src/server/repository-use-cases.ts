@@ -48,7 +48,8 @@ export async function createRepositories(parts: RepositoryUseCaseParts): Promise
   })
   void space.load()
   const stored = { copies, space, tags: new FrozenTags(records, log), renames: new Renames(records, log), sources, log }
-  const fleet = store && new (await import('../fleet/fleet-source.ts')).FleetSource({ ...stored, store, records })
+  const fleet =
+    store && new (await import('../fleet/fleet-source.ts')).FleetSource({ ...stored, store, records, shutdown })
   const isAllowed = (address: RepositoryAddress): boolean => isIncluded(parts, address)
   const source = fleet ?? createOriginSource(stored)
   const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true

@@ -48,6 +48,7 @@ export function createImport({
   const incoming = new Import({
     kinds,
     assertImportable,
+    fleet: useCases.fleet,
     repositories,
     noteReleaseDate: (...date) => access.noteReleaseDate(...date),
     unpack: unpackFolder,

@@ -25,6 +25,8 @@ import type { SharedParts, UseCaseParts } from './shared-parts.ts'
 
 /** How long a request waits for an origin before it gets the cached answer. */
 const GRACE_MS = 1_500
+/** The same for what is published to a fleet: a slow bucket must not hide a version that another replica has accepted. */
+const BUCKET_GRACE_MS = 5_000
 /** After a failed refresh, what is cached is served without asking the origin for this long. */
 const MAX_BACK_OFF_MS = 10_000
 /** The shortest limit of one refresh, for an `upstream.idleTimeout` that leaves no time for retries. */
@@ -125,7 +127,7 @@ function listsParts({ config, folder, origins, shutdown, now, log }: UseCasePart
       return {
         freshForMs: Math.min(maxMs, config.freshness.versions),
         notFoundForMs: Math.min(maxMs, config.freshness.notFound),
-        graceMs: GRACE_MS,
+        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : GRACE_MS,
         backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),
         refreshForMs: Math.max(MIN_REFRESH_MS, config.upstream.idleTimeout),
       }

@@ -201,7 +201,7 @@ describe('the bucket shrinks', () => {
       }
       await verify(cleaner)
       expect(await imported).toMatchObject({ code: 0 })
-      expect(await fleet.objects('blobs/')).toEqual(blobs)
+      expect(await fleet.objects('blobs/')).toEqual([...blobs, `${blobs[0]}.1`])
     },
   )
 

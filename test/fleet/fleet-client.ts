@@ -5,10 +5,21 @@ import type { Answer, TestMirror } from '../e2e/mirror-fixture.ts'
 import { HOST } from '../e2e/mirror-workspace.ts'
 import type { TestOrigin } from '../origin/origin.ts'
 import type { Publication } from '../origin/release.ts'
-import { LINUX, NET, type TestFleet, WIDGET } from './fleet-fixture.ts'
+import { LINUX, NET, type Replica, type TestFleet, WIDGET } from './fleet-fixture.ts'
 
 /** For a request that is never answered. */
 export const NEVER = new Promise<never>(() => undefined)
+
+/** Holds a replica's matching requests to the bucket until `release`. `arrived` resolves at the first one. */
+export function hold({ link }: Pick<Replica, 'link'>, pattern: RegExp) {
+  const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]
+  link.fault = (request) => {
+    if (!pattern.test(request)) return undefined
+    arrived.resolve()
+    return released.promise
+  }
+  return { arrived: arrived.promise, release: () => released.resolve(undefined) }
+}
 
 /** Publishes a version of the widget for Linux; returns the digest of its archive. */
 export async function publishWidget(

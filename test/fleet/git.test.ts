@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
 import { askAdmin } from '../e2e/admin-client.ts'
 import { GitStage, itemOf, moveRelease, operate } from '../e2e/git-stage.ts'
@@ -99,8 +100,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
 
   test('a new replica serves from the bundle while the origin is down, and a lost bundle is replaced', async () => {
     const [old, fresh] = await Promise.all([start(), start()])
-    await clone(old)
-    await expect.poll(() => fleet.read(RECORD)).toContain('digest')
+    await run(old, 'warm', ITEM)
     const [blob = ''] = await fleet.objects('blobs/')
     await fleet.overwrite(blob, 'wrong bytes')
     {
@@ -111,6 +111,25 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await run(old, 'verify')
     using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
     expect(await clone(fresh)).toBe('# one')
+  })
+
+  test('a slow bucket does not hide a new tag from a sealed replica', async () => {
+    const [online, sealed] = await Promise.all([start(), start(SEALED)])
+    await run(online, 'warm', ITEM)
+    await clone(sealed)
+    await repository.commit({ 'main.tf': '# two' }, { tag: 'v2.0.0' })
+    await run(online, 'warm', ITEM)
+    sealed.link.fault = (request) => (request === `GET ${RECORD}` ? sleep(1_600, undefined) : undefined)
+    expect(await clone(sealed, 'v2.0.0')).toBe('# two')
+  })
+
+  test('a purge keeps the bundle that a fork shares', async () => {
+    const replica = await start()
+    stage.origin.serveGit('acme/fork', repository)
+    await run(replica, 'warm', ITEM, itemOf('fork'))
+    expect(await fleet.objects('blobs/')).toHaveLength(1)
+    await run(replica, 'purge', itemOf('fork'), '--yes')
+    expect(await clone(await start(SEALED))).toBe('# one')
   })
 
   test('a moved tag stays at all replicas until an operator accepts it at one', async () => {

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { glob, readdir, rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { packTar } from '../../src/store/tar-file.ts'
 import { runCommand } from '../cli/run-command.ts'
@@ -325,6 +326,24 @@ describe('a fleet', () => {
 
     const rotated = await fleet.start({ config, shared: { key: ['the-next-key-of-the-fleet-0123456789abcdef', KEY] } })
     await expect.poll(() => keysAt(rotated, '3.0.0')).toEqual(keys)
+  })
+
+  test('lists a new version while the bucket is slow, and does not call anything unpublished while it is down', async () => {
+    await using fleet = await openFleet()
+    let aheadMs = 0
+    const [first, second] = [
+      await fleet.start({ config }),
+      await fleet.start({ config, now: () => Date.now() + aheadMs }),
+    ]
+    await publish(first, await release('1.0.0'), TOOL)
+    expect(await providerVersions(second)).toEqual(['1.0.0'])
+    await publish(first, await release('2.0.0'), TOOL)
+    aheadMs = 10_000
+    second.link.fault = (request) =>
+      request.startsWith('LIST published/providers') ? sleep(1_600, undefined) : undefined
+    expect(await providerVersions(second)).toEqual(['1.0.0', '2.0.0'])
+    second.link.fault = () => 503
+    expect((await second.ask(`/v1/modules/${NETWORK}/versions`)).status).toBe(503)
   })
 
   test('does not serve a published file that was altered in the bucket', async () => {

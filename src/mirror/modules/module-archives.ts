@@ -12,7 +12,7 @@ import { SingleFlight } from '../single-flight.ts'
 import { notCached } from '../upstreams.ts'
 import type { ModuleCatalogue } from './module-catalogue.ts'
 import type { FetchRequest } from './module-fetch.ts'
-import type { FleetModules } from './module-fleet.ts'
+import type { FleetModules, OriginFetch } from './module-fleet.ts'
 import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
 import { SourceChecks, type SourceChecksParts } from './source-checks.ts'
 
@@ -39,6 +39,8 @@ export interface ModulePointer {
 /** What is known of a module while it is being fetched. */
 interface FetchProgress {
   subfolder?: string
+  /** As `OriginFetch.requestedAt`. */
+  requestedAt: number
   /** Resolves if the fetch has to wait for the bucket of a fleet. */
   readonly delayed: PromiseWithResolvers<void>
 }
@@ -77,7 +79,7 @@ export class ModuleArchives {
   constructor(parts: ModuleArchivesParts) {
     this.#parts = parts
     this.#fetches = new SingleFlight({
-      createProgress: () => ({ delayed: Promise.withResolvers() }),
+      createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
       clientWork: parts.clientWork,
     })
     this.#checks = new SourceChecks(parts)
@@ -93,6 +95,13 @@ export class ModuleArchives {
     const found = await this.#getOrJoin(id, call)
     if ('value' in found) return found
     throw pending(id)
+  }
+
+  /** As `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
+  async getShared(id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+    const { fleet } = this.#parts
+    if (fleet !== undefined) await untilAborted(fleet.publish(id), call.leaving)
+    return await this.get(id, call)
   }
 
   /**
@@ -205,14 +214,19 @@ export class ModuleArchives {
       name,
       (known, abandoned) => {
         const onLocated = (subfolder: string): void => void Object.assign(known, { subfolder })
-        return this.#fetch(id, { hops: call.hops, abandoned, onLocated, onDelayed: known.delayed.resolve })
+        const requestedAt = (): number => known.requestedAt
+        return this.#fetch(id, { hops: call.hops, abandoned, onLocated, onDelayed: known.delayed.resolve, requestedAt })
       },
       call.leaving,
     )
+    progress().requestedAt = performance.now()
     const outcome = joined ? 'coalesced' : 'miss'
     const isSettled = settledWithin(untilAborted(done, call.leaving), call.deadline.remainingMs())
     if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
-      done.catch((error: unknown) => this.#untold.set(name, { at: this.#parts.now(), error }))
+      done.catch((error: unknown) => {
+        // A purge stops only the requests that came before it.
+        if (!isMirrorError(error) || !error.is('ITEM_PURGED')) this.#untold.set(name, { at: this.#parts.now(), error })
+      })
       return { progress: progress(), outcome }
     }
     return { value: (await untilAborted(done, call.leaving)).state, outcome }
@@ -230,7 +244,7 @@ export class ModuleArchives {
     throw unknownArchive(id)
   }
 
-  async #fetch(id: ModuleId, request: FetchRequest): Promise<ModuleRecord> {
+  async #fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
     const { fetches, now, log } = this.#parts
     const name = formatModuleName(id)
     try {

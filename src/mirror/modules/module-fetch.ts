@@ -68,7 +68,7 @@ export class ModuleFetches {
    * Fetches a version that is not cached. If it was cached before, in any spelling, it must come out the same.
    * @throws MirrorError as `ModuleArchives.get`, except `MODULE_PENDING`
    */
-  async fetch(id: ModuleId, request: FetchRequest): Promise<ModuleRecord> {
+  async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
     const { fleet } = this.#parts
     const locate = () => this.#prepare(id, request)
     if (fleet !== undefined) return await fleet.fetch(id, { ...request, locate })

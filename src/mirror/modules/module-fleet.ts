@@ -5,6 +5,8 @@ import type { ModuleRecord } from './module-record.ts'
 /** The steps of fetching a module from its origin, and who waits for it. */
 export interface OriginFetch {
   readonly abandoned: AbortSignal
+  /** When the last caller asked for the module, as `performance.now()`. */
+  readonly requestedAt: () => number
   /** Called with the folder in the archive as soon as it is known. */
   readonly onLocated?: (subfolder: string) => void
   /** Called after `onLocated` if the rest has to wait for the bucket. */
@@ -26,6 +28,8 @@ export interface FleetModules {
   find(id: ModuleId): Promise<ModuleRecord | undefined>
   /** Caches an archive to which another replica may have sent a client, if the bucket has it. */
   obtain(id: ModuleId, digest: Sha256): Promise<void>
+  /** Makes sure that the bucket has a cached version, or removes it here if the fleet has purged it. */
+  publish(id: ModuleId): Promise<void>
   /** A cached version was used. Compares it with the bucket from time to time, in the background. */
   used(id: ModuleId): void
 }

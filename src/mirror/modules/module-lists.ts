@@ -7,6 +7,7 @@ import type { DescribedModule } from '../../protocol/module-registry.ts'
 import type { ListedModuleVersion, ModuleVersions } from '../../protocol/module-versions.ts'
 import { comparePrecedence, sortByVersion, type Version } from '../../protocol/version.ts'
 import type { Answer, Call } from '../call.ts'
+import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
 import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
@@ -61,13 +62,14 @@ export class ModuleLists {
   async describe(address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
     const cached = await this.#catalogue.cachedVersions(address)
     const withoutOrigin = async () => {
-      const shared = (await this.#fleet?.all(address, { call, isNeeded: cached.length === 0 })) ?? []
-      return await this.#restoreOrder(address, cached, shared)
+      const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      return { versions: await this.#restoreOrder(address, cached, entries), failure }
     }
     if (this.#upstreamFor(address.hostname) === undefined) {
-      const versions = await withoutOrigin()
-      if (versions.length === 0) throw notCached(formatModuleAddress(address))
-      return { value: { versions, source: undefined }, outcome: 'hit' }
+      const { versions, failure } = await withoutOrigin()
+      if (versions.length === 0) throw failure ?? notCached(formatModuleAddress(address))
+      const value = { versions, source: undefined }
+      return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
     try {
       const answer = await this.#lists.get(address, call)
@@ -77,8 +79,8 @@ export class ModuleLists {
       return { ...answer, value: { versions: all, source } }
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      const versions = await withoutOrigin()
-      if (versions.length === 0) throw error
+      const { versions, failure } = await withoutOrigin()
+      if (versions.length === 0) throw chooseFailure(error, failure)
       return { value: { versions, source: undefined }, outcome: 'stale', reason: error }
     }
   }

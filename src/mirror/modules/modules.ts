@@ -47,9 +47,9 @@ export class Modules {
     })
   }
 
-  /** The archive of a module version, which is cached when this returns. @throws MirrorError as `ModuleArchives.get` */
+  /** The archive of a module version, which is cached, also in a fleet's bucket, when this returns. @throws MirrorError as `ModuleArchives.get` */
   async get(view: View, id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.get(id, call))
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.getShared(id, call))
     this.#parts.usage.touch(formatModuleName(id), 0)
     return answer
   }

@@ -121,7 +121,7 @@ export async function storeArchive(
   turn.use(await fleet?.obtain(digest, { progress: () => progress.arrived.bytes, signal }))
   const onOpen: ArchiveDownload['onOpen'] = (...arriving) => turn.use(fleet?.uploadEarly(digest, ...arriving))
   const size = await downloadArchive({ name, published, onOpen, ...source }, parts)
-  await fleet?.freeze(id, digest)
+  await fleet?.freeze(id, digest, () => progress.requestedAt)
   const record = await releases.whileCurrent(id, digest, ({ generation }) =>
     writeRecord(id, { published, size, generation }, parts),
   )

@@ -104,15 +104,15 @@ export class Archives {
     id: PackageId,
     { call, onProgress, onSize, publish = false }: ArchiveRequest,
   ): Promise<Answer<ArchiveRecord>> {
-    const finish = (answer: Answer<ArchiveRecord>) => (publish ? this.#shared(id, answer, call) : answer)
-    const cached = await this.find(id)
-    if (cached !== undefined) return await finish({ value: cached, outcome: 'hit' })
+    const cached = await (publish ? this.findShared(id, call) : this.find(id))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const flight = this.#fetch(id, call)
     if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
     const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
     try {
       const value = await untilAborted(flight.done, call.leaving)
-      return await finish({ value, outcome: outcomeOf(flight) })
+      if (publish) await this.#publish(id, call)
+      return { value, outcome: outcomeOf(flight) }
     } finally {
       clearInterval(timer)
     }
@@ -125,8 +125,8 @@ export class Archives {
    *   `STORAGE_*`; what `open` throws
    */
   async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<Answer<ArchiveRecord>> {
-    const cached = await this.find(id)
-    if (cached !== undefined) return await this.#shared(id, { value: cached, outcome: 'hit' })
+    const cached = await this.findShared(id)
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.catalogue.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
     const source = { open, progress: new ArchiveProgress() }
@@ -136,7 +136,8 @@ export class Archives {
       throw new MirrorError('CHECKSUM_MISSING', `no recorded release has a checksum for ${name}`, { filename: name })
     }
     this.#failures.delete(name)
-    return await this.#shared(id, { value: record, outcome: 'miss' })
+    await this.#publish(id)
+    return { value: record, outcome: 'miss' }
   }
 
   /** The record of an archive if it is cached. @throws MirrorError `STORAGE_FAILED` */
@@ -144,6 +145,12 @@ export class Archives {
     const record = await this.#findRecord(id)
     const stat = record && (await this.#parts.blobs.stat(record.digest))
     return stat !== undefined && stat.size === record?.size ? record : undefined
+  }
+
+  /** As `find`, after making sure that a fleet's bucket has the archive too. That removes a copy which the fleet has purged. */
+  async findShared(id: PackageId, call?: Call): Promise<ArchiveRecord | undefined> {
+    await this.#publish(id, call)
+    return await this.find(id)
   }
 
   /**
@@ -175,10 +182,9 @@ export class Archives {
   }
 
   /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
-  async #shared(id: PackageId, answer: Answer<ArchiveRecord>, call?: Call): Promise<Answer<ArchiveRecord>> {
+  async #publish(id: PackageId, call?: Call): Promise<void> {
     const { fleet } = this.#parts
     if (fleet !== undefined) await untilAborted(fleet.publish(id), call?.leaving)
-    return answer
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
@@ -215,7 +221,9 @@ export class Archives {
         throw error
       }
     }
-    return this.#flights.run(name, work, leaving)
+    const flight = this.#flights.run(name, work, leaving)
+    flight.progress().requestedAt = performance.now()
+    return flight
   }
 
   /** No request fails because its archive was evicted at the wrong moment. */

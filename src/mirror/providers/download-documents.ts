@@ -94,8 +94,9 @@ export class DownloadDocuments {
     if (typeof stored !== 'object' && fleet !== undefined) {
       // Another replica may have made the document.
       fleet.doubt(id)
-      await releases.get(id, call)
+      const { reason } = await releases.get(id, call)
       stored = await releases.readEvidence(id, digest)
+      if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
     }
     if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
     if (stored === 'unknown') throw unknownChecksums(id, digest)

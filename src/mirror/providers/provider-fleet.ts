@@ -10,13 +10,13 @@ import type { Answer, Call } from '../call.ts'
 
 /** The releases that any replica has frozen. */
 export interface FleetReleases {
-  /** Runs `answer` after taking the fleet's release, if there is one. Does without a bucket that fails, where it can. */
+  /** Runs `answer` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
   consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>>
   /** Makes the next `consult` read the bucket, however fresh the release is. */
   doubt(id: ReleaseId): void
   /** The origin was just asked. Compares a frozen release with the bucket, in the background. */
   checked(id: ReleaseId): void
-  /** True if the bucket had the archive of a platform (`OS_ARCH`) when the release was last read. */
+  /** True if the bucket had the archive of a platform (`OS_ARCH`) when the release was last read, or may have it and cannot be read. */
   hasArchive(id: ReleaseId, platform: string): boolean
 }
 
@@ -31,8 +31,11 @@ export interface FleetArchives {
   obtain(digest: Sha256, fetch: { progress: () => number; signal: AbortSignal }): Promise<Disposable | undefined>
   /** Uploads an archive while it arrives, invisibly until `publish`. The caller treats the result like the lease. */
   uploadEarly(digest: Sha256, incoming: IncomingBlob, size: number | undefined): Disposable | undefined
-  /** With verified bytes at hand: freezes this replica's release for the fleet, or takes that of a replica that was first. */
-  freeze(id: PackageId, digest: Sha256): Promise<void>
+  /**
+   * With verified bytes at hand: freezes this replica's release for the fleet, or takes that of a replica that was first.
+   * @throws MirrorError `ITEM_PURGED` too, if that happened after `requestedAt`, a time of `performance.now()`
+   */
+  freeze(id: PackageId, digest: Sha256, requestedAt: () => number): Promise<void>
   /** Makes sure that the bucket has a cached archive and its release. */
   publish(id: PackageId): Promise<void>
   /** The same in the background; then disposes of the lease. */

@@ -8,6 +8,7 @@ import type { VersionEntry } from '../../protocol/provider-registry.ts'
 import type { ListedVersion, ProviderVersions } from '../../protocol/provider-versions.ts'
 import { sortVersions, type Version } from '../../protocol/version.ts'
 import { type Answer, type Call, currentUntil } from '../call.ts'
+import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
@@ -109,10 +110,14 @@ export class ProviderLists {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
-    const withoutOrigin = async () => join(await this.#fleet?.all(address, { call, isNeeded: cached.length === 0 }))
+    const withoutOrigin = async () => {
+      const { entries, failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      return { value: join(entries), failure }
+    }
     if (this.#upstreamFor(address.hostname) === undefined) {
-      const value = await withoutOrigin()
-      if (value.versions.length === 0) throw notCached(formatProviderAddress(address))
+      const { value, failure } = await withoutOrigin()
+      if (value.versions.length === 0) throw failure ?? notCached(formatProviderAddress(address))
+      if (failure !== undefined) return { value, outcome: 'stale', reason: failure }
       return { value, outcome: 'hit', ...(this.#fleet === undefined && { isCurrent: always }) }
     }
     try {
@@ -124,8 +129,8 @@ export class ProviderLists {
       return this.#fleet === undefined ? joined : currentUntil(performance.now() + this.#fleet.freshForMs, joined)
     } catch (error) {
       if (!isMirrorError(error)) throw error
-      const value = await withoutOrigin()
-      if (value.versions.length === 0) throw error
+      const { value, failure } = await withoutOrigin()
+      if (value.versions.length === 0) throw chooseFailure(error, failure)
       return { value, outcome: 'stale', reason: error }
     }
   }
@@ -161,16 +166,15 @@ const platform = z.object({ os: z.string(), arch: z.string() }).transform(({ os,
   return z.NEVER
 })
 
+/** A `VersionEntry` in the metadata cache. */
+export const StoredVersionEntry = z.object({
+  version: storedVersion,
+  protocols: z.array(z.string()),
+  platforms: z.array(platform),
+})
+
 const storedVersions = z.object({
-  versions: z.array(
-    z.object({
-      version: storedVersion,
-      spelling: z.string(),
-      publishedAt: z.number().optional(),
-      protocols: z.array(z.string()),
-      platforms: z.array(platform),
-    }),
-  ),
+  versions: z.array(StoredVersionEntry.extend({ spelling: z.string(), publishedAt: z.number().optional() })),
   warnings: z.array(z.string()),
   problems: z.array(z.string()),
 })

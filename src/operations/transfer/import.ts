@@ -18,6 +18,8 @@ export interface ImportParts {
   readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   /** @throws MirrorError why a version must not be cached here */
   readonly assertImportable?: (item: ItemVersion) => Promise<void>
+  /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
+  readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
   /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
   readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<FolderEntry>
 }
@@ -52,7 +54,11 @@ export class Import {
         throw invalidExport(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
       try {
         const { address, version } = item
-        if (version !== undefined) await this.#parts.assertImportable?.({ ...parseFullAddress(address), version })
+        if (version !== undefined) {
+          const id = { ...parseFullAddress(address), version }
+          await this.#parts.assertImportable?.(id)
+          await this.#parts.fleet?.exchange(id)
+        }
         const outcome = await item.take(item.archive)
         if (item.version !== undefined && item.releasedAt !== undefined) {
           await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)

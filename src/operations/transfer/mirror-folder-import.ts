@@ -76,7 +76,7 @@ export class MirrorFolderImport {
     { file, locked, signal }: { file: TarEntry; locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<'done' | 'held'> {
     const { archives, blobs, pending, maxArchiveBytes } = this.#parts
-    if ((await archives.find(id)) !== undefined) return 'held'
+    if ((await archives.findShared(id)) !== undefined) return 'held'
     if (file.size > maxArchiveBytes) throw tooLarge(id, maxArchiveBytes)
     await using incoming = await blobs.create()
     await incoming.expect(file.size)

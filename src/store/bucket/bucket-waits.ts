@@ -9,8 +9,12 @@ import { type Bucket, isBucketFailure } from './bucket.ts'
 const BRIEF_MS = 1_000
 /** After that has failed, documents do without the bucket for this long. */
 const PAUSE_MS = 5_000
-/** How much longer it waits if the answer may be wrong without the bucket. */
-const FIRM_MS = 3_000
+/** How long it waits if the answer may be wrong or incomplete without the bucket. */
+const FIRM_MS = 5_000
+/** After that has failed, the bucket counts as down until it responds, or for this long after its last failure. */
+const DOWN_MS = 30_000
+/** Enough for a bucket that has just come back. */
+const MIN_TRY_MS = 200
 const MAX_RETRY_DELAY_MS = 2_000
 
 export interface BucketWaitsParts {
@@ -46,24 +50,33 @@ export class BucketWaits {
     }
   }
 
-  /** As `briefly`, for answers that may be wrong without the bucket: several tries within 3 seconds or `maxMs`, and a breaker of its own. */
-  async firmly<T>(maxMs: number, work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
-    if (performance.now() < this.#downUntil) return undefined
+  /**
+   * For answers that may be wrong or incomplete without the bucket: several tries within 5 seconds or `maxMs`. While the bucket
+   * is down, one short try. @throws as `within`
+   */
+  async firmly<T>(work: () => Promise<T>, maxMs = FIRM_MS): Promise<T> {
     const over = new AbortController()
     try {
-      return { value: await this.within(Math.min(maxMs, FIRM_MS), () => this.patiently(work, over.signal)) }
+      const value = await (performance.now() < this.#downUntil
+        ? this.within(0, work)
+        : this.within(Math.min(maxMs, FIRM_MS), () => this.patiently(work, over.signal)))
+      this.#downUntil = 0
+      return value
     } catch (error) {
-      if (!isBucketFailure(error)) throw error
-      this.#downUntil = performance.now() + PAUSE_MS
-      return undefined
+      if (isBucketFailure(error)) this.#downUntil = performance.now() + DOWN_MS
+      throw error
     } finally {
       over.abort()
     }
   }
 
-  /** For documents that need the bucket: one try of `ms`, at least a second. @throws MirrorError `BUCKET_UNAVAILABLE`; what `work` throws */
+  /**
+   * For documents that need the bucket: one try of `ms`. It gets at least a second, unless the bucket is already silent.
+   * @throws MirrorError `BUCKET_UNAVAILABLE`; what `work` throws
+   */
   within<T>(ms: number, work: () => Promise<T>): Promise<T> {
-    return untilAborted(this.#track(work()), AbortSignal.timeout(Math.max(ms, BRIEF_MS)), () => this.#timedOut())
+    const limitMs = Math.ceil(Math.max(ms, BRIEF_MS - this.#parts.bucket.silentForMs(), MIN_TRY_MS))
+    return untilAborted(this.#track(work()), AbortSignal.timeout(limitMs), () => this.#timedOut())
   }
 
   /**

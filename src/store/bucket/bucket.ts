@@ -15,6 +15,7 @@ export interface ObjectStat {
 
 /** The content of a large object. It can be read once. */
 export interface ObjectBody {
+  readonly etag: string
   readonly size: number
   readonly bytes: AsyncIterable<Uint8Array>
 }
@@ -59,8 +60,8 @@ export interface Bucket extends Disposable {
   /** The caller disposes of the result. */
   beginUpload(name: string): Promise<MultipartUpload>
   stat(name: string): Promise<ObjectStat | undefined>
-  /** Succeeds also if there is none. */
-  delete(name: string): Promise<void>
+  /** Succeeds also if there is none. `isRepeated`: an earlier request failed, and may still reach the server. */
+  delete(name: string): Promise<{ readonly isRepeated: boolean }>
   /** All objects whose name begins with `prefix`. The newest ones may be missing. */
   list(prefix: string): AsyncIterable<ObjectStat>
 }
@@ -68,6 +69,12 @@ export interface Bucket extends Disposable {
 /** True if the bucket could not be used, whatever the reason. */
 export function isBucketFailure(error: unknown): error is MirrorError<'BUCKET_UNAVAILABLE' | 'BUCKET_REFUSED'> {
   return isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
+}
+
+/** For `catch`: makes a failure of the bucket the result. @throws any other error */
+export function asBucketFailure(error: unknown): MirrorError {
+  if (!isBucketFailure(error)) throw error
+  return error
 }
 
 /** What the metrics count. Methods never throw. */

@@ -95,7 +95,7 @@ class S3Bucket implements Bucket {
   }
 
   read(name: string): Promise<{ text: string; etag: string } | undefined> {
-    return this.#get(name, async ({ bytes }, etag) => {
+    return this.#get(name, async ({ bytes, etag }) => {
       const chunks: Uint8Array[] = []
       let size = 0
       for await (const chunk of bytes) {
@@ -168,9 +168,12 @@ class S3Bucket implements Bucket {
     return { name, etag, size, modifiedAt: this.#timeOf(found), ...(VersionId !== 'null' && { isVersioned: true }) }
   }
 
-  async delete(name: string): Promise<void> {
+  async delete(name: string): Promise<{ isRepeated: boolean }> {
     const command = new DeleteObjectCommand(this.#locate(name))
-    await this.#request('delete', (request) => this.#client.send(command, request).catch(ifAbsent))
+    const { $metadata } = await this.#request('delete', (request) =>
+      this.#client.send(command, request).catch((error: SdkError) => ifAbsent(error) ?? error),
+    )
+    return { isRepeated: $metadata?.attempts !== 1 }
   }
 
   async *list(prefix: string): AsyncIterable<ObjectStat> {
@@ -216,17 +219,13 @@ class S3Bucket implements Bucket {
     })
   }
 
-  #get<T>(
-    name: string,
-    receive: (body: ObjectBody, etag: string) => Promise<T>,
-    signal?: AbortSignal,
-  ): Promise<T | undefined> {
+  #get<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
     const send = async ({ abortSignal, watch }: Request): Promise<T | undefined> => {
       const found = await this.#client.send(new GetObjectCommand(this.#locate(name)), { abortSignal }).catch(ifAbsent)
       if (found === undefined) return undefined
       // A body that fails before `receive` reads it throws then; without a listener it would end the process.
       const body = (found.Body as Readable).on('error', () => undefined)
-      return await receive({ size: found.ContentLength ?? 0, bytes: watch(body) }, found.ETag ?? '').finally(() =>
+      return await receive({ size: found.ContentLength ?? 0, bytes: watch(body), etag: found.ETag ?? '' }).finally(() =>
         body.destroy(),
       )
     }

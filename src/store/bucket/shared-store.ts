@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { untilAborted } from '../../concurrency/until-aborted.ts'
 import { isMirrorError } from '../../errors.ts'
 import type { RecordStore } from '../record-store.ts'
+import { AnnouncedDeletions } from './announced-deletions.ts'
 import type { Bucket } from './bucket.ts'
 import { BucketBlobs, type BucketBlobsParts } from './bucket-blobs.ts'
 import { claimBucket, probeBucket } from './bucket-probe.ts'
@@ -28,7 +29,7 @@ export interface FleetTiming {
 }
 
 /** The store disposes of the bucket. */
-export interface SharedStoreParts extends BucketBlobsParts {
+export interface SharedStoreParts extends Omit<BucketBlobsParts, 'deletions' | 'waits'> {
   readonly keys: FleetKeys
   readonly timing: FleetTiming
   /** The records of this replica alone. */
@@ -61,10 +62,11 @@ export class SharedStore implements AsyncDisposable {
     this.timing = timing
     this.scanEveryMs = INTERVALS_PER_SCAN * timing.syncEvery
     this.records = new SignedRecords({ bucket, keys, known, assertUsable: () => this.#assertUsable(), observer, log })
-    this.blobs = new BucketBlobs(parts)
     this.leases = new FetchLeases({ bucket, takeoverAfterMs: timing.takeoverAfter, log })
     this.changes = new ChangeFeed(this.records, state, () => this.#assertUsable().then(() => claimBucket(bucket, keys)))
     this.waits = new BucketWaits({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
+    const deletions = new AnnouncedDeletions({ bucket, records: this.records, waits: this.waits, shutdown, log })
+    this.blobs = new BucketBlobs({ ...parts, deletions, waits: this.waits })
   }
 
   /**

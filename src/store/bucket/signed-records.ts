@@ -135,8 +135,8 @@ export class SignedRecords {
   }
 
   /** Succeeds also if there is none. */
-  delete(key: RecordKey): Promise<void> {
-    return this.#parts.bucket.delete(recordFile(key))
+  async delete(key: RecordKey): Promise<void> {
+    await this.#parts.bucket.delete(recordFile(key))
   }
 
   /** Signs a record with the first key, if another key of the fleet signed it. */

@@ -1,0 +1,15 @@
+import { PassThrough } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import type { Bucket } from './bucket.ts'
+
+/** The bytes of a large object; none if there is no such object. @throws MirrorError `BUCKET_*` while they are read */
+export async function* readObject(bucket: Bucket, name: string): AsyncIterable<Buffer> {
+  const pieces = new PassThrough()
+  bucket
+    .download(name, ({ bytes }) => pipeline(bytes, pieces))
+    .then(
+      () => pieces.end(),
+      (error: Error) => pieces.destroy(error),
+    )
+  yield* pieces
+}
