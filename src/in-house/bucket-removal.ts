@@ -38,7 +38,7 @@ export class BucketRemoval implements ReleaseRemover {
 
   /** The record is emptied rather than deleted, so that no replica can create it again, whatever its version. */
   async remove(item: ItemVersion, { before, digests }: RemovalScope): Promise<Removal> {
-    const { bucket, records } = this.#store
+    const { bucket, records, deletions } = this.#store
     const empty = (current: PublishedRecord | undefined): PublishedRecord | undefined => {
       // Only an operator's command reserves a number, or a slow replica could undo `--forget`.
       const isDue = current ? timeOf(current) <= before && digestsOf(current).length > 0 : before === Infinity
@@ -50,18 +50,18 @@ export class BucketRemoval implements ReleaseRemover {
     const result: Removal = { removed: [], remaining: [] }
     const stored: string[] = []
     for (const digest of digests) if (await bucket.stat(FILES + digest)) stored.push(digest)
-    const all = stored.length === 0 ? [] : await this.#listRecords()
-    for (const digest of stored) {
-      const place = placeOf(FILES + digest)
-      const owners = all.filter(({ record }) => digestsOf(record).some((each) => each === digest))
-      if (owners.length > 0) {
+    const findUnowned = async (): Promise<string[]> => {
+      const all = await this.#listRecords()
+      return stored.flatMap((digest) => {
+        const owners = all.filter(({ record }) => digestsOf(record).some((each) => each === digest))
+        if (owners.length === 0) return FILES + digest
         const reason = `it is also the content of ${owners.map(({ key }) => nameOfKey(key)).join(', ')}; unpublish that too`
-        result.remaining.push({ place, reason })
-        continue
-      }
-      await bucket.delete(FILES + digest)
-      result.removed.push(place)
+        result.remaining.push({ place: placeOf(FILES + digest), reason })
+        return []
+      })
     }
+    const names = stored.map((digest) => FILES + digest)
+    result.removed.push(...(await deletions.delete(names, findUnowned)).map(placeOf))
     if (digests.length > 0 && (await bucket.stat(recordFile(keyOf(item))))?.isVersioned) {
       const reason =
         'the bucket has versioning, so it keeps deleted objects; delete the noncurrent versions of these names with your S3 tools'
@@ -74,20 +74,20 @@ export class BucketRemoval implements ReleaseRemover {
 
   /** Deletes files that no record names, as a failed `publish` leaves them. Returns how many. Does nothing if a record is invalid. */
   async deleteOrphans(): Promise<number> {
-    const { bucket } = this.#store
+    const { bucket, deletions } = this.#store
     const isOld = (file: { modifiedAt: number } | undefined) => file && bucket.now() - file.modifiedAt > ORPHAN_AGE_MS
-    const files = await Array.fromAsync(bucket.list(FILES))
-    const all = await this.#listRecords()
-    if (all.some(({ record }) => record === undefined)) return 0
-    const needed = new Set(all.flatMap(({ record }) => digestsOf(record).map((digest) => FILES + digest)))
-    let count = 0
-    for (const { name } of files.filter((file) => isOld(file) && !needed.has(file.name))) {
-      // It may have been uploaded again since the listing.
-      if (!isOld(await bucket.stat(name))) continue
-      await bucket.delete(name)
-      count += 1
+    const findOrphans = async (names: readonly string[]): Promise<string[]> => {
+      const all = await this.#listRecords()
+      if (all.some(({ record }) => record === undefined)) return []
+      const needed = new Set(all.flatMap(({ record }) => digestsOf(record).map((digest) => FILES + digest)))
+      const orphans: string[] = []
+      // A file may have been uploaded again since the listing.
+      for (const name of names) if (!needed.has(name) && isOld(await bucket.stat(name))) orphans.push(name)
+      return orphans
     }
-    return count
+    const files = await Array.fromAsync(bucket.list(FILES))
+    const orphans = await findOrphans(files.filter(isOld).map(({ name }) => name))
+    return (await deletions.delete(orphans, () => findOrphans(orphans))).length
   }
 
   /** Deleting a tombstone also deletes the emptied record, which frees the version number. */

@@ -30,6 +30,8 @@ import { type ModuleParts, openModuleArchive } from './module-trees.ts'
 import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
 import { CLOCK_SKEW_MS, createKey } from './signing.ts'
 
+const DELETION_WAIT_MS = 30_000
+
 /** What was published to a fleet: files by their digest, and one signed record for each version, which is written last. */
 export class BucketStore implements ReleaseStore {
   readonly removal: BucketRemoval
@@ -128,7 +130,7 @@ export class BucketStore implements ReleaseStore {
     content: Content,
     files: ReadonlyMap<string, UploadSource>,
   ): Promise<boolean> {
-    const { bucket, records } = this.#store
+    const { bucket, records, deletions } = this.#store
     for (const [name, source] of files) await bucket.upload(name, source)
     const record = { format: 1, publishedAt: Math.floor(bucket.now()), ...content }
     const stored = await records.update([...prefix, content.version], z.unknown(), (first) =>
@@ -136,6 +138,7 @@ export class BucketStore implements ReleaseStore {
     )
     if (stored !== record) return false
     // A version with the same bytes may have been unpublished before this record named them.
+    await deletions.waitFor([...files.keys()], DELETION_WAIT_MS)
     for (const [name, source] of files) if ((await bucket.stat(name)) === undefined) await bucket.upload(name, source)
     return true
   }

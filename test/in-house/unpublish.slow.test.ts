@@ -8,6 +8,7 @@ import { askAdmin } from '../e2e/admin-client.ts'
 import type { TestMirror } from '../e2e/mirror-fixture.ts'
 import { mountSmallDisk } from '../e2e/small-disk.ts'
 import { useEngine } from '../fleet/fleet.suite.ts'
+import { hold } from '../fleet/fleet-client.ts'
 import { openStore } from '../fleet/store.suite.ts'
 import { createOriginKey } from '../origin/origin-key.ts'
 import {
@@ -150,6 +151,22 @@ describe('a fleet', () => {
   const openFleet = useEngine('memory')
   const configWith = async (filesystem = './none') => ({
     config: { mode: 'sealed', origins: { [HOST]: { filesystem, ...(await trusting(key)) } } },
+  })
+
+  test('keeps the file of a version that is published while one with the same bytes is unpublished', async () => {
+    await using fleet = await openFleet()
+    const [first, second] = [await fleet.start(await configWith()), await fleet.start(await configWith())]
+    const files = { 'main.tf': '# same' }
+    await publish(first, files, NETWORK, '1.0.0')
+    const deletion = hold(first, /^DELETE published\/files/)
+    const unpublishing = askAdmin(first, `/unpublish?address=${NETWORK}&version=1.0.0`, { method: 'POST' })
+    await deletion.arrived
+    const check = hold(second, /^GET deletions/)
+    const publishing = publish(second, files, NETWORK, '1.0.1')
+    await Promise.race([publishing, check.arrived])
+    for (const request of [check, deletion]) request.release()
+    await Promise.all([unpublishing, publishing])
+    expect(await fleet.objects('published/files/')).toHaveLength(1)
   })
 
   test('deletes the copies in the bucket, and at replicas that run or are down', async () => {

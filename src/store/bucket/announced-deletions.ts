@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { each } from '../../concurrency/each.ts'
 import type { Log } from '../../log.ts'
@@ -8,6 +9,7 @@ import { type SignedRecords, skipInvalid } from './signed-records.ts'
 
 const KEY = ['deletions']
 const AT_ONCE = 8
+const POLL_MS = 250
 /** An announcement that was never withdrawn counts for this long. S3 rejects a request 15 minutes after it was signed. */
 const KEEP_MS = 7 * 24 * 3_600_000
 
@@ -67,6 +69,14 @@ export class AnnouncedDeletions {
       await this.#write(id, [...underway]).catch((err: unknown) => {
         if (!signal.aborted) log.warn({ err }, 'could not record the end of a cleanup in the bucket')
       })
+    }
+  }
+
+  /** Waits until none of the names is announced, but at most `limitMs`: the announcement of a killed replica stays for days. */
+  async waitFor(names: readonly string[], limitMs: number): Promise<void> {
+    const until = performance.now() + limitMs
+    while (performance.now() < until && [...(await this.read())].some((name) => names.includes(name))) {
+      await sleep(POLL_MS, undefined, { signal: this.#parts.shutdown })
     }
   }
 

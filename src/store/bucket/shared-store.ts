@@ -45,6 +45,7 @@ export class SharedStore implements AsyncDisposable {
   /** The pause between runs of work that lists the bucket. */
   readonly scanEveryMs: number
   readonly records: SignedRecords
+  readonly deletions: AnnouncedDeletions
   readonly blobs: BucketBlobs
   readonly leases: FetchLeases
   readonly changes: ChangeFeed
@@ -65,8 +66,8 @@ export class SharedStore implements AsyncDisposable {
     this.leases = new FetchLeases({ bucket, takeoverAfterMs: timing.takeoverAfter, log })
     this.changes = new ChangeFeed(this.records, state, () => this.#assertUsable().then(() => claimBucket(bucket, keys)))
     this.waits = new BucketWaits({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
-    const deletions = new AnnouncedDeletions({ bucket, records: this.records, waits: this.waits, shutdown, log })
-    this.blobs = new BucketBlobs({ ...parts, deletions, waits: this.waits })
+    this.deletions = new AnnouncedDeletions({ bucket, records: this.records, waits: this.waits, shutdown, log })
+    this.blobs = new BucketBlobs({ ...parts, deletions: this.deletions, waits: this.waits })
   }
 
   /**
