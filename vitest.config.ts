@@ -1,4 +1,3 @@
-import { readdirSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { defineConfig, type TestProjectInlineConfiguration } from 'vitest/config'
@@ -11,15 +10,13 @@ import { temporaryRoot } from './test/temp-root.ts'
 // Processes and threads that tests start need not compile the same files again.
 process.env.NODE_COMPILE_CACHE ??= fileURLToPath(new URL('node_modules/.cache/compiled', import.meta.url))
 
-const directoriesIn = (path: string): string[] =>
-  readdirSync(new URL(path, import.meta.url), { withFileTypes: true }).flatMap((entry) =>
-    entry.isDirectory() ? entry.name : [],
-  )
-
-/** Tests of a directory in `src` are quick, except for those of a fleet, which start S3 servers and several mirrors. */
-const quickDirectories = directoriesIn('src').filter((name) => name !== 'fleet')
-const slowDirectories = directoriesIn('test').filter((name) => !quickDirectories.includes(name))
-const SLOW = [...slowDirectories.map((name) => `test/${name}/**/*.test.ts`), 'test/**/*.slow.test.ts']
+const SLOW_DIRECTORIES = [
+  '*/e2e',
+  'server/{chaos,conformance,fleet,monitoring,upgrade}',
+  'terraform/{client-behavior,registry-data}',
+  '{bench,deploy,docs,fixtures,packaging}',
+]
+const SLOW = [...SLOW_DIRECTORIES.map((name) => `test/${name}/**/*.test.ts`), 'test/**/*.slow.test.ts']
 
 /** The npm scripts pass `--mode`, because shells differ in how they set a variable. */
 const { mode } = parseArgs({ options: { mode: { type: 'string' } }, strict: false }).values
@@ -29,37 +26,36 @@ if (mode === 'large') process.env.HEAVY = '1'
 const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 
 const LONG = [
-  'test/fleet/seaweedfs.test.ts',
-  'test/fleet/minio.test.ts',
-  'test/chaos/chaos.test.ts',
-  'test/registry-data/providers.test.ts',
+  'test/server/fleet/seaweedfs.test.ts',
+  'test/server/fleet/minio.test.ts',
+  'test/server/chaos/chaos.test.ts',
+  'test/terraform/registry-data/providers.test.ts',
   'test/packaging/install.test.ts',
 ]
 
 /** What OpenTofu is tried with. All other tests run once, with the first client. */
 const CLIENT_TESTS = [
-  'test/access/clients.slow.test.ts',
-  'test/access/printed-forms.slow.test.ts',
-  'test/e2e/as-direct.test.ts',
-  'test/e2e/cli-*.test.ts',
-  'test/e2e/git-closed-network.test.ts',
-  'test/e2e/modules-as-direct.test.ts',
-  'test/e2e/modules-cli.test.ts',
-  'test/e2e/provider-registry-cli.test.ts',
+  'test/server/access/clients.slow.test.ts',
+  'test/server/access/printed-forms.slow.test.ts',
+  'test/server/e2e/clients/!(old-terraform|registry-tools).test.ts',
+  'test/server/e2e/git/closed-network.test.ts',
+  'test/server/e2e/modules/as-direct.test.ts',
+  'test/server/e2e/modules/cli.test.ts',
+  'test/server/e2e/provider-registry/cli.test.ts',
   'test/docs/troubleshooting.test.ts',
-  'test/fleet/clients.test.ts',
+  'test/server/fleet/clients.test.ts',
 ]
 
 /** What a second version of Terraform is tried with: where versions differ. */
 const VERSION_TESTS = [
-  'test/access/clients.slow.test.ts',
-  'test/e2e/as-direct.test.ts',
-  'test/e2e/cli-install.test.ts',
-  'test/e2e/cli-lock.test.ts',
-  'test/e2e/git-closed-network.test.ts',
-  'test/e2e/modules-as-direct.test.ts',
-  'test/e2e/modules-cli.test.ts',
-  'test/e2e/provider-registry-cli.test.ts',
+  'test/server/access/clients.slow.test.ts',
+  'test/server/e2e/clients/as-direct.test.ts',
+  'test/server/e2e/clients/install.test.ts',
+  'test/server/e2e/clients/lock.test.ts',
+  'test/server/e2e/git/closed-network.test.ts',
+  'test/server/e2e/modules/as-direct.test.ts',
+  'test/server/e2e/modules/cli.test.ts',
+  'test/server/e2e/provider-registry/cli.test.ts',
 ]
 
 /** So that no worker is left alone with a long file at the end. */

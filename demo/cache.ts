@@ -1,6 +1,6 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { ArchiveRecord, Release } from '../src/mirror/providers/release-record.ts'
+import { ArchiveRecord, Release } from '../src/server/mirror/providers/release-record.ts'
 import { listPaths } from './paths.ts'
 
 /** Reads what the mirror keeps in its data folder, as its own records tell it. */

@@ -1,4 +1,4 @@
-import { CURRENT_PLATFORM } from '../test/e2e/terraform-cli.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 import type { Cast } from './cast.ts'
 import type { LogEntry } from './mirror.ts'
 import type { SeenRequest } from './origin-process.ts'

@@ -2,7 +2,7 @@ import { cp, mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
-import { networkMirrorConfig } from '../test/e2e/terraform-cli.ts'
+import { networkMirrorConfig } from '../test/fixtures/terraform-cli.ts'
 import { CONFIGURATION_FILE, LOCK_FILE, type Requirement } from './client.ts'
 import type { OriginFacts } from './origin-process.ts'
 

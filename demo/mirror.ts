@@ -3,7 +3,7 @@ import { delimiter, dirname, join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { Agent, request } from 'undici'
-import type { VersionDocument } from '../src/protocol/network-mirror.ts'
+import type { VersionDocument } from '../src/terraform/protocol/network-mirror.ts'
 import { OwnedProcess, unlessAborted } from './owned-process.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))

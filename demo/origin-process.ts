@@ -1,7 +1,7 @@
-import { CURRENT_PLATFORM } from '../test/e2e/terraform-cli.ts'
-import { startOrigin } from '../test/origin/origin.ts'
-import { createOriginKey } from '../test/origin/origin-key.ts'
-import type { RequestKind } from '../test/origin/origin-request.ts'
+import { startOrigin } from '../test/fixtures/origin/origin.ts'
+import { createOriginKey } from '../test/fixtures/origin/origin-key.ts'
+import type { RequestKind } from '../test/fixtures/origin/origin-request.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 
 /*
  * The origin registry of the demo, as a process that the demo leads by messages: it publishes two providers, each

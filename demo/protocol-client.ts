@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import type { IndexDocument, VersionDocument } from '../src/protocol/network-mirror.ts'
-import { assertVersion, sortByVersion } from '../src/protocol/version.ts'
-import { CURRENT_PLATFORM } from '../test/e2e/terraform-cli.ts'
+import type { IndexDocument, VersionDocument } from '../src/terraform/protocol/network-mirror.ts'
+import { assertVersion, sortByVersion } from '../src/terraform/protocol/version.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 import { type Client, INSTALL_DIR, LOCK_FILE, type Requirement } from './client.ts'
 import type { Mirror } from './mirror.ts'
 

@@ -1,12 +1,12 @@
 import { hash, randomBytes } from 'node:crypto'
-import { IssuerKey, identityEntry } from '../test/access/issuer.ts'
-import { ISSUER_HOST } from '../test/access/two-teams.ts'
-import { askAdmin } from '../test/e2e/admin-client.ts'
-import { type Ask, type LocalMirror, startMirror } from '../test/e2e/mirror-fixture.ts'
-import { CURRENT_PLATFORM } from '../test/e2e/terraform-cli.ts'
-import { startOrigin, type TestOrigin } from '../test/origin/origin.ts'
-import { createOriginKey } from '../test/origin/origin-key.ts'
-import { publishFiles } from '../test/origin/sample-modules.ts'
+import { askAdmin } from '../test/fixtures/admin-client.ts'
+import { type Ask, type LocalMirror, startMirror } from '../test/fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../test/fixtures/origin/origin.ts'
+import { createOriginKey } from '../test/fixtures/origin/origin-key.ts'
+import { publishFiles } from '../test/fixtures/origin/sample-modules.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
+import { IssuerKey, identityEntry } from '../test/server/access/issuer.ts'
+import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
 
 const HOUR = 3_600_000
 const [HOST, CORP] = ['registry.example.test', 'registry.corp.example.test']

@@ -21,8 +21,8 @@ const COMMIT_FILE = 'commit.txt'
 /** Started by other programs, so no import leads to them. */
 const PROGRAMS = [
   'src/client/exec/route-git.ts',
-  'src/upstream/git/ssh-connect.ts',
-  'src/upstream/git/launcher/git-launcher.ts',
+  'src/server/upstream/git/ssh-connect.ts',
+  'src/server/upstream/git/launcher/git-launcher.ts',
 ]
 
 /** What a bundle was made from. */

@@ -2,26 +2,26 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { styleText } from 'node:util'
 import { Command, CommanderError } from 'commander'
-import { addClientCommands } from './cli/client-commands.ts'
-import { addClientConfig } from './cli/client-config.ts'
-import { CommandError } from './cli/command-error.ts'
-import { addCompletion } from './cli/completion.ts'
-import { addConfig } from './cli/config.ts'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from './cli/config-options.ts'
-import { addDoctor } from './cli/doctor.ts'
-import { addGateway } from './cli/gateway.ts'
-import { HELP_LAYOUT } from './cli/help.ts'
-import { addOperatorCommands } from './cli/operator-commands.ts'
-import { printable } from './cli/terminal/printable.ts'
-import { addToken } from './cli/token.ts'
+import { isMirrorError } from './base/errors.ts'
+import type { Log } from './base/log.ts'
+import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
+import { nameSources } from './base/runtime/source-stack.ts'
+import { addClientCommands } from './client/commands/client-commands.ts'
+import { addClientConfig } from './client/commands/client-config.ts'
+import { CommandError } from './command-line/command-error.ts'
+import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
+import { HELP_LAYOUT } from './command-line/help.ts'
+import { printable } from './command-line/terminal/printable.ts'
 import { describeConfig } from './config/describe.ts'
 import { findNearestWord } from './config/nearest-word.ts'
 import { hasEndMarker, watchFile } from './config/watch.ts'
-import { isMirrorError } from './errors.ts'
-import type { Log } from './log.ts'
-import { PROJECT_FOLDER } from './runtime/project-folder.ts'
-import { nameSources } from './runtime/source-stack.ts'
-import type { RunningServer } from './server/server.ts'
+import { addDoctor } from './doctor/command.ts'
+import { addGateway } from './gateway/command.ts'
+import { addCompletion } from './operator/completion.ts'
+import { addConfig } from './operator/config.ts'
+import { addOperatorCommands } from './operator/operator-commands.ts'
+import { addToken } from './operator/token.ts'
+import type { RunningServer } from './server/startup/server.ts'
 
 /** npm and sudo forward a signal that the whole process group got, so a repetition within this time does not count. */
 const SAME_SIGNAL_MS = 500
@@ -61,7 +61,7 @@ addConfigOptions(program.command('serve', { isDefault: true }))
 addConfigOptions(program.command('healthcheck'))
   .description('check the health of the local mirror that uses this configuration; exit code 1 if it is not healthy')
   .action(async (options: ConfigOptions) => {
-    const { findHealthProblem } = await import('./server/health-check.ts')
+    const { findHealthProblem } = await import('./server/startup/health-check.ts')
     const problem = await findHealthProblem(await loadConfigFor(options))
     if (problem === undefined) return
     process.stderr.write(`terramirror: ${problem}\n`)
@@ -97,7 +97,7 @@ async function serve(options: ConfigOptions): Promise<void> {
     onWarning: (text) => warnings.push(text),
     onFile: (file) => files.push(file),
   })
-  const { createLog, gatherLines } = await import('./log.ts')
+  const { createLog, gatherLines } = await import('./base/log.ts')
   const log = createLog(config.log, gatherLines(process.stderr))
   const stopping = Promise.withResolvers<number>()
   // Before the start: process 1 of a container is deaf to signals that it has not asked for.
@@ -108,10 +108,10 @@ async function serve(options: ConfigOptions): Promise<void> {
   for (const warning of warnings) log.warn(warning)
   // Loaded when it is needed: help and a wrong configuration are answered at once.
   const [{ startServer }, { startNotice }, { keepServerSmall }, { pinProgramFiles }] = await Promise.all([
-    import('./server/server.ts'),
-    import('./server/start-notice.ts'),
-    import('./server/v8-flags.ts'),
-    import('./runtime/program-files.ts'),
+    import('./server/startup/server.ts'),
+    import('./server/startup/start-notice.ts'),
+    import('./server/startup/v8-flags.ts'),
+    import('./base/runtime/program-files.ts'),
   ])
   const server = await startServer({
     config,

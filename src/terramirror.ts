@@ -3,7 +3,7 @@ import { lstatSync, mkdirSync } from 'node:fs'
 import nodeModule from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { listInheritedDescriptors } from './runtime/inheritance.ts'
+import { listInheritedDescriptors } from './base/runtime/inheritance.ts'
 
 /*
  * What a user starts. It only prepares Node.js for the rest: its version, the number of its threads,
@@ -39,7 +39,7 @@ function findCacheFolder(): string | undefined {
 async function start(): Promise<void> {
   if (IS_WRAPPER) listInheritedDescriptors()
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
-  if (process.connected) (await import('./runtime/packed-node.ts')).followLauncher()
+  if (process.connected) (await import('./base/runtime/packed-node.ts')).followLauncher()
   if (process.env.NODE_COMPILE_CACHE === undefined) {
     const folder = findCacheFolder()
     if (folder !== undefined) nodeModule.enableCompileCache(folder)
@@ -50,7 +50,7 @@ async function start(): Promise<void> {
 /** @returns false if there is no other Node.js */
 async function restart(): Promise<boolean> {
   listInheritedDescriptors()
-  const { restartWithPackedNode, VARIABLES } = await import('./runtime/packed-node.ts')
+  const { restartWithPackedNode, VARIABLES } = await import('./base/runtime/packed-node.ts')
   return restartWithPackedNode(IS_WRAPPER ? {} : VARIABLES)
 }
 

@@ -1,97 +1,127 @@
-import { globSync, readFileSync } from 'node:fs'
+import { globSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 
-/** The layers of `src/`, from the top down. A part imports only from lower layers, never from its own. */
+const SHARED = ['command-line', 'config', 'admin-api', 'terraform', 'base']
+/** What each entry of `src/` may import. */
+const PARTS: Readonly<Record<string, readonly string[]>> = {
+  'terramirror.ts': ['main.ts', 'base'],
+  'main.ts': ['server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
+  server: ['config', 'admin-api', 'terraform', 'base'],
+  client: ['server', ...SHARED],
+  operator: ['client', ...SHARED],
+  doctor: ['server', ...SHARED],
+  gateway: ['base'],
+  'command-line': ['config', 'admin-api', 'terraform', 'base'],
+  config: ['terraform', 'base'],
+  'admin-api': ['terraform'],
+  terraform: ['base'],
+  base: [],
+}
+
+/** The layers of `src/server/`, from the top down. A directory imports only from lower layers, never from its own. */
 const LAYERS = [
-  ['terramirror.ts'],
-  ['main.ts'],
-  ['cli'],
-  ['doctor', 'gateway', 'client'],
-  ['server'],
-  ['ui'],
+  ['startup'],
+  ['listener', 'ui'],
   ['admin'],
   ['http'],
   ['access', 'metrics', 'fleet'],
   ['in-house'],
-  ['operations', 'config', 'tls'],
+  ['operations'],
   ['mirror'],
   ['cache'],
-  ['upstream', 'store', 'verify', 'policy', 'hcl'],
-  ['admin/schema'],
-  ['protocol', 'log.ts'],
-  ['concurrency', 'runtime'],
-  ['errors.ts'],
+  ['upstream', 'store', 'policy'],
 ]
 
-const BASICS = /^(errors|log|concurrency|runtime)\b/
-/** The parts of `server/` that start nothing. */
+/** The files that build a part of the server without starting it. */
 const PASSIVE_SERVER =
-  /^server\/(origin-upstreams|bucket-location|issuers|policies|admin-token|health-check|malformed-requests)\./
-/** `publish` reads a module as the mirror would. */
-const MODULE_UNPACKING = /^upstream\/module-source\/(tree-layout|archive\/unpack)\./
-const UPSTREAM_INTERFACES = /^upstream\/(provider-upstream|module-upstream|repository-copies)\./
+  /^server\/(startup\/(origin-upstreams|bucket-location|issuers|policies|admin-token|health-check)|listener\/malformed-requests)\./
+const UPSTREAM_INTERFACES = /^server\/upstream\/(provider-upstream|module-upstream|repository-copies)\./
 
-/** What the order of the layers cannot express: no file that matches `from` imports a file for which `denies` is true. */
+/** What the tables above cannot express: no file that matches `from` imports a file for which `denies` is true. */
 const BOUNDARIES: readonly { promise: string; from: RegExp; denies: (target: string) => boolean }[] = [
   {
     promise: 'use cases see only the interfaces of upstream and store',
-    from: /^(cache|mirror|operations|fleet)\//,
-    denies: (to) => to.startsWith('store/disk/') || (to.startsWith('upstream/') && !UPSTREAM_INTERFACES.test(to)),
+    from: /^server\/(cache|mirror|operations|fleet)\//,
+    denies: (to) => /^server\/(store\/disk|upstream)\//.test(to) && !UPSTREAM_INTERFACES.test(to),
+  },
+  {
+    promise: 'use cases and the layers below them know nothing of the configuration and of TLS',
+    from: /^server\/(operations|mirror|cache|upstream|store|policy)\//,
+    denies: (to) => /^(config|base\/tls)\//.test(to),
   },
   {
     promise: 'only a fleet knows the bucket',
-    from: /^(cache|mirror|operations|http|admin)\//,
-    denies: (to) => /^(fleet|store\/bucket)\//.test(to),
+    from: /^server\/(cache|mirror|operations|http|admin)\//,
+    denies: (to) => /^server\/(fleet|store\/bucket)\//.test(to),
   },
   {
     promise: 'routes and pages reach origins, storage and configuration only through use cases',
-    from: /^(http|admin|ui)\//,
-    denies: (to) => /^(upstream|verify|policy|config|hcl|tls|access\/(?!gate)|store\/(?!blob-store|journal))/.test(to),
+    from: /^server\/(http|admin|ui)\//,
+    denies: (to) =>
+      /^(config|base\/tls|terraform\/(verify|hcl))\//.test(to) ||
+      /^server\/(upstream|policy|access\/(?!gate)|store\/(?!blob-store|journal))/.test(to),
   },
   {
-    promise: 'commands do not load the server',
-    from: /^cli\//,
-    denies: (to) =>
-      !BASICS.test(to) &&
-      !MODULE_UNPACKING.test(to) &&
-      !/^(protocol|config|hcl|client|admin\/schema|doctor\/(examination|finding)|gateway\/gateway)\b/.test(to),
+    promise: 'the store knows nothing of Terraform',
+    from: /^server\/store\//,
+    denies: (to) => !/^(base|server\/store)\//.test(to),
+  },
+  {
+    promise: 'a client needs the server only for its built-in mirror',
+    from: /^client\/(?!built-in-mirror\/local-(server|data|merge)\.)/,
+    denies: (to) => to.startsWith('server/'),
   },
   {
     promise: 'doctor starts no part of the server',
     from: /^doctor\//,
-    denies: (to) => /^(server|admin|ui|http|metrics|fleet|operations|mirror)\//.test(to) && !PASSIVE_SERVER.test(to),
+    denies: (to) =>
+      /^server\/(startup|listener|admin|ui|http|metrics|fleet|operations|mirror)\//.test(to) &&
+      !PASSIVE_SERVER.test(to),
   },
   {
-    promise: 'store, tls and gateway know nothing of Terraform',
-    from: /^(store|tls|gateway)\//,
-    denies: (to) => !BASICS.test(to) && !to.startsWith('tls/'),
-  },
-  {
-    promise: 'config and hcl only parse',
-    from: /^(config|hcl)\//,
-    denies: (to) => !BASICS.test(to) && !to.startsWith('protocol/'),
+    promise: 'config and the directories of terraform share only the protocol',
+    from: /^(config|terraform)\//,
+    denies: (to) => /^terraform\/(?!protocol\/)/.test(to),
   },
 ]
 
-const partOf = (file: string): string => file.match(/^admin\/schema|^[^/]+/)?.[0] ?? ''
-const layerOf = (file: string): number => LAYERS.findIndex((parts) => parts.includes(partOf(file)))
+const partOf = (file: string): string => file.split('/')[0] ?? ''
+const directoryOf = (file: string): string => file.split('/', 2).join('/')
+const layerOf = (file: string): number => LAYERS.findIndex((names) => names.includes(file.split('/')[1] ?? ''))
 
 const files = globSync('**/*.ts', { cwd: join(ROOT, 'src') })
-/** Static, dynamic and type imports from one part to another. */
+/** Static, dynamic and type imports that leave a directory of a part. */
 const imports = files
   .flatMap((from) => {
     const found = readFileSync(join(ROOT, 'src', from), 'utf8').matchAll(/\b(?:from |import\s*\(?\s*)'(\.[^']+\.ts)'/g)
     return [...found].map(([, specifier = '']) => ({ from, to: join(dirname(from), specifier) }))
   })
-  .filter(({ from, to }) => partOf(from) !== partOf(to))
+  .filter(({ from, to }) => directoryOf(from) !== directoryOf(to))
 
-describe('layers', () => {
-  it('name every part of src, and nothing else', () => {
-    expect(LAYERS.flat().sort()).toEqual([...new Set(files.map(partOf))].sort())
+describe('the parts', () => {
+  it('are all that is in src', () => {
+    expect(Object.keys(PARTS).sort()).toEqual([...new Set(files.map(partOf))].sort())
+  })
+
+  it('import only what they may', () => {
+    expect(imports).toContainEqual({ from: 'terramirror.ts', to: 'main.ts' })
+    const mayImport = (from: string, to: string) => from === to || PARTS[from]?.includes(to)
+    expect(imports.filter(({ from, to }) => !mayImport(partOf(from), partOf(to)))).toEqual([])
+  })
+
+  it.each(BOUNDARIES)('$promise', (boundary) => {
+    expect(files.filter((file) => boundary.from.test(file))).not.toEqual([])
+    expect(imports.filter(({ from, to }) => boundary.from.test(from) && boundary.denies(to))).toEqual([])
+  })
+})
+
+describe("the server's layers", () => {
+  it('are all that is in src/server', () => {
+    expect(LAYERS.flat().sort()).toEqual(readdirSync(join(ROOT, 'src/server')).sort())
   })
 
   it('are drawn in docs/architecture.md', () => {
@@ -101,12 +131,8 @@ describe('layers', () => {
   })
 
   it('import only downward', () => {
-    expect(imports).toContainEqual({ from: 'terramirror.ts', to: 'main.ts' })
-    expect(imports.filter(({ from, to }) => layerOf(to) <= layerOf(from))).toEqual([])
-  })
-
-  it.each(BOUNDARIES)('$promise', (boundary) => {
-    expect(imports.filter(({ from, to }) => boundary.from.test(from) && boundary.denies(to))).toEqual([])
+    const inside = imports.filter(({ from, to }) => partOf(from) === 'server' && partOf(to) === 'server')
+    expect(inside.filter(({ from, to }) => layerOf(to) <= layerOf(from))).toEqual([])
   })
 })
 

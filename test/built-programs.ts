@@ -9,7 +9,7 @@ import { BUILT_PROGRAMS } from './programs.ts'
  */
 export default async function buildPrograms(): Promise<() => Promise<void>> {
   const folder = join(PROJECT, 'node_modules', '.cache', `tested-${process.pid}`)
-  await writeBundle(join(folder, 'dist'), { also: ['test/chaos/mirror-process.ts'] })
+  await writeBundle(join(folder, 'dist'), { also: ['test/server/chaos/mirror-process.ts'] })
   await cp(join(PROJECT, 'package.json'), join(folder, 'package.json'))
   process.env[BUILT_PROGRAMS] = join(folder, 'dist')
   return () => rm(folder, { recursive: true, force: true })

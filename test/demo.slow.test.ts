@@ -8,8 +8,8 @@ import { fileURLToPath } from 'node:url'
 import { readKey } from 'openpgp'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { formatSize } from '../demo/picture.ts'
-import { PROCESS_ENV } from './e2e/mirror-fixture.ts'
-import { CURRENT_PLATFORM, terraformAvailable } from './e2e/terraform-cli.ts'
+import { PROCESS_ENV } from './fixtures/mirror-fixture.ts'
+import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const terraform = terraformAvailable()

@@ -13,7 +13,7 @@ export const MAIN =
 /** The file of a mirror that the chaos test leads. */
 export const CHAOS_MIRROR =
   built === undefined
-    ? fileURLToPath(new URL('chaos/mirror-process.ts', import.meta.url))
+    ? fileURLToPath(new URL('server/chaos/mirror-process.ts', import.meta.url))
     : join(built, 'mirror-process.js')
 
 /** The mirror and its commands, as a command line. */

@@ -2,10 +2,10 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
+import { type ErrorCode, type ErrorFields, MirrorError } from '../src/base/errors.ts'
 import { loadConfig } from '../src/config/load.ts'
-import { type ErrorCode, type ErrorFields, MirrorError } from '../src/errors.ts'
-import { errorAnswer } from '../src/http/error-response.ts'
-import { startNotice } from '../src/server/start-notice.ts'
+import { errorAnswer } from '../src/server/http/error-response.ts'
+import { startNotice } from '../src/server/startup/start-notice.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const readme = readFileSync(join(ROOT, 'README.md'), 'utf8')
@@ -18,7 +18,7 @@ const pages = [
   ...docs.filter((name) => name.endsWith('.md')).map((name) => `docs/${name}`),
 ]
 const errorPage = readFileSync(join(ROOT, 'docs', 'errors.md'), 'utf8')
-const errors = readFileSync(join(ROOT, 'src', 'errors.ts'), 'utf8')
+const errors = readFileSync(join(ROOT, 'src/base/errors.ts'), 'utf8')
 
 /** It ends the process before it serves. */
 const NEVER_ANSWERED = ['CONFIGURATION']

@@ -1,8 +1,8 @@
 import { expect, test } from 'vitest'
-import { spawnMirror } from './e2e/mirror-fixture.ts'
-import { createMirrorWorkspace, HOST } from './e2e/mirror-workspace.ts'
-import { CURRENT_PLATFORM, terraformAvailable } from './e2e/terraform-cli.ts'
-import { startOrigin } from './origin/origin.ts'
+import { spawnMirror } from './fixtures/mirror-fixture.ts'
+import { createMirrorWorkspace, HOST } from './fixtures/mirror-workspace.ts'
+import { startOrigin } from './fixtures/origin/origin.ts'
+import { CURRENT_PLATFORM, terraformAvailable } from './fixtures/terraform-cli.ts'
 
 test.runIf(terraformAvailable())('terraform init installs through the built program, also in an outage', async () => {
   await using origin = await startOrigin()

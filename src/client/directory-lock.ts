@@ -6,7 +6,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { hostname } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { errnoOf, unlessMissing } from '../store/disk/storage-error.ts'
+import { errnoOf, unlessMissing } from '../base/files/storage-error.ts'
 
 /*
  * A process that wants the lock puts a claim into the directory, and has the lock if it then finds no other live claim. A

@@ -2,10 +2,10 @@ import { Agent as HttpAgent, request as httpRequest, type IncomingMessage, type 
 import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { Readable } from 'node:stream'
 import { getCACertificates } from 'node:tls'
+import { MirrorError, redactUrl } from '../base/errors.ts'
+import { isJsonObject, type JsonObject } from '../base/json.ts'
+import { createProxySelector } from '../base/net/proxy.ts'
 import { isLoopback } from '../config/admin-schema.ts'
-import { MirrorError, redactUrl } from '../errors.ts'
-import { isJsonObject, type JsonObject } from '../protocol/json.ts'
-import { createProxySelector } from '../upstream/proxy.ts'
 
 /*
  * HTTP for the commands that run beside Terraform. It uses Node's own client because undici takes longer to load than

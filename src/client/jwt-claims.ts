@@ -1,4 +1,4 @@
-import type { JsonObject } from '../protocol/json.ts'
+import type { JsonObject } from '../base/json.ts'
 import { parseJsonObject } from './http-request.ts'
 
 /** The claims of a JWT, without verifying it. Empty for any other token. */

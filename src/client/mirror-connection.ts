@@ -1,7 +1,7 @@
 import type { Agent, IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
-import { MirrorError } from '../errors.ts'
-import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../protocol/client-profile.ts'
+import { MirrorError } from '../base/errors.ts'
+import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../terraform/protocol/client-profile.ts'
 import { createAgent, type HttpRequest, parseJsonObject, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 

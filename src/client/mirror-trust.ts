@@ -1,8 +1,8 @@
 import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import type { TLSSocket } from 'node:tls'
-import { MirrorError } from '../errors.ts'
-import { errnoOf } from '../store/disk/storage-error.ts'
+import { MirrorError } from '../base/errors.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
 import { createAgent, readBody, sendRequest } from './http-request.ts'
 
 const FETCH_LIMIT_MS = 15_000

@@ -1,5 +1,5 @@
-import { isMirrorError } from '../errors.ts'
-import { type Hostname, parseHostname } from '../protocol/hostname.ts'
+import { isMirrorError } from '../base/errors.ts'
+import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 
 const PREFIX = 'TF_TOKEN_'
 

@@ -1,7 +1,7 @@
 import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { MirrorError } from '../base/errors.ts'
 import { parseSize } from '../config/units.ts'
-import { MirrorError } from '../errors.ts'
 
 const DEFAULT_CACHE_BYTES = 10_000_000_000
 

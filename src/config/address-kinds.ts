@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
 import { z } from 'zod'
-import { isNetworkMirrorUrl } from '../protocol/client-configuration.ts'
+import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
 import type { HostKey } from './host-key.ts'
 import { entry, orFalse } from './value-kinds.ts'
 

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { parseAddressPattern } from '../protocol/address-pattern.ts'
+import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
 import { listenHost } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
 import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'

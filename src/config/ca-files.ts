@@ -1,5 +1,5 @@
 import { readFile } from 'node:fs/promises'
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import type { Config, OriginConfig } from './schema.ts'
 import { formatKeyPath, type KeyPath } from './schema-path.ts'
 

@@ -1,5 +1,5 @@
 import { isMap, isNode, isPair, isScalar, isSeq, LineCounter, type Node, parseDocument } from 'yaml'
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import type { KeyPath } from './schema-path.ts'
 
 /** A configuration file that was read, with the places of its keys. */

@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { REPOSITORY_PATTERN } from '../protocol/repository-address.ts'
+import { REPOSITORY_PATTERN } from '../terraform/protocol/repository-address.ts'
 import { hostAndPort } from './address-kinds.ts'
 import { choice, flag } from './value-kinds.ts'
 

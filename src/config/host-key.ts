@@ -1,6 +1,6 @@
 import { isIP } from 'node:net'
-import { MirrorError } from '../errors.ts'
-import { parseHostname } from '../protocol/hostname.ts'
+import { MirrorError } from '../base/errors.ts'
+import { parseHostname } from '../terraform/protocol/hostname.ts'
 
 /** A host as the configuration names it, in its one spelling, or why it is none. */
 export type HostKey = { readonly host: string } | { readonly problem: string }

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { decodeText } from '../base/files/text-file.ts'
 import type { KeyPath } from './schema-path.ts'
-import { decodeText } from './text-file.ts'
 
 const MAX_FILE_BYTES = 1_000_000
 const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g

@@ -1,7 +1,8 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
+import { decodeText } from '../base/files/text-file.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { withHostMaps } from './host-list.ts'
@@ -14,7 +15,6 @@ import { formatKeyPath, type KeyPath } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
 import { listShellVariables } from './shell-variables.ts'
 import { withSingleValuesListed } from './single-values.ts'
-import { decodeText } from './text-file.ts'
 import { token } from './value-kinds.ts'
 
 /** The one variable that is read without being named in the configuration. */

@@ -1,6 +1,6 @@
 import { parse } from 'yaml'
 import { z } from 'zod'
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import { type KeyPath, recordValue, schemaBranches, schemaKeys } from './schema-path.ts'
 import { describeUnknownKey } from './unknown-keys.ts'
 

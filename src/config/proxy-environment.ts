@@ -1,4 +1,4 @@
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import { isProxyUrl } from './address-kinds.ts'
 
 /** The proxy that the environment asks for. */

@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { MirrorError } from '../errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import { checkAuth } from './auth-rules.ts'
 import type { Config } from './schema.ts'
 import { formatKeyPath } from './schema-path.ts'

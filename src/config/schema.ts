@@ -1,6 +1,6 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
-import { parseHostname } from '../protocol/hostname.ts'
+import { parseHostname } from '../terraform/protocol/hostname.ts'
 import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'

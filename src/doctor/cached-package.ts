@@ -1,7 +1,7 @@
-import type { Log } from '../log.ts'
-import { findProviderAddress, type ProviderAddress } from '../protocol/provider-address.ts'
-import { DiskRecordStore } from '../store/disk/disk-record-store.ts'
-import { DurableFolders } from '../store/disk/durable-folders.ts'
+import type { Log } from '../base/log.ts'
+import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
+import { DurableFolders } from '../server/store/disk/durable-folders.ts'
+import { findProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
 
 /** A package whose archive is cached. */
 export interface CachedPackage {

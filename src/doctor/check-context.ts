@@ -1,5 +1,5 @@
+import type { Log } from '../base/log.ts'
 import type { Config } from '../config/schema.ts'
-import type { Log } from '../log.ts'
 
 /** What every check may need. */
 export interface CheckContext {

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../errors.ts'
+import { isMirrorError } from '../base/errors.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
 /** One thing to check. */

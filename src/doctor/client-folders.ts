@@ -1,7 +1,7 @@
 import { access, constants, readdir, stat } from 'node:fs/promises'
 import { isAbsolute } from 'node:path'
-import type { PlacedText } from '../hcl/hcl1-values.ts'
-import { errnoOf } from '../store/disk/storage-error.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
+import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
 import type { ClientFile } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

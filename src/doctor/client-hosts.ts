@@ -1,6 +1,6 @@
-import { isMirrorError } from '../errors.ts'
-import type { HostBlock } from '../hcl/client-settings.ts'
-import { displayHostname, parseHostname } from '../protocol/hostname.ts'
+import { isMirrorError } from '../base/errors.ts'
+import type { HostBlock } from '../terraform/hcl/client-settings.ts'
+import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

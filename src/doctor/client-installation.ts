@@ -1,6 +1,6 @@
-import type { Installation, InstallationMethod } from '../hcl/client-settings.ts'
-import type { PlacedText } from '../hcl/hcl1-values.ts'
-import { formatPattern, parsePattern, SourceRules, withoutCovered } from '../hcl/provider-patterns.ts'
+import type { Installation, InstallationMethod } from '../terraform/hcl/client-settings.ts'
+import type { PlacedText } from '../terraform/hcl/hcl1-values.ts'
+import { formatPattern, parsePattern, SourceRules, withoutCovered } from '../terraform/hcl/provider-patterns.ts'
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

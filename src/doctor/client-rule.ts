@@ -1,4 +1,4 @@
-import type { ClientSettings } from '../hcl/client-settings.ts'
+import type { ClientSettings } from '../terraform/hcl/client-settings.ts'
 import type { CheckContext } from './check-context.ts'
 import type { Finding } from './finding.ts'
 

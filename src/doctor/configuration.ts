@@ -1,9 +1,9 @@
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
+import { isMirrorError } from '../base/errors.ts'
 import { findConfigFile } from '../config/config-file.ts'
 import { loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { isMirrorError } from '../errors.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { findOtherUser } from './other-user.ts'
 

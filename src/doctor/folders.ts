@@ -1,9 +1,9 @@
 import { constants } from 'node:fs'
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { ADMIN_TOKEN_FILE } from '../server/admin-token.ts'
-import { FORMAT } from '../store/disk/data-folder.ts'
-import { errnoOf } from '../store/disk/storage-error.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
+import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
+import { FORMAT } from '../server/store/disk/data-folder.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

@@ -1,7 +1,7 @@
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
-import { readAlternativeNames, readPermittedNames } from '../tls/certificate-extensions.ts'
-import { canonicalName, isPermitted } from '../tls/certificate-names.ts'
+import { readAlternativeNames, readPermittedNames } from '../base/tls/certificate-extensions.ts'
+import { canonicalName, isPermitted } from '../base/tls/certificate-names.ts'
 import type { Finding, FindingsAbout } from './finding.ts'
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1'

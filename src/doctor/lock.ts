@@ -1,13 +1,13 @@
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { SILENT_MS } from '../store/disk/folder-lock.ts'
+import { SILENT_MS } from '../base/files/folder-lock.ts'
 import {
   describeThisProcess,
   isAlive,
   isOfOtherFolder,
   isOnThisMachine,
   parseLockHolder,
-} from '../store/disk/lock-holder.ts'
+} from '../base/files/lock-holder.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

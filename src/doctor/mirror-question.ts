@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { request as httpRequest, type IncomingHttpHeaders } from 'node:http'
 import { request as httpsRequest } from 'node:https'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
-import { PROBE_HEADER } from '../protocol/probe.ts'
+import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
 
 const MAX_BYTES = 8_000_000
 /** A client waits ten seconds for a document. */

@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { access, readFile, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { errnoOf } from '../store/disk/storage-error.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
 
 /**
  * The user as whom to run this, if `path` belongs to another user and this one may not read it. Undefined if it can be

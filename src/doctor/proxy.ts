@@ -1,7 +1,7 @@
 import { connect } from 'node:net'
-import { errnoOf } from '../store/disk/storage-error.ts'
-import { bareHostname } from '../upstream/authority.ts'
-import { createProxySelector } from '../upstream/proxy.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
+import { bareHostname } from '../base/net/authority.ts'
+import { createProxySelector } from '../base/net/proxy.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

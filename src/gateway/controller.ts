@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Log } from '../log.ts'
+import type { Log } from '../base/log.ts'
 import type { DataPlane } from './data-plane/data-plane.ts'
 import { GeneratedCertificates } from './generated-certificates.ts'
 import type { ApiClient } from './kubernetes/api-client.ts'

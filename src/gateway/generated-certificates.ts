@@ -3,8 +3,8 @@ import {
   createCertificateAuthority,
   mayIssueFor,
   parseCertificateAuthority,
-} from '../tls/certificate-authority.ts'
-import { issueServerCertificate, RENEWAL_MS } from '../tls/server-certificate.ts'
+} from '../base/tls/certificate-authority.ts'
+import { issueServerCertificate, RENEWAL_MS } from '../base/tls/server-certificate.ts'
 import type { Cluster } from './kubernetes/cluster.ts'
 import { type DataObject, keyOf, secretValue } from './kubernetes/objects.ts'
 import type { Write } from './kubernetes/writer.ts'

@@ -1,6 +1,6 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext, type SecureContext } from 'node:tls'
-import type { KeyPair } from '../tls/server-certificate.ts'
+import type { KeyPair } from '../base/tls/server-certificate.ts'
 
 /** A certificate chain with its key, ready for handshakes. */
 export interface ListenerCertificate extends KeyPair {

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
-import { startMirror } from '../e2e/mirror-fixture.ts'
-import { startOrigin } from '../origin/origin.ts'
+import { startMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
 import { fillDataFolder } from './fill-data-folder.ts'
 
 test('the mirror serves what the generator filled in as its own, and counts its bytes', async () => {

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { sha256 } from '../../src/store/digest.ts'
-import { recordFile } from '../../src/store/disk/record-path.ts'
+import { sha256 } from '../../src/server/store/digest.ts'
+import { recordFile } from '../../src/server/store/disk/record-path.ts'
 
 const HOST = 'registry.terraform.io'
 const PLATFORMS = ['darwin_arm64', 'linux_amd64', 'linux_arm64', 'windows_amd64', 'windows_arm64']

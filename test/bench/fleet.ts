@@ -1,9 +1,9 @@
 import { randomUUID } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { blobName } from '../../src/store/bucket/bucket-blobs.ts'
-import type { TestMirror } from '../e2e/mirror-fixture.ts'
-import { LINUX, TestFleet, WIDGET } from '../fleet/fleet-fixture.ts'
-import { startS3 } from '../fleet/s3-server.ts'
+import { blobName } from '../../src/server/store/bucket/bucket-blobs.ts'
+import type { TestMirror } from '../fixtures/mirror-fixture.ts'
+import { LINUX, TestFleet, WIDGET } from '../server/fleet/fleet-fixture.ts'
+import { startS3 } from '../server/fleet/s3-server.ts'
 
 /*
  * How much longer the clients of a second replica wait for a cold archive than those of the replica that fetches it, on MinIO.

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { createOriginKey, type OriginKey } from '../origin/origin-key.ts'
-import { buildRelease, type Publication, type Release } from '../origin/release.ts'
+import { createOriginKey, type OriginKey } from '../fixtures/origin/origin-key.ts'
+import { buildRelease, type Publication, type Release } from '../fixtures/origin/release.ts'
 
 /** The ports of the origin: nginx over files. */
 export interface OriginPorts {

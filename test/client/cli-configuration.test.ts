@@ -1,6 +1,6 @@
 import { expect, test, vi } from 'vitest'
 import { redirectCliConfiguration } from '../../src/client/exec/cli-configuration.ts'
-import { formatHcl1 } from '../../src/hcl/hcl1-format.ts'
+import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
 
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
   const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'] }

@@ -4,7 +4,7 @@ import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import Provider from 'oidc-provider'
 import { Agent, fetch } from 'undici'
-import { createTestAuthority } from '../tls-fixture.ts'
+import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 
 export const CLIENT_ID = 'terramirror'
 /** Access tokens for this resource are JWTs. All others are opaque. */

@@ -9,7 +9,7 @@ import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { ZipFile } from 'yazl'
 import { unpackProvider } from '../../src/client/prepare/unpack-provider.ts'
-import { hashPackageZip } from '../../src/verify/package-h1.ts'
+import { hashPackageZip } from '../../src/terraform/verify/package-h1.ts'
 
 interface Entry {
   readonly name: string

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { loadConfig } from '../../src/config/load.ts'
 import { takeReloadable } from '../../src/config/reloadable.ts'
-import { matchesAddress, parseAddressPattern } from '../../src/protocol/address-pattern.ts'
-import { SourceFolder } from '../upstream/module-source/archive-fixture.ts'
+import { matchesAddress, parseAddressPattern } from '../../src/terraform/protocol/address-pattern.ts'
+import { SourceFolder } from '../fixtures/archive-fixture.ts'
 
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'

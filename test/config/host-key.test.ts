@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { readHost, readHostPattern, readRegistryHost, readRegistryHostPattern } from '../../src/config/host-key.ts'
-import { cpuMs } from '../protocol/only-mirror-errors.ts'
+import { cpuMs } from '../terraform/protocol/only-mirror-errors.ts'
 
 const READERS = { readHost, readHostPattern, readRegistryHost, readRegistryHostPattern }
 

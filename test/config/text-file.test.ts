@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { decodeText } from '../../src/config/text-file.ts'
+import { decodeText } from '../../src/base/files/text-file.ts'
 
 const utf8 = (text: string) => new TextEncoder().encode(text)
 

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
 import { parseSize, parseTime } from '../../src/config/units.ts'
-import { cpuMs } from '../protocol/only-mirror-errors.ts'
+import { cpuMs } from '../terraform/protocol/only-mirror-errors.ts'
 
 test('GB are powers of 1000 and GiB are powers of 1024', () => {
   expect(parseSize('20GB')).toBe(20_000_000_000)

@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
-import { runCommand } from '../cli/run-command.ts'
-import { type LocalMirror, startMirror } from '../e2e/mirror-fixture.ts'
-import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../e2e/terraform-cli.ts'
-import { startOrigin } from '../origin/origin.ts'
+import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
+import { runCommand } from '../fixtures/run-command.ts'
+import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../fixtures/terraform-cli.ts'
 
 const HOSTS = ['registry.terraform.io', 'registry.acme.example'] as const
 const PROVIDERS = ['hashicorp/null', `${HOSTS[1]}/payments/ledger`, `${HOSTS[1]}/search/index`] as const

@@ -2,9 +2,9 @@ import { execFile } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { askAdmin } from '../e2e/admin-client.ts'
-import { startMirror, type TestMirror } from '../e2e/mirror-fixture.ts'
-import { startOrigin, type TestOrigin } from '../origin/origin.ts'
+import { askAdmin } from '../fixtures/admin-client.ts'
+import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 
 const execute = promisify(execFile)
 const HOST = 'registry.terraform.io'

@@ -6,12 +6,12 @@ import { Readable } from 'node:stream'
 import { buffer } from 'node:stream/consumers'
 import { promisify } from 'node:util'
 import { expect, test } from 'vitest'
-import { startMirror, type TestMirror } from '../e2e/mirror-fixture.ts'
-import { HOST } from '../e2e/mirror-workspace.ts'
-import { fetchModule } from '../e2e/module-client.ts'
-import { useEngine } from '../fleet/fleet.suite.ts'
-import { cacheWidget, download, jobEnd, operate, publishWidget } from '../fleet/fleet-client.ts'
-import { NET, publishNet, WIDGET } from '../fleet/fleet-fixture.ts'
+import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { HOST } from '../fixtures/mirror-workspace.ts'
+import { fetchModule } from '../fixtures/module-client.ts'
+import { useEngine } from '../server/fleet/fleet.suite.ts'
+import { cacheWidget, download, jobEnd, operate, publishWidget } from '../server/fleet/fleet-client.ts'
+import { NET, publishNet, WIDGET } from '../server/fleet/fleet-fixture.ts'
 
 const PAGE = readFileSync(new URL('../../docs/backup.md', import.meta.url), 'utf8')
 const [BACK_UP = '', RESTORE = ''] = Array.from(PAGE.matchAll(/```sh\n(.*?)```/gs), ([, script]) => script)

@@ -5,8 +5,8 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { expect } from 'vitest'
-import { PROCESS_ENV } from '../e2e/mirror-fixture.ts'
-import { CLIENT } from '../e2e/terraform-cli.ts'
+import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
+import { CLIENT } from '../fixtures/terraform-cli.ts'
 import { PROGRAM } from '../programs.ts'
 
 type Variables = Readonly<Record<string, string>>

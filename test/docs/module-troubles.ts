@@ -1,7 +1,7 @@
-import { askModule, type ModuleCall, moduleBase } from '../e2e/module-client.ts'
-import { registryBase } from '../e2e/registry-client.ts'
-import { hostConfig, networkMirrorConfig } from '../e2e/terraform-cli.ts'
-import { GitRepository } from '../upstream/module-source/git-source-fixture.ts'
+import { GitRepository } from '../fixtures/git-source-fixture.ts'
+import { askModule, type ModuleCall, moduleBase } from '../fixtures/module-client.ts'
+import { registryBase } from '../fixtures/registry-client.ts'
+import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { HOST, MODULE_FILES, SEALED_MODULE, type Stage, type Trouble } from './trouble-stage.ts'
 
 /** Problems with modules. The slowest comes first, because the others run at the same time. */

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { listMetrics } from '../monitoring/metric-names.ts'
+import { listMetrics } from '../server/monitoring/metric-names.ts'
 import { renderMonitoringPage } from './monitoring-page.ts'
 
 const page = readFileSync(new URL('../../docs/monitoring.md', import.meta.url), 'utf8')

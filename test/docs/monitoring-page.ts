@@ -1,4 +1,4 @@
-import { listMetrics } from '../monitoring/metric-names.ts'
+import { listMetrics } from '../server/monitoring/metric-names.ts'
 
 const START = '<!-- metrics: written by `npm run docs` -->\n'
 const END = '<!-- end of metrics -->'

@@ -7,10 +7,10 @@ import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { CURRENT_PLATFORM, terraformAvailable } from '../e2e/terraform-cli.ts'
-import { freePort } from '../free-port.ts'
-import { startOrigin, type TestOrigin } from '../origin/origin.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { freePort } from '../fixtures/free-port.ts'
+import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
+import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
+import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const NOT_CLONED = ['node_modules', 'data', 'dist', '.git', 'test', 'coverage', 'config.yaml']

@@ -1,6 +1,6 @@
-import { CURRENT_PLATFORM, networkMirrorConfig } from '../e2e/terraform-cli.ts'
-import { freePort } from '../free-port.ts'
-import { createOriginKey } from '../origin/origin-key.ts'
+import { freePort } from '../fixtures/free-port.ts'
+import { createOriginKey } from '../fixtures/origin/origin-key.ts'
+import { CURRENT_PLATFORM, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
 import { MODULE_TROUBLES } from './module-troubles.ts'
 import {
   HOST,

@@ -1,8 +1,8 @@
-import { freePort } from '../free-port.ts'
+import { freePort } from '../fixtures/free-port.ts'
 import 'reflect-metadata'
 import { ExtendedKeyUsage } from '@peculiar/x509'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { startOrigin, type TestOrigin } from '../origin/origin.ts'
+import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOddAuthority, type OddCertificate, type Oddity, rsa } from './odd-certificates.ts'
 import { createPatient, type Findings, type More } from './patient.ts'
 
@@ -148,8 +148,8 @@ describe('the certificate that the mirror makes itself', () => {
   })
 
   test('is of an authority that may not sign for a new name', async () => {
-    const { createCertificateAuthority } = await import('../../src/tls/certificate-authority.ts')
-    const { issueServerCertificate } = await import('../../src/tls/server-certificate.ts')
+    const { createCertificateAuthority } = await import('../../src/base/tls/certificate-authority.ts')
+    const { issueServerCertificate } = await import('../../src/base/tls/server-certificate.ts')
     const names = ['localhost', '127.0.0.1', '::1']
     const made = await createCertificateAuthority(names, new Date())
     const pair = await issueServerCertificate(made.authority, names, new Date())
@@ -163,8 +163,8 @@ describe('the certificate that the mirror makes itself', () => {
   })
 
   test('has names that its authority may not sign for, so Go refuses it whole', async () => {
-    const { createCertificateAuthority } = await import('../../src/tls/certificate-authority.ts')
-    const { issueServerCertificate } = await import('../../src/tls/server-certificate.ts')
+    const { createCertificateAuthority } = await import('../../src/base/tls/certificate-authority.ts')
+    const { issueServerCertificate } = await import('../../src/base/tls/server-certificate.ts')
     const names = ['localhost', '127.0.0.1', '::1']
     const made = await createCertificateAuthority(names, new Date())
     const pair = await issueServerCertificate(made.authority, [...names, 'evil.example'], new Date())

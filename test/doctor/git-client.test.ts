@@ -2,11 +2,11 @@ import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { rootCertificates } from 'node:tls'
 import { expect, test } from 'vitest'
+import { silentLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { checkGitClient } from '../../src/doctor/git-client.ts'
-import { silentLog } from '../../src/log.ts'
 import { hasPrograms } from '../prerequisites.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const HTTPS_RULE = '[url "https://localhost:8443/git/git.acme.example/"]\n\tinsteadOf = https://git.acme.example/\n'
 const RULE = `${HTTPS_RULE}\tinsteadOf = ssh://git@git.acme.example/\n\tinsteadOf = git@git.acme.example:\n`

@@ -3,7 +3,7 @@ import { request as httpRequest, type OutgoingHttpHeaders } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
-import { createTestAuthority } from '../tls-fixture.ts'
+import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 
 /** An answer on its way through a front. */
 export interface PassedAnswer {

@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { stringify } from 'yaml'
 import { type ExaminationOptions, examine } from '../../src/doctor/examination.ts'
 import type { Finding } from '../../src/doctor/finding.ts'
-import { freePort } from '../free-port.ts'
-import type { TestOrigin } from '../origin/origin.ts'
+import { freePort } from '../fixtures/free-port.ts'
+import type { TestOrigin } from '../fixtures/origin/origin.ts'
 
 /** A folder with the configuration of a mirror, which may run or not. */
 export interface Patient extends AsyncDisposable {

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { findApiAccess } from '../../src/gateway/kubernetes/api-access.ts'
-import { PROCESS_ENV } from '../e2e/mirror-fixture.ts'
+import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { MAIN } from '../programs.ts'
 
 test.each([

@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { expect, test } from 'vitest'
+import { DAY_MS } from '../../src/base/tls/x509-library.ts'
 import { GeneratedCertificates } from '../../src/gateway/generated-certificates.ts'
-import { DAY_MS } from '../../src/tls/x509-library.ts'
 import type { Resource } from '../deploy/kubernetes.ts'
 import { resource, SETTINGS } from './objects.ts'
 

@@ -2,11 +2,11 @@ import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { expect, test } from 'vitest'
+import { createLog, silentLog } from '../../src/base/log.ts'
 import { ApiClient } from '../../src/gateway/kubernetes/api-client.ts'
 import { Reflector } from '../../src/gateway/kubernetes/reflector.ts'
 import { Watches, type WatchReader } from '../../src/gateway/kubernetes/watches.ts'
 import { Writer } from '../../src/gateway/kubernetes/writer.ts'
-import { createLog, silentLog } from '../../src/log.ts'
 
 /* What a real API server does only after minutes or by accident. The test answers each request itself. */
 

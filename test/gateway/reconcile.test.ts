@@ -4,7 +4,7 @@ import { matchesSelector } from '../../src/gateway/kubernetes/objects.ts'
 import { PodPorts } from '../../src/gateway/reconcile/pod-ports.ts'
 import type { Plan } from '../../src/gateway/reconcile/reconcile.ts'
 import type { Resource } from '../deploy/kubernetes.ts'
-import { createTestAuthority } from '../tls-fixture.ts'
+import { createTestAuthority } from '../fixtures/tls-fixture.ts'
 import { gateway, NOW, plan, resource, route, SETTINGS } from './objects.ts'
 
 const authority = await createTestAuthority()

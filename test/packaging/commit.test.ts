@@ -3,7 +3,7 @@ import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterEach, expect, test, vi } from 'vitest'
 import { findCommit } from '../../packaging/commit.ts'
-import { makeTempFolder } from '../store/temp-folder.ts'
+import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const REVISION = '0123456789abcdef0123456789abcdef01234567'
 

@@ -20,9 +20,9 @@ import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vit
 import { parse } from 'yaml'
 import { writeApplication } from '../../packaging/application.ts'
 import { PROJECT } from '../../packaging/bundle.ts'
-import { FLAGS, VARIABLES } from '../../src/runtime/packed-node.ts'
-import { PROCESS_ENV, spawnMirror } from '../e2e/mirror-fixture.ts'
-import { startOrigin } from '../origin/origin.ts'
+import { FLAGS, VARIABLES } from '../../src/base/runtime/packed-node.ts'
+import { PROCESS_ENV, spawnMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
 import { pairsOf, readDockerfile, type Stage } from './dockerfile.ts'
 import { asStranger, canIsolate, readOnly, STRANGER } from './stranger.ts'
 

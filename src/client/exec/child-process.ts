@@ -4,7 +4,7 @@ import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { delimiter, resolve } from 'node:path'
 import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
-import { listInheritedStdio, spawnInheriting } from '../../runtime/inheritance.ts'
+import { listInheritedStdio, spawnInheriting } from '../../base/runtime/inheritance.ts'
 import { resolveWindowsCommand } from './windows-command.ts'
 
 /** The signals that callers send and that end a process by default. */

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
-import type { ClientProfile } from '../../protocol/client-profile.ts'
-import { listGitPrefixes } from '../../protocol/git-rules.ts'
+import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
 export const SECRET_HEADER = 'terramirror-forwarder'

@@ -3,7 +3,7 @@ import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
 import { basename } from 'node:path'
-import { REVALIDATE_HEADER } from '../../protocol/git-rules.ts'
+import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
 import {
   formatGitConfiguration,
   type GitConfiguration,

@@ -4,7 +4,7 @@ import {
   findRepositoryAddress,
   formatRepositoryAddress,
   type RepositoryAddress,
-} from '../../protocol/repository-address.ts'
+} from '../../terraform/protocol/repository-address.ts'
 import type { HttpRequest } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
 

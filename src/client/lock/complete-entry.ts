@@ -1,6 +1,6 @@
-import { isMirrorError } from '../../errors.ts'
-import type { LockedProvider } from '../../hcl/lock-file.ts'
-import type { LockHashes } from '../../protocol/lock-hashes.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
+import type { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { type MirrorHashes, rejectionCodeOf } from './mirror-hashes.ts'
 
 /** The origin of an unknown `h1:` hash is searched among these first. */

@@ -1,5 +1,5 @@
-import { isMirrorError, MirrorError } from '../../errors.ts'
-import { LOGIN_PATH, LoginSettings } from '../../protocol/login.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
 import { parseJsonObject } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { MirrorError } from '../../errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 
 const WAIT_MINUTES = 10
 

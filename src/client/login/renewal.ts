@@ -1,4 +1,4 @@
-import { MirrorError } from '../../errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { LoginFile, type StoredLogin } from './stored-login.ts'
 
 /** The pause after a failed renewal, while the old token is still valid. */

@@ -1,6 +1,6 @@
 import { realpathSync } from 'node:fs'
 import { normalize, resolve } from 'node:path'
-import type { Client } from '../../protocol/client-configuration.ts'
+import type { Client } from '../../terraform/protocol/client-configuration.ts'
 
 /** A call of a client's `init`, or of its `get`, which installs only modules. */
 export interface InitCommand {

@@ -17,7 +17,7 @@ import {
   stat,
 } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
-import { errnoOf, unlessMissing } from '../../store/disk/storage-error.ts'
+import { errnoOf, unlessMissing } from '../../base/files/storage-error.ts'
 import type { Manifest } from './provider-store.ts'
 
 const STAGING = 'terramirror-'

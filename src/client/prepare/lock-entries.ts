@@ -1,12 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import { chmod, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
-import { isMirrorError } from '../../errors.ts'
-import { FileFault } from '../../hcl/file-fault.ts'
-import { parseHcl1 } from '../../hcl/hcl1-syntax.ts'
-import { readMap, readText, readTexts, toObject } from '../../hcl/hcl1-values.ts'
-import { parseProviderSource } from '../../hcl/provider-source.ts'
-import type { ProviderAddress } from '../../protocol/provider-address.ts'
-import { parseVersion, type Version } from '../../protocol/version.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import { FileFault } from '../../terraform/hcl/file-fault.ts'
+import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
+import { readMap, readText, readTexts, toObject } from '../../terraform/hcl/hcl1-values.ts'
+import { parseProviderSource } from '../../terraform/hcl/provider-source.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { parseVersion, type Version } from '../../terraform/protocol/version.ts'
 
 /**
  * A hash of a scheme that no client knows. A client drops it when it installs the provider, sees that the entry has

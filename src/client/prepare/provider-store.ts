@@ -19,7 +19,7 @@ import { dirname, join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
-import { unlessMissing } from '../../store/disk/storage-error.ts'
+import { unlessMissing } from '../../base/files/storage-error.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { parseJsonObject } from '../http-request.ts'
 
@@ -165,7 +165,7 @@ export class ProviderStore {
       await unlessMissing(pipeline(source, found, { end: false }), undefined)
       contents.set(name, { sha256: found.digest('hex') })
     }
-    const { hash1 } = await import('../../verify/package-h1.ts')
+    const { hash1 } = await import('../../terraform/verify/package-h1.ts')
     if (hash1([...contents.keys()], contents) === h1) return false
     await this.remove(digest)
     return true

@@ -1,8 +1,8 @@
 import { chmod, mkdir, rename, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { openPromise } from 'yauzl'
-import { hash1 } from '../../verify/package-h1.ts'
-import { findUnixMode, findUnsafety } from '../../verify/package-safety.ts'
+import { hash1 } from '../../terraform/verify/package-h1.ts'
+import { findUnixMode, findUnsafety } from '../../terraform/verify/package-safety.ts'
 import { ArrivingZip } from './arriving-zip.ts'
 import { type Manifest, PLAIN_NAME } from './provider-store.ts'
 

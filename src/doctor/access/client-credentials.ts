@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { domainToASCII } from 'node:url'
-import { findOriginKey } from '../../policy/origin-key.ts'
+import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import type { ClientFile } from '../client-rule.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'

@@ -1,8 +1,8 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { decodeText } from '../../config/text-file.ts'
-import { isBearerToken, TOKEN_VARIABLE } from '../../protocol/client-configuration.ts'
-import { errnoOf } from '../../store/disk/storage-error.ts'
+import { errnoOf } from '../../base/files/storage-error.ts'
+import { decodeText } from '../../base/files/text-file.ts'
+import { isBearerToken, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
 
 /** A static token or a JWT. */

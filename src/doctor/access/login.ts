@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { trustFolderOf } from '../../tls/tls-identity.ts'
+import { trustFolderOf } from '../../base/tls/tls-identity.ts'
 import type { CheckContext } from '../check-context.ts'
 import { parseCertificates, readGoRoots } from '../go-roots.ts'
 import type { Login } from '../mirror-question.ts'

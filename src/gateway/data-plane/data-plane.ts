@@ -1,4 +1,4 @@
-import type { Log } from '../../log.ts'
+import type { Log } from '../../base/log.ts'
 import type { RoutingTable } from '../routing-table.ts'
 import { BackendAgent } from './backend-agent.ts'
 import { PortServer } from './port-server.ts'

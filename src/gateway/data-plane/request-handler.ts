@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { TLSSocket } from 'node:tls'
-import type { Log } from '../../log.ts'
+import type { Log } from '../../base/log.ts'
 import type { GatewayPort } from '../routing-table.ts'
 import type { BackendAgent } from './backend-agent.ts'
 import { forward, RouteTimeoutError } from './forward.ts'

@@ -3,7 +3,7 @@ import { isIPv6 } from 'node:net'
 import { dirname, join, resolve } from 'node:path'
 import { parse } from 'yaml'
 import { z } from 'zod'
-import { MirrorError } from '../../errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 
 const SERVICE_ACCOUNT = '/var/run/secrets/kubernetes.io/serviceaccount'
 

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Log } from '../../log.ts'
+import type { Log } from '../../base/log.ts'
 import { type ApiClient, ApiError, hasStatus, retryAfterMsOf } from './api-client.ts'
 import { type KubeObject, keyOf } from './objects.ts'
 

@@ -1,4 +1,4 @@
-import type { Log } from '../../log.ts'
+import type { Log } from '../../base/log.ts'
 import { type ApiClient, type ApiRequest, hasStatus, retryAfterMsOf } from './api-client.ts'
 
 const CONCURRENCY = 4

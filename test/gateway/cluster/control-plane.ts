@@ -5,7 +5,7 @@ import { networkInterfaces } from 'node:os'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Agent, request } from 'undici'
 import type { Resource } from '../../deploy/kubernetes.ts'
-import { createTestAuthority } from '../../tls-fixture.ts'
+import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
 import { Daemon } from './daemon.ts'
 
 if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces()).join() !== 'lo') {

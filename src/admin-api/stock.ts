@@ -1,0 +1,238 @@
+import { z } from 'zod'
+import type { ItemKind } from '../terraform/protocol/item-address.ts'
+import { Authentication, bytes, digest, page, pageQuery, time } from './common.ts'
+
+const scope = z
+  .enum(['replica', 'fleet'])
+  .optional()
+  .describe('In a fleet: the directory of the replica that responds (default), or the bucket.')
+
+/** `GET /stats` */
+export const StatisticsQuery = z.strictObject({ scope })
+
+/** `GET /packages`; `q` is looked for anywhere in the item's name. */
+export const PackageQuery = pageQuery.extend({
+  scope,
+  published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
+  origin: z.string().max(300).optional(),
+  namespace: z.string().max(128).optional(),
+  type: z.string().max(128).optional(),
+  version: z.string().max(300).optional(),
+  platform: z.string().max(300).optional(),
+  q: z.string().max(300).optional(),
+})
+
+const usage = {
+  firstSeenAt: time,
+  cachedAt: time,
+  lastUsedAt: time.nullable(),
+  hits: z.int(),
+  /** Names of the sets of pins that include it. */
+  pins: z.array(z.string()),
+}
+
+/** One cached archive of a provider. */
+export const CachedPackage = z.object({
+  item: z.string(),
+  origin: z.string(),
+  namespace: z.string(),
+  type: z.string(),
+  version: z.string(),
+  platform: z.string(),
+  filename: z.string(),
+  size: bytes,
+  digest,
+  /** `zh:` first, then `h1:` where it is computed. */
+  hashes: z.array(z.string()),
+  authentication: Authentication,
+  /** Where it came from, without query. */
+  archiveUrl: z.string(),
+  ...usage,
+})
+export type CachedPackage = z.infer<typeof CachedPackage>
+
+/** What a module's files call. Empty lists for one that calls nothing; null if its files could not be read. */
+export const ModuleCalls = z.object({
+  modules: z.array(z.object({ source: z.string(), version: z.string().nullable() })),
+  /** Sources that no registry serves: git and archives. */
+  otherSources: z.array(z.string()),
+  providers: z.array(z.object({ source: z.string(), version: z.string().nullable() })),
+})
+export type ModuleCalls = z.infer<typeof ModuleCalls>
+
+/** `GET /modules`; `type` is the target system. */
+export const ModuleQuery = PackageQuery.omit({ platform: true }).extend({ name: z.string().max(128).optional() })
+
+/** One cached version of a module. */
+export const CachedModule = z.object({
+  item: z.string(),
+  origin: z.string(),
+  namespace: z.string(),
+  name: z.string(),
+  targetSystem: z.string(),
+  version: z.string(),
+  size: bytes,
+  digest,
+  /** Where its files came from, without query and credentials. */
+  source: z.string(),
+  /** The commit, or the digest of the origin's archive. */
+  revision: z.string(),
+  calls: ModuleCalls.nullable(),
+  ...usage,
+})
+export type CachedModule = z.infer<typeof CachedModule>
+
+const uncached = z.object({
+  item: z.string(),
+  origin: z.string(),
+  namespace: z.string(),
+  version: z.string(),
+  /** Of its files at the origin. */
+  size: bytes,
+  publishedAt: time,
+  cachedAt: z.null(),
+  lastUsedAt: z.null(),
+  hits: z.int(),
+  pins: usage.pins,
+})
+const UncachedPackage = uncached.extend({ type: z.string(), platform: z.string() })
+export type UncachedPackage = z.infer<typeof UncachedPackage>
+const UncachedModule = uncached.extend({ name: z.string(), targetSystem: z.string() })
+export type UncachedModule = z.infer<typeof UncachedModule>
+
+/** Only with `published=true`: an item of an in-house origin that is not cached. */
+export type UncachedItem = UncachedPackage | UncachedModule
+
+/** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */
+export const RepositoryQuery = PackageQuery.pick({
+  scope: true,
+  cursor: true,
+  limit: true,
+  origin: true,
+  q: true,
+}).extend({
+  address: z.string().max(512).optional(),
+})
+
+/** One cached git repository. Its `cachedAt` is when a branch or tag last changed. */
+export const CachedRepository = z
+  .object({
+    item: z.string(),
+    origin: z.string(),
+    path: z.string(),
+    /** On the disk. */
+    size: bytes,
+    /** How many tags stay at their first commits. */
+    releaseTags: z.int(),
+    /** Release tags that had another commit at the last update since the start. `cached` is null for one that is left out. */
+    movedTags: z.array(z.object({ tag: z.string(), cached: z.string().nullable(), offered: z.string().nullable() })),
+    ...usage,
+  })
+  .omit({ firstSeenAt: true })
+export type CachedRepository = z.infer<typeof CachedRepository>
+
+const replica = z
+  .string()
+  .optional()
+  .describe('Only in a fleet: this response covers the directory of this replica only.')
+
+const indexedAt = time.optional().describe('Only with `scope=fleet` in a fleet: when the bucket was listed.')
+
+/** What `published=true` adds to a page. The limit and the cursor cover `items` and `uncached` together. */
+function published<T extends z.ZodType>(row: T) {
+  return {
+    uncached: z.array(row).optional().describe('Only with `published=true`: in-house items that are not cached.'),
+    warnings: z.array(z.string()).optional().describe('Only if an in-house origin could not be listed.'),
+  }
+}
+
+export const RepositoryPage = page(CachedRepository).extend({ replica, indexedAt })
+export const PackagePage = page(CachedPackage).extend({ replica, indexedAt, ...published(UncachedPackage) })
+export const ModulePage = page(CachedModule).extend({ replica, indexedAt, ...published(UncachedModule) })
+
+/** The path below which each kind is listed and purged. It is also the kind's key in statistics. */
+export const COLLECTIONS: Record<ItemKind, Collection> = { provider: 'packages', module: 'modules' }
+type Collection = 'packages' | 'modules'
+
+function perCollection<T>(schema: T): Record<Collection, T> {
+  return { packages: schema, modules: schema }
+}
+
+/** A page of any of these lists. */
+export const ItemPage = page(z.union([CachedPackage, CachedModule])).extend({
+  replica,
+  indexedAt,
+  ...published(z.union([UncachedPackage, UncachedModule])),
+})
+export type ItemPage = z.infer<typeof ItemPage>
+
+/** `GET /origins` */
+export const OriginState = z.object({
+  /** As configured; patterns too. */
+  host: z.string(),
+  /** `unknown`: not asked since the start. `backingOff`: not asked until `retryAt`. */
+  health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
+  lastAnswerAt: time.nullable(),
+  lastError: z.object({ at: time, error: z.string(), code: z.string() }).nullable(),
+  retryAt: time.nullable(),
+  signatures: z.enum(['required', 'whenListed']),
+  /** Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires soon. */
+  key: z.object({ isUsable: z.boolean(), expiresAt: time.nullable(), warning: z.string().nullable() }).optional(),
+  ...perCollection(z.int()),
+})
+export type OriginState = z.infer<typeof OriginState>
+export const OriginList = z.object({ items: z.array(OriginState), next: z.null() })
+
+const PrefetchFigures = z.object({ fetched: z.int(), used: z.int(), unusedBytes: bytes })
+export type PrefetchFigures = z.infer<typeof PrefetchFigures>
+
+const total = z.object({ count: z.int(), bytes })
+const top = z.array(z.object({ item: z.string(), hits: z.int(), lastUsedAt: time }))
+
+/** What the bucket of a fleet has, and what all replicas together use most. */
+export const FleetStatistics = z.object({
+  indexedAt: time,
+  packages: total,
+  modules: total,
+  repositories: total,
+  maxSize: bytes.nullable(),
+  top,
+})
+export type FleetStatistics = z.infer<typeof FleetStatistics>
+
+/** `GET /stats`: since the start, unless it says otherwise. */
+export const Statistics = z.object({
+  replica,
+  /** Only with `scope=fleet` in a fleet. */
+  fleet: FleetStatistics.optional(),
+  startedAt: time,
+  mode: z.enum(['online', 'sealed']),
+  ...perCollection(z.object({ count: z.int().nullable(), bytes: bytes.nullable() })),
+  /** Only if git repositories are served. */
+  repositories: z.object({ count: z.int().nullable(), bytes: bytes.nullable() }).optional(),
+  /** Disk blocks of everything stored; null until it is added up. */
+  disk: z.object({
+    used: bytes.nullable(),
+    reserved: bytes,
+    maxSize: bytes.nullable(),
+    free: bytes,
+    minFree: bytes.nullable(),
+  }),
+  /** Answers by outcome: `hit`, `miss`, `coalesced`, `stale`, `negative`. */
+  answers: z.record(z.string(), z.int()),
+  /** Hits and coalesced answers among all that had an outcome; null before the first. */
+  hitRatio: z.number().min(0).max(1).nullable(),
+  /** Bytes sent to clients, received from origins, and the difference that origins did not have to send. */
+  sentBytes: bytes,
+  receivedBytes: bytes,
+  savedBytes: bytes,
+  /** The most used items of all time, most hits first. */
+  top,
+  evictions: z.object({ items: z.int(), bytes }),
+  quarantine: z.object({ files: z.int(), bytes }),
+  /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
+  prefetch: PrefetchFigures.optional(),
+  /** The last reload: why it was refused, or null, and the changed keys that wait for a restart. Missing before the first. */
+  reload: z.object({ at: time, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
+})
+export type Statistics = z.infer<typeof Statistics>

@@ -1,0 +1,260 @@
+/**
+ * Every error that Terramirror raises on purpose, as one closed union of codes.
+ *
+ * An error says what happened and why in words for people (`message`), carries the facts as typed `fields`, and keeps
+ * what it was caused by as `cause`. It knows nothing of HTTP: `server/http/error-response.ts` is the one place that maps a
+ * code to a status. URLs in messages and fields are redacted before they come here (`redactUrl`): no query, no
+ * user-info, no fragment.
+ */
+
+/** What each code carries with its message. */
+export interface ErrorFields {
+  /** Bytes that no honest client sends: NUL, traversal, overlong, an impossible host. */
+  HOSTILE_INPUT: { input: string; reason: string }
+  /** An address or version outside the grammar that the clients accept; `hint` says what to do if we know. */
+  INVALID_ADDRESS: { input: string; reason: string; hint?: string }
+  /** The provider's host is not among the configured origins. */
+  ORIGIN_NOT_ALLOWED: { hostname: string }
+  /** No such route; `baseUrl` is that of the protocol that the client probably wanted. */
+  ROUTE_NOT_FOUND: { baseUrl: string }
+  /** A method that the path does not have; `allow` are those that it has, default `GET, HEAD`. */
+  METHOD_NOT_ALLOWED: { method: string; allow?: string }
+
+  /** The mirror has `auth`, and a client sent no credentials. */
+  CREDENTIALS_MISSING: Record<string, never>
+  TOKEN_UNKNOWN: Record<string, never>
+  /** `caller` is the name of a static token. */
+  TOKEN_EXPIRED: { caller?: string }
+  TOKEN_REVOKED: { caller: string }
+  /** A JWT that matches no identity, or a token in a URL that may not be used there. */
+  TOKEN_REFUSED: { caller?: string; reason?: string }
+  /** A JWT cannot be checked, because no key of its issuer is known. */
+  ISSUER_UNAVAILABLE: { issuer: string }
+  /** A signed link that was altered, or made for something else. */
+  LINK_INVALID: Record<string, never>
+  LINK_EXPIRED: Record<string, never>
+
+  /** The origin said so itself (a true 404), or its fresh list does not have it. */
+  PROVIDER_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
+  MODULE_NOT_FOUND: { address: string; upstreamUrl?: string; upstreamStatus?: number }
+  VERSION_NOT_FOUND: { address: string; version: string; upstreamUrl?: string; upstreamStatus?: number }
+  PLATFORM_NOT_FOUND: {
+    address: string
+    version: string
+    platform: string
+    upstreamUrl?: string
+    upstreamStatus?: number
+  }
+  /** Sealed mode, and the item is not cached. */
+  NOT_CACHED: { item: string }
+
+  /** DNS, connect or socket failure. */
+  UPSTREAM_UNREACHABLE: { host: string; upstreamUrl: string }
+  /** The origin's certificate is not trusted or does not match its name. */
+  UPSTREAM_TLS: { host: string; upstreamUrl: string }
+  /** No answer, or no complete answer, within the time limit. */
+  UPSTREAM_TIMEOUT: { host?: string; upstreamUrl?: string }
+  /** A status that means neither success nor absence (401, 403, 5xx, an unexpected one). */
+  UPSTREAM_STATUS: { host: string; upstreamUrl: string; upstreamStatus: number; detail?: string }
+  /** 429, or 403 with an exhausted rate limit, or our own waiting time after one. */
+  UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }
+  /** An answer that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
+  UPSTREAM_INVALID: { host: string; upstreamUrl: string; reason: string }
+  /** An answer larger than its limit. */
+  UPSTREAM_TOO_LARGE: { host: string; upstreamUrl: string; maxBytes: number }
+  /** The connection guard refused: a private address, a host that is not allowed, a scheme that is not allowed. */
+  UPSTREAM_REFUSED: { host: string; upstreamUrl: string; reason: string }
+  /** Service discovery: the host answers, but offers no `providers.v1`. */
+  NO_PROVIDER_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
+  /** The same for `modules.v1`. */
+  NO_MODULE_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
+  /** A module's source is of a kind, or at a place, that this mirror does not fetch from; `scheme` may be empty. */
+  MODULE_SOURCE_REFUSED: { scheme: string; reason: string }
+  /** The files of a module cannot be served: unsafe paths or links, a broken archive, too many or too large. */
+  MODULE_INVALID: { reason: string; upstreamUrl?: string }
+  /** This machine could not start git, or killed it. */
+  GIT_UNAVAILABLE: { reason: string }
+  /** Mirrors that ask each other in a circle. */
+  MIRROR_LOOP: { hops: readonly string[] }
+
+  /** SHA256SUMS is missing, unreadable, or contradicts itself. */
+  CHECKSUMS_INVALID: { upstreamUrl?: string; reason: string }
+  /** SHA256SUMS has no line for the file. */
+  CHECKSUM_MISSING: { filename: string; upstreamUrl?: string }
+  /** Two statements of one file's digest disagree, or the bytes do not match. */
+  CHECKSUM_MISMATCH: { filename: string; expected: string; actual: string; upstreamUrl?: string }
+  /** No listed key made the signature, or it is damaged, or the key was revoked or not valid when it signed. */
+  SIGNATURE_INVALID: { reason: string; upstreamUrl?: string }
+  /** The origin lists keys, but gives no signature. */
+  SIGNATURE_MISSING: { upstreamUrl?: string }
+  /** The origin lists no key where one is required, or where this provider was signed before. */
+  SIGNATURE_REQUIRED: { reason: string }
+  /** Every listed key that could have made the signature is one that we cannot read. */
+  KEY_UNREADABLE: { reason: string }
+  /** The key file of an in-house origin has expired, is revoked or cannot be read. */
+  ORIGIN_KEY_UNUSABLE: { host: string }
+  /** The bytes are the published ones, but they are not signed, and unpacking them could do harm. */
+  ARCHIVE_UNSAFE: { filename: string; reason: string; upstreamUrl?: string }
+  /** The origin re-released a frozen version with other bytes. */
+  RELEASE_CHANGED: { address: string; version: string; filename: string; held: string; offered: string }
+
+  /** A request to the admin API that is not as its schema says; one problem a line, with its place. */
+  REQUEST_INVALID: { problems: readonly string[] }
+  /** The role of an operator does not allow the request. */
+  ROLE_INSUFFICIENT: Record<string, never>
+  /** No bearer token, a wrong one, or one that has expired. */
+  UNAUTHORIZED: { expiredAt?: string }
+  /**
+   * A lock file or configuration that Terraform itself would refuse, or that cannot be read here. Lines count from 1.
+   */
+  CONFIGURATION_FILE_INVALID: { file: string; line?: number; reason: string }
+  /** A version constraint outside the grammar of Terraform. */
+  CONSTRAINT_INVALID: { input: string; reason: string }
+  /** No job, set of pins, package or module of this name exists. */
+  ITEM_NOT_FOUND: { item: string }
+  /** A job was cancelled, and with it the work that no other job needed. */
+  JOB_CANCELLED: { job: string }
+  /** Too many jobs are waiting to take another one. */
+  TOO_MANY_JOBS: { max: number }
+  /** A release was published again with other bytes; replacing the cached one must be confirmed. */
+  ACCEPT_REQUIRED: {
+    address: string
+    version: string
+    /** Every changed file with both digests; `offered` is null for one that is not published any more. */
+    changes: readonly { readonly filename: string; readonly held: string; readonly offered: string | null }[]
+  }
+  /** A version was published before, with other files. */
+  VERSION_EXISTS: { address: string; version: string }
+
+  /** Disk full or quota reached. */
+  STORAGE_FULL: { operation: string }
+  /** Any other storage failure. */
+  STORAGE_FAILED: { operation: string }
+  /** The bucket of a fleet is silent, unreachable or overloaded. */
+  BUCKET_UNAVAILABLE: { operation: string; silentMs?: number }
+  /** The bucket cannot be used until an operator acts: credentials, permissions, its name, the key, or its server. */
+  BUCKET_REFUSED: { operation: string }
+  /** A record in the bucket is not what a replica wrote last. */
+  BUCKET_RECORD_INVALID: { record: string }
+  /** An operator purged the item while a replica was still fetching it. */
+  ITEM_PURGED: { item: string }
+  /** The configuration is wrong; the message names the key and the place. */
+  CONFIGURATION: { key?: string }
+  /** A module is being fetched, and it takes longer than a client waits. */
+  MODULE_PENDING: { address: string; version: string }
+  /** Work waited too long for a share of a total (`Budget`); `limit` names the total. */
+  OVERLOADED: { limit: string }
+  /** A thread cannot start, because the program's directory is being replaced or was moved. */
+  PROGRAM_MISSING: Record<string, never>
+  /** The process is stopping. */
+  SHUTTING_DOWN: Record<string, never>
+}
+
+export type ErrorCode = keyof ErrorFields
+
+/** An error of ours. Narrow with `error.is('CODE')`, which types `fields`. */
+export class MirrorError<C extends ErrorCode = ErrorCode> extends Error {
+  override readonly name = 'MirrorError'
+  readonly code: C
+  readonly fields: ErrorFields[C]
+
+  constructor(code: C, message: string, fields: ErrorFields[C], cause?: unknown) {
+    super(message, cause === undefined ? undefined : { cause })
+    this.code = code
+    this.fields = fields
+  }
+
+  /** Narrows to one code (or several), so that `fields` has its type. */
+  is<K extends ErrorCode>(...codes: K[]): this is MirrorError<K> {
+    return (codes as ErrorCode[]).includes(this.code)
+  }
+}
+
+/** True for our own errors, whatever the code. */
+export function isMirrorError(error: unknown): error is MirrorError {
+  return error instanceof MirrorError
+}
+
+const NOT_FOUND = [
+  'PROVIDER_NOT_FOUND',
+  'MODULE_NOT_FOUND',
+  'VERSION_NOT_FOUND',
+  'PLATFORM_NOT_FOUND',
+  'NO_PROVIDER_SERVICE',
+  'NO_MODULE_SERVICE',
+] as const satisfies readonly ErrorCode[]
+
+/** Codes for what does not exist, as the origin says. */
+export type NotFoundCode = (typeof NOT_FOUND)[number]
+
+/**
+ * True if the origin itself says that something does not exist. An outage is never one of these: a client takes a 404
+ * as final and looks elsewhere.
+ */
+export function isNotFound(error: unknown): error is MirrorError<NotFoundCode> {
+  return isMirrorError(error) && error.is(...NOT_FOUND)
+}
+
+/** The codes for what was published, but failed verification. */
+export const REFUSALS = [
+  'CHECKSUMS_INVALID',
+  'CHECKSUM_MISSING',
+  'CHECKSUM_MISMATCH',
+  'SIGNATURE_INVALID',
+  'SIGNATURE_MISSING',
+  'SIGNATURE_REQUIRED',
+  'KEY_UNREADABLE',
+  'ARCHIVE_UNSAFE',
+  'RELEASE_CHANGED',
+] as const satisfies readonly ErrorCode[]
+
+export type RefusalCode = (typeof REFUSALS)[number]
+
+/** True if verification refused what the origin publishes. It will do so again until the origin publishes something else. */
+export function isRefusal(error: unknown): error is MirrorError<RefusalCode> {
+  return isMirrorError(error) && error.is(...REFUSALS)
+}
+
+/** The codes for a client that is not let in. */
+export const DENIALS = [
+  'CREDENTIALS_MISSING',
+  'TOKEN_UNKNOWN',
+  'TOKEN_EXPIRED',
+  'TOKEN_REVOKED',
+  'TOKEN_REFUSED',
+  'ISSUER_UNAVAILABLE',
+  'LINK_INVALID',
+  'LINK_EXPIRED',
+] as const satisfies readonly ErrorCode[]
+
+/**
+ * User input as it may be shown: short, and without everything before an `@` or after a `?`, as in URLs.
+ */
+export function redactInput(text: string, length = 80): string {
+  // With a `?` before an `@`, either side can be the secret: a password or a query.
+  if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
+  return text.replace(/^.*@/s, '…@').replace(/\?.*$/s, '?…').slice(0, length)
+}
+
+/**
+ * A URL as it may be shown: scheme, host, port and path only. Some registries sign links by a random segment of the path,
+ * which becomes `…`. Anything that does not parse becomes `(invalid URL)`.
+ */
+export function redactUrl(url: string | URL): string {
+  const parsed = URL.parse(String(url))
+  if (parsed === null) return '(invalid URL)'
+  const segments = parsed.pathname.split('/').map((segment) => (isRandom(segment) ? '…' : segment))
+  return `${parsed.protocol}//${parsed.host}${segments.join('/')}`
+}
+
+const MAX_SEGMENT = 150
+
+/** True for a long segment that is not made of words and numbers, as names of files and repositories are. */
+function isRandom(segment: string): boolean {
+  if (segment.length > MAX_SEGMENT) return true
+  const words = segment.split(/%[0-9a-f]{2}|[^a-z0-9]/i)
+  return words.some((word) => {
+    const kinds = [/[a-z]/, /[A-Z]/, /[0-9]/].filter((kind) => kind.test(word)).length
+    return (word.length >= 12 && kinds === 3) || (word.length >= 20 && kinds === 2)
+  })
+}

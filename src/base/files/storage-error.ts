@@ -1,0 +1,48 @@
+import { constants } from 'node:os'
+import { isMirrorError, MirrorError } from '../errors.ts'
+
+/** The errno name of a system error, e.g. `ENOENT`; undefined for anything else. */
+export function errnoOf(error: unknown): string | undefined {
+  if (!(error instanceof Error) || !('code' in error) || typeof error.code !== 'string') return undefined
+  // libuv has no name for a reached quota and calls it "Unknown system error".
+  if ('errno' in error && error.errno === -constants.errno.EDQUOT) return 'EDQUOT'
+  return error.code
+}
+
+/**
+ * Converts a system error to a `MirrorError`: `STORAGE_FULL` for a full disk or quota, else `STORAGE_FAILED`. A `MirrorError`
+ * passes through.
+ * @param operation What failed, as a verb phrase: `write`, `set aside`.
+ */
+export function storageError(operation: string, path: string, cause: unknown): MirrorError {
+  if (isMirrorError(cause)) return cause
+  const errno = errnoOf(cause)
+  if (errno === 'ENOSPC') return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the disk is full'), cause)
+  if (errno === 'EDQUOT')
+    return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the quota is used up'), cause)
+  const why = errno ?? (cause instanceof Error ? cause.message : String(cause))
+  return new MirrorError('STORAGE_FAILED', ...words(operation, path, why), cause)
+}
+
+/** Runs `action`, and converts its errors with `storageError`. */
+export async function withStorageErrors<T>(operation: string, path: string, action: () => Promise<T>): Promise<T> {
+  try {
+    return await action()
+  } catch (error) {
+    throw storageError(operation, path, error)
+  }
+}
+
+/** Awaits `action`, and returns `fallback` if a file or folder does not exist. */
+export async function unlessMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
+  try {
+    return await action
+  } catch (error) {
+    if (errnoOf(error) === 'ENOENT' || errnoOf(error) === 'ENOTDIR') return fallback
+    throw error
+  }
+}
+
+function words(operation: string, path: string, why: string): [string, { operation: string }] {
+  return [`Cannot ${operation} ${path}: ${why}.`, { operation }]
+}

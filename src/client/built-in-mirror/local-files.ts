@@ -1,0 +1,61 @@
+import { existsSync } from 'node:fs'
+import { readdir, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { unlessMissing } from '../../base/files/storage-error.ts'
+import { parseJsonObject } from '../http-request.ts'
+import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
+
+/** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */
+export const EXIT_IN_USE = 75
+
+/** What a background process tells commands, in a file that only its user can read. It exits when the file is gone. */
+export const LocalMirror = z.object({
+  pid: z.int().positive(),
+  url: z.url(),
+  adminUrl: z.url(),
+  /** Opens both listeners. */
+  token: z.string(),
+  /** PEM. TLS keeps another user from posing as the mirror at the port of a process that was killed. */
+  ca: z.string(),
+  /** The `id` of its `LocalSettings`. */
+  settings: z.string(),
+})
+export type LocalMirror = z.infer<typeof LocalMirror>
+
+/**
+ * The files of one background process. The main instance is in the cache directory itself. While that one is in use, a
+ * command with other settings gets an extra instance, whose items are merged into the next instance that starts.
+ */
+export type Instance = ReturnType<typeof findInstance>
+
+/** Without a name, the main instance. */
+export function findInstance(name?: string) {
+  const home = name === undefined ? findCacheDirectory() : join(findCacheDirectory(), 'extra', name)
+  return {
+    name,
+    home,
+    data: join(home, 'mirror'),
+    state: join(home, 'mirror.json'),
+    log: join(home, 'mirror.log'),
+    /** The directory whose lock the process holds. */
+    lock: join(home, 'locks', 'mirror'),
+  }
+}
+
+/** All instances, running or not, with the main one first. @throws plain system errors */
+export async function listInstances(): Promise<[Instance, ...Instance[]]> {
+  const entries = await unlessMissing(readdir(join(findCacheDirectory(), 'extra'), { withFileTypes: true }), [])
+  return [findInstance(), ...entries.filter((entry) => entry.isDirectory()).map(({ name }) => findInstance(name))]
+}
+
+/** What the state file says. The process may be gone. */
+export async function readLocalMirror({ state }: Instance): Promise<LocalMirror | undefined> {
+  return LocalMirror.safeParse(parseJsonObject(await readFile(state, 'utf8').catch(() => ''))).data
+}
+
+/** It may not exist. */
+export function findLocalConfigFile(): string {
+  const [usual, other] = [join(findConfigDirectory(), 'config.yaml'), join(findConfigDirectory(), 'config.yml')]
+  return existsSync(usual) || !existsSync(other) ? usual : other
+}

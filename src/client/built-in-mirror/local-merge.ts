@@ -1,0 +1,114 @@
+import { randomUUID } from 'node:crypto'
+import { constants, existsSync } from 'node:fs'
+import { cp, link, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { z } from 'zod'
+import { unlessMissing } from '../../base/files/storage-error.ts'
+import { FORMAT } from '../../server/store/disk/data-folder.ts'
+import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-folders.ts'
+import { parseJsonObject } from '../http-request.ts'
+
+/*
+ * A mirror replaces its files instead of changing them, so two data directories can share them as hard links, and one can be
+ * read while its mirror runs.
+ */
+
+const Release = z.object({ platforms: z.record(z.string(), z.object({ digest: z.string() })) })
+
+interface Merge {
+  readonly from: string
+  readonly to: string
+  /** For unfinished files, on the file system of `to`. */
+  readonly work: string
+}
+
+/**
+ * Adds the cached items of the data directory `from` to `to`, in which no mirror may run. If it is interrupted, running it
+ * again completes it.
+ * @returns false if one of them has a format of another version
+ * @throws plain system errors
+ */
+export async function mergeDataDirectory(from: string, to: string): Promise<boolean> {
+  for (const directory of [from, to]) {
+    if (Number(await unlessMissing(readFile(join(directory, 'format'), 'utf8'), FORMAT)) !== FORMAT) return false
+  }
+  if (!existsSync(from)) return true
+  const merge = { from, to, work: join(to, 'merging') }
+  await rm(join(to, 'inventory.ndjson'), { force: true })
+  await mkdir(join(to, 'state'), { recursive: true, mode: PRIVATE_MODES.folder })
+  await mkdir(merge.work, { recursive: true })
+  await addFile(merge, join('state', 'signing-key.asc'))
+  // Records come first, because a running mirror writes them after their blobs.
+  for (const name of ['records', 'blobs', 'metadata', 'git']) await addDirectory(merge, name)
+  await rm(merge.work, { recursive: true })
+  return true
+}
+
+async function addDirectory(merge: Merge, path: string): Promise<void> {
+  const entries = await unlessMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
+  const isRelease = path.startsWith('records') && entries.some(({ name }) => name === 'release.json')
+  if (isRelease && !(await addRelease(merge, path))) return
+  for (const entry of entries) {
+    const child = join(path, entry.name)
+    if (entry.isFile()) await addFile(merge, child, path.startsWith('metadata') && (await isNewer(merge, child)))
+    else if (path.startsWith('git') && entry.name.endsWith('.git')) await addRepository(merge, child)
+    else if (entry.isDirectory()) await addDirectory(merge, child)
+  }
+}
+
+/** The first copy wins: false if the target has frozen this version with other files. */
+async function addRelease(merge: Merge, path: string): Promise<boolean> {
+  const file = join(path, 'release.json')
+  const read = async (directory: string) => {
+    const text = await unlessMissing(readFile(join(directory, file)), '')
+    const platforms = Release.safeParse(parseJsonObject(text)).data?.platforms ?? {}
+    return { platforms, count: Object.keys(platforms).length, isFrozen: existsSync(join(directory, path, 'pin.json')) }
+  }
+  const [theirs, ours] = await Promise.all([read(merge.from), read(merge.to)])
+  const differs = Object.entries(ours.platforms).some(([name, { digest }]) => {
+    return digest !== (theirs.platforms[name]?.digest ?? digest)
+  })
+  if (differs && ours.isFrozen) return false
+  const hasGrown = theirs.count > ours.count && Object.keys(ours.platforms).every((name) => name in theirs.platforms)
+  await addFile(merge, file, hasGrown || (theirs.isFrozen && !ours.isFrozen))
+  return true
+}
+
+/** Refs and objects belong together, so the copy that changed last is taken as a whole. */
+async function addRepository(merge: Merge, path: string): Promise<void> {
+  const [source, target, copy] = [join(merge.from, path), join(merge.to, path), join(merge.work, randomUUID())]
+  if (!existsSync(join(source, 'HEAD'))) return
+  if (existsSync(join(target, 'HEAD')) && !(await isNewer(merge, join(path, 'packed-refs')))) return
+  const shareAll = async (from: string, to: string): Promise<true> => {
+    await mkdir(to, { mode: GROUP_MODES.folder })
+    const entries = await readdir(from, { withFileTypes: true })
+    // Refs come first, because git moves them after it has the objects.
+    for (const { name } of entries.filter((entry) => entry.isFile())) await share(join(from, name), join(to, name))
+    for (const { name } of entries.filter((entry) => entry.isDirectory()))
+      await shareAll(join(from, name), join(to, name))
+    return true
+  }
+  // If a file vanishes, git is changing the repository, and the copy may be incomplete.
+  if (!(await unlessMissing(shareAll(source, copy), false))) return
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.folder })
+  await unlessMissing(rename(target, `${copy}.old`), undefined)
+  await rename(copy, target)
+}
+
+async function addFile({ from, to, work }: Merge, path: string, replaces = false): Promise<void> {
+  const [target, copy] = [join(to, path), join(work, randomUUID())]
+  if (!replaces && existsSync(target)) return
+  if (!(await unlessMissing(share(join(from, path), copy), false))) return
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.folder })
+  await rename(copy, target)
+}
+
+async function share(from: string, to: string): Promise<true> {
+  await link(from, to).catch(() => cp(from, to, { mode: constants.COPYFILE_FICLONE, preserveTimestamps: true }))
+  return true
+}
+
+async function isNewer({ from, to }: Merge, path: string): Promise<boolean> {
+  const timeOf = async (top: string) => (await unlessMissing(stat(join(top, path)), { mtimeMs: 0 })).mtimeMs
+  return (await timeOf(from)) > (await timeOf(to))
+}

@@ -1,0 +1,231 @@
+import { spawn } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, readdirSync, rmSync } from 'node:fs'
+import { access, constants, mkdir, open, readdir, readFile, rm, rmdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { errnoOf, storageError } from '../../base/files/storage-error.ts'
+import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
+import { isWritableByOthers } from '../directory-permissions.ts'
+import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
+import { findCacheDirectory } from '../user-directories.ts'
+import {
+  EXIT_IN_USE,
+  findInstance,
+  type Instance,
+  type LocalMirror,
+  listInstances,
+  readLocalMirror,
+} from './local-files.ts'
+import { type LocalSettings, readLocalSettings } from './local-settings.ts'
+
+/** A process that stops first gives its running downloads 30 seconds. */
+const WAIT_LIMIT_MS = 90_000
+const RESPONSE_LIMIT_MS = 10_000
+const START_POLL_MS = 25
+const STOP_POLL_MS = 100
+
+/**
+ * Connects to a process of the built-in mirror with the settings of this command, and to the next one if that ends. The caller
+ * disposes of the result.
+ * @param registryTokens as for `readLocalSettings`
+ * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `STORAGE_FULL`
+ */
+export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
+  const find = async (): Promise<MirrorEndpoint> => endpointOf(await ensureLocalMirror(registryTokens))
+  return new MirrorConnection(await find(), find)
+}
+
+/** Of many commands with equal settings, one starts the process. No process with other settings is stopped or waited for. */
+function ensureLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<LocalMirror> {
+  return withCache('did not start in time', async (signal) => {
+    const settings = await readLocalSettings(registryTokens)
+    const running = await findRunning(await listInstances(), settings)
+    if (running !== undefined) return running
+    const turn = join(findCacheDirectory(), 'locks', `start-${settings.id.slice(0, 16)}`)
+    try {
+      await using _turn = await lockDirectory(turn, signal)
+      for (;;) {
+        const mirror =
+          (await findRunning(await listInstances(), settings)) ??
+          (await startMainIfFree(settings, signal)) ??
+          (await start(findInstance(randomBytes(4).toString('hex')), settings, signal))
+        if (mirror !== undefined) return mirror
+      }
+    } finally {
+      await rmdir(turn).catch(() => undefined)
+    }
+  })
+}
+
+/**
+ * The main instance, for an operator's command. It has the items of all extra instances, which are stopped: their commands
+ * start new ones. Until this process ends, no other command stops the main instance.
+ * @throws MirrorError as `connectToLocalMirror`
+ */
+export function ensureMainLocalMirror(): Promise<LocalMirror> {
+  return withCache('is still in use with other settings', async (signal) => {
+    const settings = await readLocalSettings()
+    // They would keep serving what was purged, and miss what was imported.
+    process.once('exit', dismissExtraInstances)
+    while ((await tryLockDirectory(findControlLock())) === undefined) {
+      const running = await findRunning([findInstance()], settings)
+      if (running !== undefined) return running
+      await sleep(STOP_POLL_MS, undefined, { signal })
+    }
+    let mirror = (await listInstances()).length === 1 ? await findRunning([findInstance()], settings) : undefined
+    while (mirror === undefined) {
+      await stopAll(signal)
+      mirror = await start(findInstance(), settings, signal)
+    }
+    return mirror
+  })
+}
+
+/**
+ * Stops all background processes, and leaves all items in the main instance. It first waits for an operator's command.
+ * @throws MirrorError as `connectToLocalMirror`
+ */
+export async function stopLocalMirror(): Promise<void> {
+  if (!existsSync(findInstance().data) && (await listInstances()).length === 1) return
+  await withCache('is still in use', async (signal) => {
+    await using _control = await lockDirectory(findControlLock(), signal)
+    await stopAll(signal)
+  })
+}
+
+/**
+ * Creates the cache directory for this user alone. Whoever can write there decides which programs Terraform runs.
+ * @throws MirrorError `CONFIGURATION` if it cannot be created, or if other users can write to it; `STORAGE_FULL`
+ */
+export async function createCacheDirectory(): Promise<string> {
+  const cache = findCacheDirectory()
+  const facts = await mkdir(cache, { recursive: true, mode: 0o700 })
+    .then(() => stat(cache))
+    .catch((error: unknown) => Promise.reject(explainCacheError(error)))
+  const user = process.geteuid?.()
+  if (user === undefined) return cache
+  if (facts.uid !== 0 && facts.uid !== user) {
+    const message = `the cache directory ${cache} belongs to another user; set TERRAMIRROR_CACHE_DIR to one of your own`
+    throw new MirrorError('CONFIGURATION', message, {})
+  }
+  if (!(await isWritableByOthers(facts))) return cache
+  const problem = `other users can write to the cache directory ${cache}, so they could replace your providers`
+  const fix = `Set TERRAMIRROR_CACHE_DIR to a new subdirectory, such as ${join(cache, `user-${user}`)}`
+  const other = facts.uid === user ? `, or run "chmod go-w ${cache}" if you trust its content` : ''
+  throw new MirrorError('CONFIGURATION', `${problem}. ${fix}${other}`, {})
+}
+
+function endpointOf({ url, ca, token }: LocalMirror): MirrorEndpoint {
+  return { url: new URL(url), ca: [ca], getToken: async () => token }
+}
+
+export async function isResponding(mirror: LocalMirror): Promise<boolean> {
+  using connection = new MirrorConnection(endpointOf(mirror))
+  return await connection.fetch('readyz', undefined, RESPONSE_LIMIT_MS).then(
+    () => true,
+    () => false,
+  )
+}
+
+async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  const cache = await createCacheDirectory()
+  const signal = AbortSignal.timeout(WAIT_LIMIT_MS)
+  try {
+    await access(cache, constants.W_OK)
+    return await use(signal)
+  } catch (error) {
+    if (!signal.aborted) throw explainCacheError(error)
+    const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
+    throw new MirrorError('CONFIGURATION', message, {}, error)
+  }
+}
+
+function explainCacheError(error: unknown): MirrorError {
+  const cache = findCacheDirectory()
+  const converted = storageError('use the cache directory', cache, error)
+  if (isMirrorError(error) || converted.is('STORAGE_FULL')) return converted
+  const message = `${converted.message} Set TERRAMIRROR_CACHE_DIR to a directory that you can write to.`
+  return new MirrorError('CONFIGURATION', message, {}, error)
+}
+
+/** Only the holder of this lock starts or stops the main instance. */
+function findControlLock(): string {
+  return join(findCacheDirectory(), 'locks', 'control')
+}
+
+async function findRunning(instances: readonly Instance[], { id }: LocalSettings): Promise<LocalMirror | undefined> {
+  for (const instance of instances) {
+    const mirror = await readLocalMirror(instance)
+    if (mirror?.settings === id && (await isResponding(mirror))) return mirror
+  }
+  return undefined
+}
+
+async function stopAll(signal: AbortSignal): Promise<void> {
+  const { gatherItems } = await import('./local-data.ts')
+  const stop = async (instance: Instance): Promise<void> => {
+    // Repeated, because a process that is just starting writes its state file later.
+    while (existsSync(instance.home)) {
+      await rm(instance.state, { force: true })
+      await using lock = await tryLockDirectory(instance.lock)
+      if (lock !== undefined && (instance.name !== undefined || (await gatherItems(instance)))) return
+      await sleep(STOP_POLL_MS, undefined, { signal })
+    }
+  }
+  const [main, ...extra] = await listInstances()
+  await Promise.all([...extra.map(stop), rm(main.state, { force: true })])
+  await stop(main)
+}
+
+function dismissExtraInstances(): void {
+  try {
+    for (const name of readdirSync(join(findCacheDirectory(), 'extra')))
+      rmSync(findInstance(name).state, { force: true })
+  } catch {
+    // There are none.
+  }
+}
+
+async function startMainIfFree(settings: LocalSettings, signal: AbortSignal): Promise<LocalMirror | undefined> {
+  await using control = await tryLockDirectory(findControlLock())
+  const unused = control && (await tryLockDirectory(findInstance().lock))
+  await unused?.[Symbol.asyncDispose]()
+  return unused && (await start(findInstance(), settings, signal))
+}
+
+/** Undefined if the data directory is in use after all, or if the new process was stopped at once. */
+async function start(instance: Instance, { id, env }: LocalSettings, signal: AbortSignal) {
+  const { name, home, log } = instance
+  await mkdir(home, { recursive: true, mode: 0o700 })
+  await using output = await open(log, 'w', 0o600)
+  const [, program = ''] = process.argv
+  // An inherited descriptor would keep the caller's `flock` or pipe open. Node.js can only put another in its place.
+  const inherited = process.platform === 'win32' ? [] : (await readdir('/dev/fd').catch(() => [])).map(Number)
+  const others = Array.from({ length: Math.max(2, ...inherited) - 2 }, (_, index) =>
+    inherited.includes(index + 3) ? output.fd : ('ignore' as const),
+  )
+  const before = await readLocalMirror(instance)
+  const args = ['--max-semi-space-size=2', program, 'local', 'serve', ...(name === undefined ? [] : [name])]
+  const child = spawn(process.execPath, args, {
+    cwd: findCacheDirectory(),
+    env: { ...env, TERRAMIRROR_SETTINGS_ID: id },
+    detached: true,
+    windowsHide: true,
+    stdio: ['ignore', 'ignore', output.fd, ...others],
+  })
+  await once(child, 'spawn')
+  child.unref()
+  while (child.exitCode === null && child.signalCode === null) {
+    const mirror = await readLocalMirror(instance)
+    if (mirror?.settings === id && mirror.token !== before?.token) return mirror
+    await sleep(START_POLL_MS, undefined, { signal })
+  }
+  if (child.exitCode === 0 || child.exitCode === EXIT_IN_USE) return undefined
+  const reason = await readFile(log, 'utf8').catch((error: unknown) => `${log} cannot be read (${errnoOf(error)})`)
+  if (name !== undefined && !existsSync(instance.data)) await rm(home, { recursive: true }).catch(() => undefined)
+  const message = `the built-in mirror did not start:\n${reason.replaceAll(/^terramirror: /gm, '').trim()}`
+  throw new MirrorError('CONFIGURATION', message, {})
+}

@@ -1,0 +1,157 @@
+import { hash, randomBytes } from 'node:crypto'
+import { subscribe } from 'node:diagnostics_channel'
+import { existsSync } from 'node:fs'
+import { readFile, rm, writeFile } from 'node:fs/promises'
+import type { Socket } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { MirrorError } from '../../base/errors.ts'
+import { replaceFile } from '../../base/files/replace-file.ts'
+import { createLog } from '../../base/log.ts'
+import { pinProgramFiles } from '../../base/runtime/program-files.ts'
+import { loadConfig } from '../../config/load.ts'
+import { origin } from '../../config/origin-schema.ts'
+import type { Config } from '../../config/schema.ts'
+import { parseTime } from '../../config/units.ts'
+import { file as filePath } from '../../config/value-kinds.ts'
+import { startServer } from '../../server/startup/server.ts'
+import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { lockDirectory } from '../directory-lock.ts'
+import { readRegistryTokens } from '../registry-tokens.ts'
+import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
+import { gatherItems } from './local-data.ts'
+import {
+  EXIT_IN_USE,
+  findLocalConfigFile,
+  type Instance,
+  type LocalMirror,
+  listInstances,
+  readLocalMirror,
+} from './local-files.ts'
+
+const CHECK_MS = 250
+const STOP_GRACE_MS = 30_000
+/** Commands hold the lock for a moment to see whether it is free. */
+const LOCK_WAIT_MS = 5_000
+/** The idle limit while another instance runs. Otherwise, jobs that each have their own settings would pile up processes. */
+const CROWDED_IDLE_MS = 60_000
+/** The hosts whose public repositories are cached unless the user's configuration has a `git` section. */
+const PUBLIC_GIT_HOSTS = ['github.com', 'gitlab.com', 'bitbucket.org']
+
+/**
+ * Runs the built-in mirror: an ordinary one on loopback, with a token that only this user can read. Resolves when it has
+ * been idle for long, was told to stop, or its state file was removed.
+ * @returns the exit code
+ * @throws MirrorError as `startServer`; plain system errors
+ */
+export async function serveLocalMirror(instance: Instance, version: string): Promise<number> {
+  const idleLimitMs = findIdleLimit()
+  const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
+  const token = randomBytes(32).toString('base64url')
+  const config = addRegistries(await loadLocalConfig(instance, token))
+  await using lock = await lockDirectory(instance.lock, AbortSignal.timeout(LOCK_WAIT_MS)).catch((error: Error) => {
+    if (error.name !== 'AbortError') throw error
+    return undefined
+  })
+  if (lock === undefined || !(await gatherItems(instance))) return EXIT_IN_USE
+  const stopping = new AbortController()
+  const stop = (): void => stopping.abort()
+  process.on('SIGTERM', stop).on('SIGINT', stop)
+  const hasHadClients = watchConnections()
+  const log = createLog(config.log, process.stderr)
+  const server = await startServer({ config, version, log, onFatal: stop })
+  const isCurrent = async (): Promise<boolean> => (await readLocalMirror(instance))?.token === token
+  const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
+    if (idleMs >= idleLimitMs || idleMs < CROWDED_IDLE_MS) return idleMs >= idleLimitMs
+    return (await listInstances()).some(({ state }) => state !== instance.state && existsSync(state))
+  }
+  try {
+    pinProgramFiles()
+  } catch (error) {
+    log.warn({ err: error }, 'cannot keep the program files open; run "terramirror local stop" before an upgrade')
+  }
+  try {
+    const ca = await readFile(server.caFile ?? '', 'utf8')
+    // By address, since another user could listen at the same port of the other address of `localhost`.
+    const [url = '', adminUrl = ''] = [server.url, server.adminUrl].map((each) =>
+      each?.replace('localhost', '127.0.0.1'),
+    )
+    const state: LocalMirror = { pid: process.pid, url, adminUrl, token, ca, settings }
+    await writeFile(`${instance.state}.new`, JSON.stringify(state), { mode: 0o600 })
+    await replaceFile(`${instance.state}.new`, instance.state)
+    for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
+      await sleep(CHECK_MS)
+      idleMs = hasHadClients() || server.hasJobs() ? 0 : idleMs + CHECK_MS
+    }
+  } finally {
+    if (await isCurrent()) await rm(instance.state, { force: true })
+    await server.close(STOP_GRACE_MS)
+  }
+  return 0
+}
+
+function findIdleLimit(): number {
+  const limitMs = parseTime(process.env.TERRAMIRROR_IDLE_TIMEOUT || '10m')
+  if (limitMs) return limitMs
+  throw new MirrorError('CONFIGURATION', 'TERRAMIRROR_IDLE_TIMEOUT: expected a time with its unit, such as 30m', {})
+}
+
+/** The user's file can say everything about origins and policies, and nothing about listeners and access. */
+async function loadLocalConfig({ data }: Instance, token: string): Promise<Config> {
+  const file = findLocalConfigFile()
+  const fixed = {
+    listen: { host: '127.0.0.1', port: 0 },
+    dataDir: data,
+    auth: { tokens: { local: { sha256: hash('sha256', token) } } },
+    admin: { token },
+  }
+  return await loadConfig({
+    ...(existsSync(file) ? { file } : {}),
+    cwd: findCacheDirectory(),
+    env: process.env,
+    set: [],
+    adjust: (settings) => {
+      for (const key of [...Object.keys(fixed), 'publicUrl', 'stateDir', 'shared']) {
+        if (!Object.hasOwn(settings, key)) continue
+        throw new MirrorError('CONFIGURATION', `${file}: the built-in mirror has no setting "${key}"; remove it`, {
+          key,
+        })
+      }
+      // The other half is for unpacked providers. Progressive delivery lets them be unpacked while they arrive.
+      const archives = { maxSize: `${Math.floor(findCacheLimit() / 2)}B`, delivery: 'progressive' }
+      const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
+      const defaults = { git, verify: { every: 'off' }, log: { level: 'warn', format: 'text' } }
+      return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, ...fixed }
+    },
+  })
+}
+
+/** Serves the registries of `TF_TOKEN_*` variables too. What the user's file says about one of them takes precedence. */
+function addRegistries(config: Config): Config {
+  const origins = { ...config.origins }
+  // The user has named the host, so it may be on a private network.
+  const defaults = origin(filePath('')).parse({ allowPrivateAddresses: true })
+  for (const [hostname, token] of readRegistryTokens(process.env)) {
+    const known = config.origins[findOriginKey(Object.keys(config.origins), hostname) ?? '']
+    if (known?.filesystem !== undefined || known?.networkMirror !== undefined) continue
+    origins[hostname] = { token, ...(known ?? { ...defaults, verification: config.verification }) }
+  }
+  return { ...config, origins }
+}
+
+/** Returns a function that tells whether any connection was open since its last call. */
+function watchConnections(): () => boolean {
+  let open = 0
+  let wasUsed = false
+  subscribe('net.server.socket', (message) => {
+    open++
+    ;(message as { socket: Socket }).socket.once('close', () => {
+      open--
+      wasUsed = true
+    })
+  })
+  return () => {
+    const isBusy = open > 0 || wasUsed
+    wasUsed = false
+    return isBusy
+  }
+}

@@ -1,0 +1,233 @@
+import { type Command, Option } from 'commander'
+import { parseBaseUrl } from '../../command-line/base-url.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { isLoopback } from '../../config/admin-schema.ts'
+import type { Config } from '../../config/schema.ts'
+import {
+  CA_PLACEHOLDER,
+  type Client,
+  type Door,
+  formatClientConfiguration,
+  isBearerToken,
+  TOKEN_PLACEHOLDER,
+  TOKEN_VARIABLE,
+} from '../../terraform/protocol/client-configuration.ts'
+import {
+  formatGitClientConfiguration,
+  GIT_TARGETS,
+  type GitTarget,
+} from '../../terraform/protocol/git-client-configuration.ts'
+import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
+import {
+  findAudience,
+  formatJobConfiguration,
+  type JobCredentials,
+} from '../../terraform/protocol/job-client-configuration.ts'
+import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
+import type { TrustOptions } from '../mirror-trust.ts'
+import { addTrustOptions } from './connection-options.ts'
+
+const EXAMPLES = `
+Protocols (choose one):
+  mirror  the network mirror protocol: official, for providers only
+  host    host blocks: providers and modules, lock files for all platforms, and the warnings of the registry
+
+Examples:
+  terramirror client-config > ~/.terraformrc
+  terramirror client-config --for tofu --direct --base-url https://mirror.example.com/ > ~/.tofurc
+  terramirror client-config --protocol host --config /etc/terramirror/config.yaml
+  terramirror client-config --protocol host --mirror https://mirror.example.com/
+  terramirror client-config --git gitconfig >> ~/.gitconfig
+  terramirror client-config --token --protocol host > ~/.terraformrc
+  terramirror client-config --job gitlab --token
+  terramirror client-config --job github --jwt
+`
+
+const PROTOCOLS = ['mirror', 'host', 'both']
+
+interface Options extends ConfigOptions, TrustOptions {
+  readonly for: Client
+  readonly protocol: Door
+  readonly mirror?: string
+  readonly direct: boolean
+  readonly baseUrl?: string
+  readonly git?: GitTarget
+  readonly job?: JobSystem
+  readonly token?: string | true
+  readonly jwt?: string | true
+}
+
+/** What a client configuration needs to know about the mirror. */
+interface MirrorFacts {
+  readonly baseUrl: string
+  readonly origins: readonly string[]
+  readonly git: GitHosts
+  readonly hasOwnAuthority: boolean
+  readonly needsCredentials: boolean
+  readonly identities: readonly { readonly audience: string }[]
+}
+
+/** `terramirror client-config`: prints a CLI configuration for clients of this mirror, and nothing else, to stdout. */
+export function addClientConfig(program: Command): void {
+  const command = addConfigOptions(program.command('client-config'))
+    .description('print a configuration for Terraform or OpenTofu that uses this mirror')
+    .addOption(
+      new Option('--for <client>', 'the client that reads it').choices(['terraform', 'tofu']).default('terraform'),
+    )
+    .addOption(
+      new Option('--protocol <name>', 'how the client connects to the mirror').choices(PROTOCOLS).default('mirror'),
+    )
+    .addOption(new Option('--door <name>', 'another name for --protocol').choices(PROTOCOLS).default('mirror'))
+    .option('--direct', 'allow clients to fetch from the origin what this mirror does not serve', false)
+    .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
+    .addOption(
+      new Option('--git <where>', 'print a configuration for git instead, for modules with git sources').choices(
+        GIT_TARGETS,
+      ),
+    )
+    .addOption(new Option('--job <system>', 'print a CI job or a pod that runs init').choices(JOB_SYSTEMS))
+    .option(
+      '--token [token]',
+      `add credentials; default: ${TOKEN_VARIABLE}, otherwise a placeholder. Jobs use their secret`,
+    )
+    .addOption(
+      new Option(
+        '--jwt [audience]',
+        'let the job send its own OIDC token (JWT); default audience: from auth.identities',
+      ).conflicts('token'),
+    )
+    .addOption(
+      new Option('--mirror <url>', 'read the served registries from this running mirror').conflicts([
+        'config',
+        'baseUrl',
+      ]),
+    )
+  addTrustOptions(command)
+    .addHelpText('after', EXAMPLES)
+    .action(({ door, ...options }: Options & { door: Door }) =>
+      printConfiguration({ ...options, protocol: door === 'mirror' ? options.protocol : door }),
+    )
+}
+
+async function printConfiguration(options: Options): Promise<void> {
+  checkCombination(options)
+  const mirror = await (options.mirror === undefined ? readFacts(options) : fetchFacts(options.mirror, options))
+  const { protocol, hostname, username } = new URL(mirror.baseUrl)
+  const hasCredentials = (options.token ?? options.jwt) !== undefined
+  if (hasCredentials && protocol === 'http:' && !isLoopback(hostname)) {
+    throw wrongUse('the token would be sent unencrypted; give an https URL as --base-url')
+  }
+  const text = format(options, mirror)
+  process.stdout.write(text)
+  if (text.includes(CA_PLACEHOLDER)) {
+    process.stderr.write(
+      `Replace ${CA_PLACEHOLDER} with the client's copy of trust/ca-bundle.pem from the mirror's data directory.\n`,
+    )
+  }
+  if (text.includes(TOKEN_PLACEHOLDER)) {
+    process.stderr.write(`Replace ${TOKEN_PLACEHOLDER} with a token from the operator of the mirror.\n`)
+  } else if (mirror.needsCredentials && !hasCredentials && username === '') {
+    process.stderr.write(
+      `This mirror ${options.mirror ? 'was queried with' : 'requires'} credentials; add --token, or --jwt for a job.\n`,
+    )
+  }
+}
+
+async function readFacts(options: Options): Promise<MirrorFacts> {
+  const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
+  const config = await loadConfigFor(options)
+  const baseUrl = given ?? configuredUrl(config)
+  if (baseUrl === undefined) {
+    throw wrongUse('the URL of this mirror is unknown; give --base-url, or set publicUrl')
+  }
+  const { listen, origins, git, auth } = config
+  return {
+    baseUrl,
+    origins: Object.keys(origins),
+    git,
+    hasOwnAuthority: listen.tls !== 'off' && 'auto' in listen.tls,
+    needsCredentials: auth?.anonymous === 'refuse',
+    identities: auth?.identities ?? [],
+  }
+}
+
+async function fetchFacts(text: string, options: Options): Promise<MirrorFacts> {
+  const { caFile, caFingerprint, token } = options
+  const baseUrl = readBaseUrl(text, '--mirror', options)
+  const { openMirror } = await import('../open-mirror.ts')
+  const credentials = {
+    token: token === true ? undefined : token,
+    tokenFile: process.env.TERRAMIRROR_TOKEN_FILE || undefined,
+  }
+  using mirror = await openMirror({ url: new URL(baseUrl), caFile, caFingerprint, ...credentials })
+  const { profile, hasPrivateCa = false, hasCredentials = false } = mirror
+  return { ...profile, baseUrl, hasOwnAuthority: hasPrivateCa, needsCredentials: hasCredentials, identities: [] }
+}
+
+function checkCombination({ protocol, direct, git, job, token, jwt }: Options): void {
+  if (direct && protocol === 'host') {
+    throw wrongUse('--direct applies only to the network mirror; use it with --protocol mirror')
+  }
+  if (job !== undefined && git !== undefined && git !== job) throw wrongUse(`with --job ${job}, use --git ${job}`)
+  const isForJob = job !== undefined || (git !== undefined && git !== 'gitconfig')
+  if (jwt !== undefined && !isForJob) throw wrongUse('only jobs have a JWT; add --job github, gitlab or pod')
+  if (typeof token === 'string' && isForJob) {
+    throw wrongUse('a job reads the token from its secrets, so that it is never committed; use --token without a value')
+  }
+}
+
+function format(options: Options, mirror: MirrorFacts): string {
+  const { for: client, protocol: door, direct, git, job, jwt } = options
+  const { baseUrl, origins, hasOwnAuthority } = mirror
+  const common = { client, door, direct, baseUrl, hasOwnAuthority, origins }
+  const hosts = git === undefined ? {} : mirror.git
+  if (git !== undefined && Object.keys(hosts).length === 0)
+    throw wrongUse(
+      "the configuration has no git host; add a git section, or pass the mirror's configuration with --config",
+    )
+  // A JWT exists only while the job runs, so variables alone cannot give it to git.
+  const system = job ?? (jwt === undefined || git === 'gitconfig' ? undefined : git)
+  if (system !== undefined) {
+    const credentials = readJobCredentials(options, mirror)
+    return formatJobConfiguration({ ...common, system, credentials, gitHosts: hosts })
+  }
+  const token = readToken(options)
+  if (git === undefined) return formatClientConfiguration({ ...common, token })
+  return formatGitClientConfiguration({ ...common, target: git, hosts, token })
+}
+
+function readToken({ token: given }: Options): string | undefined {
+  const token = given === true ? process.env[TOKEN_VARIABLE]?.trim() || TOKEN_PLACEHOLDER : given
+  if (token === undefined || isBearerToken(token)) return token
+  throw wrongUse(`${given === true ? TOKEN_VARIABLE : '--token'}: expected a token of letters, digits and -._~+/=`)
+}
+
+function readJobCredentials({ token, jwt }: Options, { identities, baseUrl }: MirrorFacts): JobCredentials | undefined {
+  if (jwt === undefined) return token === undefined ? undefined : { kind: 'token' }
+  const audience = jwt === true ? findAudience(identities, baseUrl) : jwt
+  if (!audience) throw wrongUse('name the audience of one of auth.identities: --jwt AUDIENCE')
+  return { kind: 'jwt', audience }
+}
+
+/** What the configuration tells of the address; undefined if nothing of use. */
+function configuredUrl({ publicUrl, listen }: Config): string | undefined {
+  if (publicUrl !== undefined || listen.tls === 'off' || listen.port === 0) return publicUrl
+  return `https://localhost:${listen.port}/`
+}
+
+/** The address as a base for others. @throws CommandError wrong use, also where clients would not accept it for this protocol */
+function readBaseUrl(text: string, flag: string, { protocol }: Options): string {
+  const url = parseBaseUrl(text, flag)
+  if (protocol !== 'host' && url.protocol === 'http:') {
+    throw wrongUse(
+      `${flag}: clients reject a network mirror over plain http; give an https URL, or use --protocol host`,
+    )
+  }
+  if (protocol !== 'mirror' && (url.username !== '' || url.password !== '')) {
+    throw wrongUse(
+      `${flag}: clients reject a user and password in host blocks; leave them out, or use --protocol mirror`,
+    )
+  }
+  return url.href
+}

@@ -1,0 +1,54 @@
+import { existsSync } from 'node:fs'
+import type { Command } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { print } from '../../command-line/terminal/output.ts'
+import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import {
+  findInstance,
+  findLocalConfigFile,
+  type Instance,
+  listInstances,
+  readLocalMirror,
+} from '../built-in-mirror/local-files.ts'
+import { isResponding, stopLocalMirror } from '../built-in-mirror/local-mirror.ts'
+import { tryLockDirectory } from '../directory-lock.ts'
+import { measure } from '../prepare/provider-store.ts'
+import { findCacheLimit } from '../user-directories.ts'
+
+/** `terramirror local`: the built-in mirror that `exec` runs in the background. */
+export function defineLocal(command: Command): void {
+  command
+    .command('status', { isDefault: true })
+    .description('show whether it runs, and where its files are')
+    .action(async () => {
+      const [{ home: cache, log }, config] = [findInstance(), findLocalConfigFile()]
+      const running = (await Promise.all((await listInstances()).map(describeProcess))).flat()
+      const lines = [
+        ...(running.length > 0 ? running : ['not running; it starts when it is needed']).map(
+          (text) => `Status         ${text}`,
+        ),
+        `Cache          ${cache} (${prettyBytes(await measure(cache))} of ${prettyBytes(findCacheLimit())})`,
+        `Configuration  ${config}${existsSync(config) ? '' : ' (does not exist; the defaults apply)'}`,
+        `Log            ${log}`,
+      ]
+      await print(`${lines.join('\n')}\n`)
+    })
+  command
+    .command('stop')
+    .description('stop it now, for example before the cache directory is archived')
+    .action(() => withWaitNotice('Waiting for the built-in mirror to finish its work…', stopLocalMirror()))
+  command.command('serve [instance]', { hidden: true }).action(async (name?: string) => {
+    const [version = ''] = (command.parent?.version() ?? '').split(' ')
+    const { serveLocalMirror } = await import('../built-in-mirror/local-server.ts')
+    process.exitCode = await serveLocalMirror(findInstance(name), version)
+  })
+}
+
+async function describeProcess(instance: Instance): Promise<string[]> {
+  const mirror = await readLocalMirror(instance)
+  if (mirror === undefined) return []
+  const extra = instance.name === undefined ? '' : `, as an extra instance with the log ${instance.log}`
+  if (await isResponding(mirror)) return [`running as process ${mirror.pid}${extra}`]
+  await using unused = await tryLockDirectory(instance.lock).catch(() => null)
+  return unused === undefined ? [`running as process ${mirror.pid}, paused or in another container${extra}`] : []
+}

@@ -1,0 +1,112 @@
+import { realpathSync, statSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Command } from 'commander'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { walkDirectories } from '../../command-line/directory-walk.ts'
+import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { collect } from '../../command-line/text-files.ts'
+import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
+import { parsePlatformName } from '../../terraform/protocol/platform.ts'
+import { completeLockFile, type LockResult } from '../lock/complete-lock-file.ts'
+import { MirrorHashes } from '../lock/mirror-hashes.ts'
+import { PLATFORM } from '../prepare/prepare-provider.ts'
+import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
+
+const FILES_AT_ONCE = 32
+
+const HELP = `
+Examples:
+  terramirror lock ./infra --platform linux_amd64 --platform darwin_arm64
+  terramirror lock --check --platform linux_amd64,darwin_arm64 --mirror https://mirror.example.com/
+
+Exit codes:
+  0 every lock file is complete   1 a file has an error, or is incomplete with --check   2 usage error
+`
+
+interface Options {
+  readonly platform: readonly string[]
+  readonly exclude: readonly string[]
+  readonly check: boolean
+  readonly skipUnavailable: boolean
+  readonly verifyAll: boolean
+  readonly json: boolean
+}
+
+/** `terramirror lock [PATH…]`. */
+export function defineLock(command: Command): void {
+  command
+    .argument('[paths...]', 'directories to search, or lock files; default: the current directory')
+    .option('--platform <os_arch>', "may be repeated, or separated by commas; default: this machine's", collect, [])
+    .option('--check', 'change nothing, and fail if a lock file is incomplete', false)
+    .option('--exclude <glob>', 'skip matching directories; may be repeated', collect, [])
+    .option(
+      '--skip-unavailable',
+      'only warn about unpublished platforms, and about registries that the mirror does not serve',
+      false,
+    )
+    .option(
+      '--verify-all',
+      'also verify the h1: hashes of other platforms, which the mirror may have to download',
+      false,
+    )
+    .option('--json', 'print the result as JSON', false)
+  addMirrorOptions(command)
+    .addHelpText('after', HELP)
+    .action(async (paths: string[], options: Options) => {
+      const platforms = readPlatforms(options.platform)
+      const files = findLockFiles(paths.length === 0 ? ['.'] : paths, options.exclude)
+      using mirror = await openMirrorFor(command)
+      await using hashes = new MirrorHashes(mirror)
+      const limit = new ConcurrencyLimit(FILES_AT_ONCE)
+      const results = await withWaitNotice(
+        'Waiting for the mirror to fetch and verify providers…',
+        Promise.all(files.map((file) => limit.run(() => completeLockFile(file, hashes, { ...options, platforms })))),
+      )
+      if (results.some(({ status }) => status === 'failed' || status === 'incomplete')) process.exitCode = 1
+      await (options.json ? printJson({ platforms, files: results }) : printResults(results, platforms))
+    })
+}
+
+function readPlatforms(given: readonly string[]): string[] {
+  const platforms = new Set(given.flatMap((each) => each.split(',')).map((each) => each.trim()))
+  const wrong = [...platforms].find((each) => parsePlatformName(each) === undefined)
+  if (wrong !== undefined) throw wrongUse(`--platform: expected OS_ARCH such as linux_amd64, not "${wrong}"`)
+  return platforms.size === 0 ? [PLATFORM] : [...platforms]
+}
+
+/** A file that several paths or symbolic links lead to is listed once. */
+function findLockFiles(paths: readonly string[], exclude: readonly string[]): string[] {
+  const found = paths.flatMap((top) => {
+    if (statSync(top, { throwIfNoEntry: false })?.isFile()) return [top]
+    const onSkipped = ({ file, reason }: { file: string; reason: string }) => note(`${join(top, file)}: ${reason}`)
+    return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, onSkipped })].flatMap(
+      ({ path, entries }) => {
+        const file = join(path, LOCK_FILE)
+        const kind = entries.find(({ name }) => name === LOCK_FILE)?.kind
+        if (kind === 'file') return [join(top, file)]
+        if (kind !== undefined) onSkipped({ file, reason: 'skipped, because it is not a file in this work tree' })
+        return []
+      },
+    )
+  })
+  if (found.length === 0)
+    throw new CommandError(`no ${LOCK_FILE} in or below ${paths.join(', ')}; "terraform init" creates it`)
+  return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
+}
+
+async function printResults(results: readonly LockResult[], platforms: readonly string[]): Promise<void> {
+  for (const { file, status, providers, errors, warnings } of results) {
+    for (const text of warnings) note(`warning: ${text}`)
+    for (const text of errors) note(text)
+    const names = providers.map(({ address, version }) => `${address} ${version}`).join(', ')
+    if (providers.length > 0) await print(`${file}: ${status === 'updated' ? 'added' : 'lacks'} hashes of ${names}\n`)
+  }
+  const { size } = new Set(results.flatMap(({ unverified }) => unverified))
+  if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
+  const counts = [...Map.groupBy(results, ({ status }) => status)].map(([status, { length }]) => `${length} ${status}`)
+  const files = results.length === 1 ? '1 lock file' : `${results.length} lock files`
+  await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)
+}

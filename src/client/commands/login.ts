@@ -1,0 +1,54 @@
+import type { Command } from 'commander'
+import { parseBaseUrl } from '../../command-line/base-url.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { note, print } from '../../command-line/terminal/output.ts'
+import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { logIn, logOut } from '../login/login.ts'
+import type { TrustOptions } from '../mirror-trust.ts'
+import { addTrustOptions } from './connection-options.ts'
+
+const URL_HELP = "the mirror's base URL or host name; default: TERRAMIRROR_URL"
+
+const HELP = `
+Examples:
+  terramirror login https://mirror.example.com/
+  terramirror login mirror.example.com:8443 --ca-file ca.pem --no-browser
+
+"exec", "lock" and "client-config --mirror" then use this login and this CA, and renew the token.
+`
+
+/** `terramirror login URL`. */
+export function defineLogin(command: Command): void {
+  addTrustOptions(command)
+    .argument('[url]', URL_HELP)
+    .option('--no-browser', 'sign in on another device, with a code')
+    .addHelpText('after', HELP)
+    .action(async (text: string | undefined, options: TrustOptions & { browser: boolean }) => {
+      const url = readUrl(text)
+      const { user, file, refreshToken, expiresAt } = await logIn(url, { ...options, tell: note })
+      await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)
+      await print(`Next: terramirror exec --mirror ${url} -- terraform init\n`)
+      if (refreshToken === undefined) {
+        note(`The provider issued no refresh token, so this login ends at ${new Date(expiresAt).toLocaleString()}.`)
+      }
+      for (const name of ['TERRAMIRROR_TOKEN_FILE', TOKEN_VARIABLE]) {
+        if (process.env[name]) note(`${name} is set, and takes precedence over this login.`)
+      }
+    })
+}
+
+/** `terramirror logout URL`. */
+export function defineLogout(command: Command): void {
+  command.argument('[url]', URL_HELP).action(async (text: string | undefined) => {
+    const url = readUrl(text)
+    await print((await logOut(url, note)) ? `Logged out of ${url}.\n` : `You are not logged in to ${url}.\n`)
+  })
+}
+
+/** Also takes a host name, as `terraform login` does. */
+function readUrl(text = process.env.TERRAMIRROR_URL): URL {
+  if (!text) throw wrongUse("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
+  const url = parseBaseUrl(text.includes('://') ? text : `https://${text}`, 'URL')
+  if (url.username + url.password !== '') throw wrongUse('URL: leave out the user and password')
+  return url
+}

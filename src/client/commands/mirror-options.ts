@@ -1,0 +1,51 @@
+import type { Command } from 'commander'
+import { parseBaseUrl } from '../../command-line/base-url.ts'
+import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { Session } from '../exec/session.ts'
+import { type OpenMirror, openMirror } from '../open-mirror.ts'
+import { addTrustOptions, addVariableOption } from './connection-options.ts'
+
+/** What `addMirrorOptions` gives a command's action. */
+export interface MirrorFlags {
+  readonly mirror?: string
+  readonly local?: boolean
+  readonly caFile?: string
+  readonly caFingerprint?: string
+  readonly tokenFile?: string
+  readonly audience?: string
+}
+
+/** Adds the options by which a command on a client's machine finds its mirror, trusts it and signs in. */
+export function addMirrorOptions(command: Command): Command {
+  const add = (flags: string, description: string, variable: string): void => {
+    addVariableOption(command, flags, description, variable)
+  }
+  add('--mirror <url>', "a team's mirror; default: the built-in one", 'TERRAMIRROR_URL')
+  command.option('--local', 'use the built-in mirror even if TERRAMIRROR_URL is set')
+  addTrustOptions(command)
+  add('--token-file <file>', 'a file with the token, instead of TERRAMIRROR_TOKEN', 'TERRAMIRROR_TOKEN_FILE')
+  add(
+    '--audience <text>',
+    "for the OIDC token of a GitHub Actions job; default: the mirror's URL",
+    'TERRAMIRROR_AUDIENCE',
+  )
+  return command
+}
+
+/**
+ * Opens the mirror that the options name. Below an `exec`, that is the mirror of the `exec`, unless a flag names another.
+ * `name` is for messages.
+ * @throws CommandError wrong use; MirrorError as `openMirror`
+ */
+export async function openMirrorFor(command: Command): Promise<OpenMirror & { readonly name: string }> {
+  const { mirror, local, ...options } = command.opts<MirrorFlags>()
+  const isFlag = command.getOptionValueSource('mirror') === 'cli'
+  const session = local || isFlag ? undefined : await Session.find()
+  if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }
+  if (local || !mirror) {
+    const opened = await withWaitNotice('Waiting for the built-in mirror to start…', openMirror({ url: undefined }))
+    return { ...opened, name: 'the built-in mirror' }
+  }
+  const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
+  return { ...(await openMirror({ ...options, url })), name: url.host }
+}

@@ -1,0 +1,25 @@
+import { isNetworkMirrorUrl } from '../terraform/protocol/client-configuration.ts'
+import { wrongUse } from './command-error.ts'
+
+/**
+ * Reads `--base-url` or another `flag` that says where clients reach a mirror. It ends with `/` then. No message shows the value, which may contain a
+ * password.
+ * @throws CommandError wrong use
+ */
+export function parseBaseUrl(text: string, flag = '--base-url'): URL {
+  const url = URL.parse(text)
+  if (url === null || !/^https?:$/.test(url.protocol)) {
+    throw wrongUse(`${flag}: expected an absolute URL such as https://mirror.example.com/`)
+  }
+  if (!/^[\w.:[\]-]+$/.test(url.host)) throw wrongUse(`${flag}: its host is not a valid name or address`)
+  if (url.search !== '' || url.hash !== '') {
+    throw wrongUse(`${flag}: it has a query or a fragment, which clients drop`)
+  }
+  if (!url.pathname.endsWith('/')) url.pathname += '/'
+  if (isNetworkMirrorUrl(url.href)) {
+    throw wrongUse(
+      `${flag}: it ends with providers/, which is appended automatically; give the address of the mirror itself`,
+    )
+  }
+  return url
+}

@@ -1,0 +1,60 @@
+import { posix } from 'node:path'
+import type { NotCovered } from '../admin-api/jobs.ts'
+import type { Entry, LocalDirectory } from './local-directory.ts'
+
+/** Tools keep their data and their copies of modules in these. */
+const TOOL_DIRECTORIES =
+  /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-(?:cache|stack)|\.external_modules|\.cache|\.venv|node_modules)$/
+const MAX_DIRECTORIES = 100_000
+
+/** Which directories to visit. */
+export interface WalkOptions {
+  readonly recursive: boolean
+  /** Globs for paths from the top. One without a slash matches a name at any depth. */
+  readonly exclude: readonly string[]
+  /** Told about each directory that could not be visited. */
+  readonly onSkipped: (skipped: NotCovered) => void
+}
+
+/**
+ * Visits a directory and those below it, level by level. Each is visited once, under its real path: for a link into the
+ * git work tree, that path may begin with `../`.
+ */
+export function* walkDirectories(
+  local: LocalDirectory,
+  { recursive, exclude, onSkipped }: WalkOptions,
+): Generator<{ readonly path: string; readonly entries: readonly Entry[] }> {
+  const paths = new Set([''])
+  // The loop also visits the paths that it adds.
+  for (const path of paths) {
+    let entries: Entry[]
+    try {
+      entries = local.list(path)
+    } catch (error) {
+      const reason = `the directory cannot be read (${(error as NodeJS.ErrnoException).code})`
+      onSkipped({ file: path, reason, remedy: 'Correct its permissions, or skip it with --exclude.' })
+      continue
+    }
+    yield { path, entries }
+    for (const { name, kind, isLink, isDirectory } of recursive ? entries : []) {
+      const file = posix.join(path, name)
+      if (!isDirectory || TOOL_DIRECTORIES.test(name) || exclude.some((glob) => matches(file, glob))) continue
+      if (kind === 'outside') {
+        const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
+        onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })
+      } else if (paths.size >= MAX_DIRECTORIES) {
+        onSkipped({ file, reason: `there are more than ${MAX_DIRECTORIES} directories`, remedy: 'Warm it separately.' })
+      } else if (!isLink) paths.add(file)
+      // A directory below the top is visited anyway, unless it is excluded. One above it would lead back here.
+      else if (/^(?:\.\.\/)+(?!\.\.(?:\/|$))/.test(local.realPath(file))) paths.add(local.realPath(file))
+    }
+  }
+}
+
+function matches(path: string, glob: string): boolean {
+  const pattern = glob.replace(/^\.?\/|\/$/g, '')
+  const isName = !glob.replace(/\/$/, '').includes('/')
+  return isName
+    ? posix.matchesGlob(posix.basename(path), pattern)
+    : [path, `${path}/`].some((each) => posix.matchesGlob(each, pattern))
+}

@@ -1,0 +1,26 @@
+import { readFile } from 'node:fs/promises'
+import { buffer } from 'node:stream/consumers'
+import { decodeText } from '../base/files/text-file.ts'
+import { CommandError, wrongUse } from './command-error.ts'
+
+/** For options that may be repeated. */
+export function collect(value: string, earlier: readonly string[]): readonly string[] {
+  return [...earlier, value]
+}
+
+/** The text of a file that an option names; `-` is standard input. @throws CommandError wrong use */
+export async function readTextFile(file: string): Promise<string> {
+  try {
+    return textOf(file === '-' ? await buffer(process.stdin) : await readFile(file), file)
+  } catch (error) {
+    if (error instanceof CommandError) throw error
+    throw wrongUse(`${file} cannot be read (${(error as NodeJS.ErrnoException).code ?? 'unknown error'})`)
+  }
+}
+
+/** What is in a text file. @throws CommandError wrong use, if it is something else: a web page, UTF-16, an archive */
+export function textOf(bytes: Uint8Array, file: string): string {
+  const decoded = decodeText(bytes)
+  if ('problem' in decoded) throw wrongUse(`${file} ${decoded.problem}`)
+  return decoded.text
+}

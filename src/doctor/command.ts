@@ -1,0 +1,97 @@
+import type { Command } from 'commander'
+import { parseBaseUrl } from '../command-line/base-url.ts'
+import { wrongUse } from '../command-line/command-error.ts'
+import { addConfigOptions, type ConfigOptions } from '../command-line/config-options.ts'
+import { print, printJson } from '../command-line/terminal/output.ts'
+import { collect } from '../command-line/text-files.ts'
+import type { Finding } from './finding.ts'
+
+const EXAMPLES = `
+Examples:
+  terramirror doctor
+  terramirror doctor --config /etc/terramirror/config.yaml --base-url https://mirror.example.com/
+  terramirror doctor --client-config ~/.terraformrc --offline
+  terramirror doctor --provider registry.acme.example/acme/widget --json
+  terramirror doctor --token-file job.jwt --provider registry.terraform.io/hashicorp/aws
+
+Exit codes:
+  0 no problems, possibly warnings   1 problems found   2 usage error
+`
+
+interface Options extends ConfigOptions {
+  readonly clientConfig?: string
+  readonly tokenFile?: string
+  readonly baseUrl?: string
+  readonly provider: readonly string[]
+  readonly offline: boolean
+  readonly json: boolean
+}
+
+/** `terramirror doctor`: looks for what goes wrong in practice, whether the mirror runs or not. Changes nothing. */
+export function addDoctor(program: Command): void {
+  addConfigOptions(program.command('doctor'))
+    .description('find common problems with a mirror and its clients, and say how to fix them')
+    .option('--client-config <file>', 'also check this Terraform or OpenTofu CLI configuration, such as ~/.terraformrc')
+    .option('--token-file <file>', 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
+    .option('--base-url <url>', 'the URL that clients use, which may be a reverse proxy; default: publicUrl')
+    .option(
+      '--provider <address>',
+      'a provider to request from its origin, HOST/NAMESPACE/TYPE; may be repeated',
+      collect,
+      [],
+    )
+    .option('--offline', 'do not contact origins or OIDC issuers', false)
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', EXAMPLES)
+    .action(examineAndTell)
+}
+
+async function examineAndTell(options: Options): Promise<void> {
+  const { config: file, set, clientConfig, tokenFile, offline, json } = options
+  // Loaded when it is needed: help is answered at once.
+  const { examine, isProviderText } = await import('./examination.ts')
+  const wrong = options.provider.find((text) => !isProviderText(text))
+  if (wrong !== undefined)
+    throw wrongUse('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
+  const findings = await examine({
+    ...(file === undefined ? {} : { file }),
+    ...(clientConfig === undefined ? {} : { clientFile: clientConfig }),
+    ...(tokenFile === undefined ? {} : { tokenFile }),
+    ...(options.baseUrl === undefined ? {} : { baseUrl: readBaseUrl(options.baseUrl) }),
+    set,
+    cwd: process.cwd(),
+    env: process.env,
+    isOffline: offline,
+    providers: options.provider,
+  })
+  const isWell = findings.every(({ verdict }) => verdict !== 'problem')
+  await (json ? printJson({ well: isWell, findings }) : print(formatFindings(findings)))
+  if (!isWell) process.exitCode = 1
+}
+
+function readBaseUrl(text: string): URL {
+  const url = parseBaseUrl(text)
+  if (url.username !== '' || url.password !== '') throw wrongUse('--base-url: leave user and password out')
+  return url
+}
+
+const MARKS: Readonly<Record<Finding['verdict'], string>> = {
+  ok: 'ok     ',
+  skipped: '-      ',
+  warning: 'warning',
+  problem: 'WRONG  ',
+}
+
+/** One line for each finding, and a last one with the sum. */
+export function formatFindings(findings: readonly Finding[]): string {
+  const lines = findings.map(({ check, verdict, text, remedy }) => {
+    const oneLine = (remedy === undefined ? text : `${text.replace(/\.$/, '')}. ${remedy}`).replaceAll(/\s*\n\s*/g, ' ')
+    return `${MARKS[verdict]}  ${check}: ${oneLine}\n`
+  })
+  const count = (verdict: Finding['verdict']) => findings.filter((each) => each.verdict === verdict).length
+  const sum =
+    count('problem') === 0 && count('warning') === 0
+      ? 'no problems found'
+      : `${count('problem')} wrong, ${count('warning')} ${count('warning') === 1 ? 'warning' : 'warnings'}`
+  return `${lines.join('')}${sum}\n`
+}

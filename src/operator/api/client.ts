@@ -1,0 +1,290 @@
+import { Agent as HttpAgent, request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
+import { pipeline, type Readable } from 'node:stream'
+import { z } from 'zod'
+import { Problem } from '../../admin-api/common.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import type { Endpoint } from './endpoint.ts'
+import { readEventStream, type ServerSentEvent } from './event-stream.ts'
+import { API_PATH, explainFailure, explainForeignAnswer, explainProblem, Unreachable } from './failure.ts'
+import type { FoundToken } from './token.ts'
+import type { Trust } from './trust.ts'
+
+const ANSWER_LIMIT_MS = 60_000
+/** Streams of events say something at least this often, else they are taken for dead. */
+const SILENCE_LIMIT_MS = 60_000
+/** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
+const TRANSFER_SILENCE_MS = 300_000
+const MAX_BODY_BYTES = 64_000_000
+/** No reverse proxy has a size limit below this. */
+const SMALL_REQUEST_BYTES = 8_000
+
+/** Values of a query; undefined ones are left out. */
+export type Query = Readonly<Record<string, string | number | undefined>>
+
+/** One request to the admin API. */
+export interface AdminRequest<Schema extends z.ZodType> {
+  readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
+  /** Parts of the path below `admin/api/v1/`, as they are. */
+  readonly path: readonly string[]
+  readonly query?: Query
+  /** Sent as JSON. */
+  readonly body?: unknown
+  /** What a good answer looks like. */
+  readonly schema: Schema
+  /** A status other than 2xx that comes with the same document. */
+  readonly alsoStatus?: number
+  /** Milliseconds until the answer is complete; default 60 seconds. */
+  readonly limitMs?: number
+}
+
+interface Sending {
+  readonly signal: AbortSignal
+  readonly silenceMs?: number
+  readonly accept?: string
+  readonly upload?: { readonly source: Readable; readonly size: number | undefined }
+}
+
+/** A page of a list of the API. */
+export interface Page<Item> {
+  /** Set if the list covers only this replica of a fleet. */
+  readonly replica?: string | undefined
+  /** Set if the page covers the bucket of a fleet. */
+  readonly indexedAt?: string | undefined
+  readonly items: readonly Item[]
+  readonly next: string | null
+}
+
+/** What an admin client is made from. */
+export interface AdminClientParts {
+  readonly endpoint: Endpoint
+  readonly token: FoundToken
+  readonly trust: Trust
+  /** Of this program. */
+  readonly version: string
+}
+
+/**
+ * Speaks to the admin API of one mirror. Every answer is parsed by its schema.
+ * All methods throw CommandError with words for people: `Unreachable` if the connection failed, `Refusal` for a problem
+ * that the API tells, `TooOld` for a request that it does not know.
+ */
+export class AdminClient {
+  readonly #parts: AdminClientParts
+  readonly #agent: HttpAgent
+
+  constructor(parts: AdminClientParts) {
+    this.#parts = parts
+    this.#agent = parts.endpoint.isSecure ? new HttpsAgent({ keepAlive: true }) : new HttpAgent({ keepAlive: true })
+  }
+
+  /** Where it is, for people. */
+  get name(): string {
+    return this.#parts.endpoint.name
+  }
+
+  /** Asks once. */
+  async ask<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
+    const signal = AbortSignal.timeout(request.limitMs ?? ANSWER_LIMIT_MS)
+    return await this.#read(await this.#send(request, { signal }), request)
+  }
+
+  /** Asks for something large that is no JSON. Its body is to be read to its end, or left; breaks throw `Unreachable`. */
+  async download(
+    { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
+    signal: AbortSignal,
+  ): Promise<{ readonly headers: IncomingHttpHeaders; readonly body: AsyncIterable<Uint8Array> }> {
+    const request = { path, query, schema: z.never() }
+    const response = await this.#send(request, { signal, silenceMs: TRANSFER_SILENCE_MS, accept: '*/*' })
+    if (response.statusCode !== 200) return await this.#read(response, request)
+    return { headers: response.headers, body: this.#bytesOf(response) }
+  }
+
+  async *#bytesOf(response: IncomingMessage): AsyncGenerator<Uint8Array, void, undefined> {
+    try {
+      yield* response
+    } catch (error) {
+      const advice = "check the mirror's log"
+      throw new Unreachable(`the connection to ${this.name} was interrupted; ${advice}`, { cause: error })
+    }
+  }
+
+  /** Sends something large as it comes; `size` in bytes, where it is known. `source` is destroyed. */
+  async upload<Schema extends z.ZodType>(
+    request: Pick<AdminRequest<Schema>, 'path' | 'query' | 'schema'>,
+    { source, size, signal }: { source: Readable; size: number | undefined; signal: AbortSignal },
+  ): Promise<z.output<Schema>> {
+    try {
+      const upload = { source, size }
+      const response = await this.#send(
+        { ...request, method: 'POST' },
+        { signal, silenceMs: TRANSFER_SILENCE_MS, upload },
+      )
+      return await this.#read(response, request)
+    } finally {
+      // A refusal may come long before all is sent.
+      source.destroy()
+    }
+  }
+
+  async #read<Schema extends z.ZodType>(
+    response: IncomingMessage,
+    request: Pick<AdminRequest<Schema>, 'schema' | 'alsoStatus'>,
+  ): Promise<z.output<Schema>> {
+    const status = response.statusCode ?? 0
+    const body = await this.#readBody(response)
+    if ((status >= 200 && status < 300) || status === request.alsoStatus) {
+      const parsed = request.schema.safeParse(body)
+      if (parsed.success) return parsed.data
+      const problem = Problem.safeParse(body)
+      if (!problem.success) throw await this.#explainOddAnswer(status, body, parsed.error)
+    }
+    throw this.#refusal(status, body)
+  }
+
+  /** Asks for the pages of a list, one after the other, up to the end. */
+  async *pages<Item>(request: AdminRequest<z.ZodType<Page<Item>>>): AsyncGenerator<Page<Item>, void, undefined> {
+    const seen = new Set<string>()
+    let cursor: string | undefined
+    do {
+      const query = cursor === undefined ? request.query : { ...request.query, cursor }
+      const page = await this.ask({ ...request, ...(query === undefined ? {} : { query }) })
+      yield page
+      cursor = page.next ?? undefined
+      // A list that leads back to itself would never end.
+      if (cursor !== undefined && seen.has(cursor)) throw new CommandError(`${this.name} returned the same page again`)
+      seen.add(cursor ?? '')
+    } while (cursor !== undefined)
+  }
+
+  /** Messages of a stream until it ends or breaks; breaks throw `Unreachable`. Ending the loop closes it. */
+  async *events(path: readonly string[], signal: AbortSignal): AsyncGenerator<ServerSentEvent, void, undefined> {
+    const response = await this.#send(
+      { path, schema: z.unknown() },
+      { signal, silenceMs: SILENCE_LIMIT_MS, accept: 'text/event-stream' },
+    )
+    const isStream = /^text\/event-stream\b/.test(response.headers['content-type'] ?? '')
+    if (response.statusCode !== 200 || !isStream) {
+      throw this.#refusal(response.statusCode ?? 0, await this.#readBody(response))
+    }
+    try {
+      yield* readEventStream(response)
+    } catch (error) {
+      signal.throwIfAborted()
+      throw new Unreachable(`the connection to ${this.name} was lost`, { cause: error })
+    } finally {
+      response.destroy()
+    }
+  }
+
+  #send(
+    { method = 'GET', path, query = {}, body }: AdminRequest<z.ZodType>,
+    { signal, silenceMs, accept = 'application/json', upload }: Sending,
+  ): Promise<IncomingMessage> {
+    const { endpoint, token, trust, version } = this.#parts
+    const content = body === undefined ? undefined : JSON.stringify(body)
+    const options: RequestOptions = {
+      ...endpoint.target,
+      method,
+      path: `${endpoint.basePath}${API_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
+      agent: this.#agent,
+      signal,
+      headers: {
+        host: hostHeader(endpoint),
+        accept,
+        authorization: `Bearer ${token.token}`,
+        'user-agent': `terramirror/${version}`,
+        ...(content === undefined
+          ? {}
+          : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(content) }),
+        ...(upload && { 'content-type': 'application/x-tar' }),
+        ...(upload?.size !== undefined && { 'content-length': upload.size }),
+      },
+      ...(endpoint.isSecure ? { ...trust.options, servername: endpoint.serverName } : {}),
+    }
+    return new Promise((resolve, reject) => {
+      const send = endpoint.isSecure ? httpsRequest : httpRequest
+      const request = send(options, resolve)
+      request.on('error', (error) =>
+        reject(this.#explain(error, (request.socket?.bytesWritten ?? 0) > SMALL_REQUEST_BYTES)),
+      )
+      if (silenceMs !== undefined) {
+        request.setTimeout(silenceMs, () => request.destroy(new Error(`silent for ${silenceMs} ms`)))
+      }
+      // Whatever ends the one ends the other, with its reason.
+      if (upload !== undefined) pipeline(upload.source, request, () => undefined)
+      else request.end(content)
+    })
+  }
+
+  #explain(error: unknown, wasSending = false): CommandError {
+    const { endpoint, trust } = this.#parts
+    return explainFailure(error, { endpoint, trusted: trust.trusted, wasSending })
+  }
+
+  /** The body as JSON, or as text if it is none. */
+  async #readBody(response: IncomingMessage): Promise<unknown> {
+    const chunks: Buffer[] = []
+    let size = 0
+    try {
+      for await (const chunk of response as AsyncIterable<Buffer>) {
+        size += chunk.length
+        if (size > MAX_BODY_BYTES) throw new CommandError(`the response from ${this.name} is too large`)
+        chunks.push(chunk)
+      }
+    } catch (error) {
+      throw error instanceof CommandError ? error : this.#explain(error)
+    }
+    const text = Buffer.concat(chunks).toString()
+    try {
+      return JSON.parse(text) as unknown
+    } catch {
+      return text
+    }
+  }
+
+  #refusal(status: number, body: unknown): CommandError {
+    const { endpoint, token } = this.#parts
+    const { success, data } = Problem.safeParse(body)
+    if (status === 401) {
+      const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
+      return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}`)
+    }
+    // The clients' port knows no other methods than GET and HEAD.
+    const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
+    return success && !isElsewhere
+      ? explainProblem(endpoint, status, data)
+      : explainForeignAnswer(endpoint, status, body)
+  }
+
+  /** An answer that is good by its status and no document that we know: mostly of another version. */
+  async #explainOddAnswer(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
+    const { endpoint, version } = this.#parts
+    if (typeof body !== 'object') return explainForeignAnswer(endpoint, status, body)
+    const schema = z.object({ info: z.object({ version: z.string() }) })
+    const theirs = await this.ask({ path: ['openapi.json'], schema })
+      .then(({ info }) => info.version)
+      .catch(() => undefined)
+    const place = cause.issues[0]?.path.join('.') ?? ''
+    const reason =
+      theirs === undefined || theirs === version
+        ? ''
+        : `: the mirror is version ${theirs}, and this command is version ${version}`
+    return new CommandError(
+      `a response from ${this.name} cannot be read (${place})${reason}; use the same version of terramirror as the mirror`,
+      {
+        cause,
+      },
+    )
+  }
+}
+
+function formatQuery(query: Query): string {
+  const parameters = new URLSearchParams()
+  for (const [key, value] of Object.entries(query)) if (value !== undefined) parameters.set(key, String(value))
+  return parameters.size === 0 ? '' : `?${parameters}`
+}
+
+function hostHeader({ name, target }: Endpoint): string {
+  return 'socketPath' in target ? 'localhost' : new URL(name).host
+}

@@ -1,0 +1,149 @@
+import type { Problem } from '../../admin-api/common.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import type { Endpoint } from './endpoint.ts'
+
+/** Where the API is below its endpoint. */
+export const API_PATH = 'admin/api/v1/'
+
+/** How earlier releases reject a feature that they lack, where they take it for invalid input. */
+const OLD_SYMPTOMS = {
+  'git repositories': /not (?:an|a provider) address: "(?:[^"/]+\/)?git::|record git-bundles\/\S+ belongs to no export/,
+  publishing: /body: needs a Content-Length/,
+}
+
+/** The connection failed or broke: it may be better in a moment. */
+export class Unreachable extends CommandError {
+  override readonly name = 'Unreachable'
+}
+
+/** The admin API said no. A request that is wrong in itself (400) is wrong use. */
+export class Refusal extends CommandError {
+  override readonly name = 'Refusal'
+  readonly status: number
+  readonly problem: Problem
+
+  constructor(status: number, problem: Problem) {
+    const lines = [problem.error, ...(problem.problems ?? []).filter((line) => !problem.error.includes(line))]
+    const [first = '', ...more] = lines
+    const reference = `${first} (${problem.code}, request ${problem.request_id})`
+    super([reference, ...more].join('\n'), { exitCode: status === 400 ? 2 : 1 })
+    this.status = status
+    this.problem = problem
+  }
+}
+
+/** The mirror does not know a part of the request. */
+export class TooOld extends CommandError {
+  override readonly name = 'TooOld'
+  /** What it does not know, such as `query.version`. */
+  readonly unknown: readonly string[]
+
+  constructor(mirror: string, unknown: readonly string[] = []) {
+    const parts = unknown.length === 0 ? '' : ` (${unknown.join(', ')})`
+    super(
+      `the mirror at ${mirror} is too old and does not support this yet${parts}; use the same version of terramirror as the mirror`,
+    )
+    this.unknown = unknown
+  }
+}
+
+/** The error for a problem that the admin API reports. Every release rejects parameters that it does not know. */
+export function explainProblem({ name }: Endpoint, status: number, problem: Problem): Refusal | TooOld {
+  const unknown = (problem.problems ?? []).flatMap((line) => /^((?:query|body)\.\S+): unknown$/.exec(line)?.[1] ?? [])
+  for (const [feature, symptom] of Object.entries(OLD_SYMPTOMS)) if (symptom.test(problem.error)) unknown.push(feature)
+  return unknown.length > 0 ? new TooOld(name, unknown) : new Refusal(status, problem)
+}
+
+/** What the words of a failure are made from. */
+export interface FailureContext {
+  readonly endpoint: Endpoint
+  /** What is trusted, where the endpoint is secure. */
+  readonly trusted: string
+  /** True if so much was sent that a size limit may be the cause. */
+  readonly wasSending?: boolean
+}
+
+const NOT_LISTENING =
+  'is the mirror running? Its address is admin.listen in its configuration: pass --config FILE or --server URL'
+
+const RAISE_LIMIT =
+  'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
+
+/** The words for a connection that failed: what, where, and what to do. */
+export function explainFailure(error: unknown, { endpoint, trusted, wasSending }: FailureContext): CommandError {
+  const { code = '', message = String(error) } = error instanceof Error ? (error as NodeJS.ErrnoException) : {}
+  const { name } = endpoint
+  // A proxy that closes the connection right after its 413 often keeps that response from arriving.
+  if (wasSending && (code === 'ECONNRESET' || code === 'EPIPE')) {
+    const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
+    return new Unreachable(`${name} closed the connection during the upload (${code}); ${advice}`, { cause: error })
+  }
+  const reason = findReason(code, { endpoint, trusted })
+  if (reason !== undefined) return new Unreachable(reason, { cause: error })
+  if (isCertificateProblem(code)) {
+    return new CommandError(explainCertificate(code, message, { endpoint, trusted }), { cause: error })
+  }
+  return new Unreachable(`${name} cannot be reached: ${code || message}`, { cause: error })
+}
+
+function findReason(code: string, { endpoint }: FailureContext): string | undefined {
+  const { name, isSecure, target } = endpoint
+  const isSocket = 'socketPath' in target
+  if (code === 'ECONNREFUSED') return `nothing listens at ${name}; ${NOT_LISTENING}`
+  if (code === 'ENOENT' && isSocket) return `there is no socket at ${name}; ${NOT_LISTENING}`
+  if (code === 'EACCES' && isSocket) return `permission denied for ${name}; run this as the user of the mirror`
+  if (code === 'ENOTFOUND' || code === 'EAI_AGAIN') return `the name in ${name} cannot be resolved (${code})`
+  if (code === 'ETIMEDOUT' || code === 'ABORT_ERR') return `${name} did not respond in time`
+  if (isSecure && (code === 'EPROTO' || code.startsWith('ERR_SSL_') || code.startsWith('ERR_TLS_HANDSHAKE'))) {
+    if (code.includes('CERTIFICATE_REQUIRED')) {
+      return `${name} requires a client certificate (listen.tls.clientCaFile), which commands cannot present; set admin.listen to a socket`
+    }
+    return `${name} responds, but not with TLS (${code})`
+  }
+  // A TLS server resets a plain request. The mirror's socket never uses TLS, so there a reset means that it stopped.
+  if (!isSecure && (code.startsWith('HPE_') || (code === 'ECONNRESET' && !isSocket))) {
+    return `${name} does not speak plain http${isSocket ? '' : '; try https'} (${code})`
+  }
+  if (code === 'ECONNRESET' || code === 'EPIPE') return `${name} closed the connection (${code})`
+  return undefined
+}
+
+function isCertificateProblem(code: string): boolean {
+  return /CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)
+}
+
+function explainCertificate(code: string, message: string, { endpoint, trusted }: FailureContext): string {
+  const { name } = endpoint
+  if (code === 'CERT_HAS_EXPIRED' || code === 'CERT_NOT_YET_VALID') {
+    return `the certificate of ${name} is not valid now (${code}); check the clocks of both machines`
+  }
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') {
+    const reason = /^.*?altnames?: (.*)$/s.exec(message)?.[1] ?? message
+    return `the certificate of ${name} is for other names: ${reason}`
+  }
+  return `the certificate of ${name} is not trusted (${code}); trusted CAs: ${trusted}. Is this the configuration of the running mirror (--config FILE)? Otherwise pass --ca-file FILE; the mirror's own CA is tls/ca.pem in its stateDir`
+}
+
+/** Explains an answer that did not come from the admin API; `status` and `body` as they came. */
+export function explainForeignAnswer(endpoint: Endpoint, status: number, body: unknown): CommandError {
+  const { name } = endpoint
+  if (status === 413) {
+    return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
+  }
+  if (status >= 502 && status <= 504) {
+    const advice = "check that the mirror is running, and the proxy's log and timeouts"
+    return new CommandError(`a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`)
+  }
+  const problem = Object(body) as { code?: unknown; base_url?: unknown }
+  if (problem.code !== 'ROUTE_NOT_FOUND' && problem.code !== 'METHOD_NOT_ALLOWED') {
+    return new CommandError(
+      `${name} is not the admin API of a mirror: it returned status ${status} with an unexpected body`,
+    )
+  }
+  if (typeof problem.base_url === 'string' && problem.base_url.endsWith(`/${API_PATH}`)) {
+    return new TooOld(name)
+  }
+  return new CommandError(
+    `${name} is where the mirror serves clients, not its admin API, which listens on a port or socket of its own (admin.listen; default https://localhost:8444/)`,
+  )
+}

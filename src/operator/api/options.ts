@@ -1,0 +1,85 @@
+import { type Command, Option } from 'commander'
+import { isMirrorError } from '../../base/errors.ts'
+import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { AdminClient } from './client.ts'
+import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
+import { findToken, TOKEN_VARIABLE } from './token.ts'
+import { findTrust } from './trust.ts'
+
+/** What `addAdminOptions` gives a command's action. */
+export interface AdminOptions extends ConfigOptions {
+  readonly server?: string
+  readonly local?: boolean
+  readonly token?: string
+  readonly tokenFile?: string
+  readonly caFile?: string
+  /** For programs: JSON on standard output. */
+  readonly json: boolean
+}
+
+const WHERE = `
+Finding the mirror:
+  Without --server, the configuration (--config, or ./config.yaml) gives the address of the admin API. The default is
+  https://localhost:8444/. The token is read from --token-file, the variable ${TOKEN_VARIABLE}, the
+  configuration (admin.token), or the file admin-token in stateDir, which the mirror creates. Avoid --token on a shared
+  machine, because other users can see command-line arguments.
+
+Exit codes:
+  0 success   1 the command or some items failed   2 usage error   130 interrupted
+`
+
+/** Adds the options by which a command finds its mirror's admin API, the examples, and what all commands have in common. */
+export function addAdminOptions(command: Command, examples: readonly string[]): Command {
+  return addConfigOptions(command)
+    .option('--server <url>', 'the admin API, https://HOST:PORT/ or unix:PATH; default: from the configuration')
+    .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
+    .option('--token-file <file>', 'file with the token of the admin API')
+    .option('--token <token>', `the token itself; prefer --token-file or ${TOKEN_VARIABLE}`)
+    .option('--ca-file <file>', 'CA certificate to trust instead of the public roots (PEM)')
+    .option('--json', 'print the result as JSON', false)
+    .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${WHERE}`)
+}
+
+/**
+ * A client of the mirror that the options name. Of the configuration only what this needs is read.
+ * @throws CommandError, MirrorError `CONFIGURATION`
+ */
+export async function openAdminClient(command: Command, options: AdminOptions): Promise<AdminClient> {
+  const { server, local, token, tokenFile, caFile } = options
+  if (local) {
+    const { ensureMainLocalMirror } = await import('../../client/built-in-mirror/local-mirror.ts')
+    const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
+    const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
+    return new AdminClient({
+      // Node.js warns about an IP address as the name of a TLS server.
+      endpoint: { ...parseEndpoint(mirror.adminUrl), serverName: 'localhost' },
+      token: { token: mirror.token, source: 'the built-in mirror' },
+      trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
+      version: versionOf(command),
+    })
+  }
+  const given = server === undefined ? undefined : parseEndpoint(server)
+  const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
+  const config = await loadConfigFor(options, { only }).catch((error: unknown) => {
+    // A file that happens to be here may belong to another program. It is needed only for the address or the token.
+    const isNeeded = given === undefined || (given.isOurs && !(token ?? tokenFile ?? process.env[TOKEN_VARIABLE]))
+    if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
+    return loadConfigFor(options, { only, skipsFile: true })
+  })
+  const endpoint = given ?? configuredEndpoint(config)
+  const places = { ...(token === undefined ? {} : { token }), ...(tokenFile === undefined ? {} : { tokenFile }) }
+  return new AdminClient({
+    endpoint,
+    token: await findToken({ ...places, env: process.env, config }, endpoint),
+    trust: await findTrust(endpoint, config, caFile),
+    version: versionOf(command),
+  })
+}
+
+/** The version alone, without the commit that follows it. */
+function versionOf(command: Command): string {
+  if (command.parent !== null) return versionOf(command.parent)
+  const [version = ''] = (command.version() ?? '').split(' ')
+  return version
+}

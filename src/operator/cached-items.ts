@@ -1,0 +1,90 @@
+import type { z } from 'zod'
+import { COLLECTIONS, ItemPage, type UncachedItem } from '../admin-api/stock.ts'
+import { CommandError } from '../command-line/command-error.ts'
+import { note } from '../command-line/terminal/output.ts'
+import { SYNTAX } from '../terraform/protocol/item-address.ts'
+import type { AdminClient, Page, Query } from './api/client.ts'
+import { TooOld } from './api/failure.ts'
+import { formatItem, type Item } from './item.ts'
+
+/** Everything cached that an item names. `replica` is set if these are the items of one replica of a fleet. */
+export interface CachedItems {
+  readonly items: readonly (ItemPage['items'][number] | UncachedItem)[]
+  readonly replica?: string | undefined
+}
+
+type Named = { readonly item: string }
+type PublishedPage<Cached, Uncached> = Page<Cached> & { uncached?: Uncached[] | undefined } & Pick<ItemPage, 'warnings'>
+
+/** The pages of a list of packages or modules, with the in-house items that are not cached. @throws CommandError */
+export async function* pagesWithPublished<Cached extends Named, Uncached extends Named>(
+  client: AdminClient,
+  request: { path: readonly string[]; query: Query; schema: z.ZodType<PublishedPage<Cached, Uncached>> },
+): AsyncGenerator<Page<Cached | Uncached>> {
+  const warned = new Set<string>()
+  const pages = client.pages({ ...request, query: { ...request.query, published: 'true' } })
+  try {
+    for await (const { uncached = [], warnings = [], ...page } of pages as AsyncIterable<
+      PublishedPage<Cached, Uncached>
+    >) {
+      for (const warning of warnings) if (!warned.has(warning) && warned.add(warning)) note(warning)
+      const items = [...page.items, ...uncached]
+      yield { ...page, items: uncached.length === 0 ? items : items.sort((a, b) => (a.item < b.item ? -1 : 1)) }
+    }
+  } catch (error) {
+    // An older mirror lists only its cache.
+    if (!(error instanceof TooOld) || !error.unknown.includes('query.published')) throw error
+    yield* client.pages(request)
+  }
+}
+
+/** Asks the mirror for everything it has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
+export async function findCached(
+  client: AdminClient,
+  { kind, origin, path, version, platform }: Item,
+  { scope, published }: { scope?: 'fleet' | undefined; published?: boolean } = {},
+): Promise<CachedItems> {
+  const segments = SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
+  const list = async (filter: Query): Promise<CachedItems> => {
+    const query = { ...Object.fromEntries(segments), scope, ...filter, limit: 500 }
+    const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
+    const pages = await Array.fromAsync<Page<CachedItems['items'][number]>>(
+      published ? pagesWithPublished(client, request) : client.pages(request),
+    )
+    return { items: pages.flatMap(({ items }) => items), replica: pages.at(-1)?.replica }
+  }
+  try {
+    return await list({ version, platform })
+  } catch (error) {
+    if (!(error instanceof TooOld) || !error.unknown.includes('query.version')) throw error
+    // An older mirror cannot filter by version or platform.
+    const { items, replica } = await list({})
+    const isNamed = (each: CachedItems['items'][number]) =>
+      each.version === version && (platform === undefined || ('platform' in each && each.platform === platform))
+    return { items: items.filter(isNamed), replica }
+  }
+}
+
+/**
+ * The one origin of these things, which the item itself may not name.
+ * @throws CommandError if nothing is cached, or items of several origins
+ */
+export function soleOrigin(item: Item, { items, replica }: CachedItems): string {
+  const origins = [...new Set(items.map(({ origin }) => origin))]
+  const [origin] = origins
+  if (origin === undefined) throw nothingCached(item, replica)
+  if (origins.length === 1) return origin
+  const choices = origins.map((host) => formatItem({ ...item, origin: host })).join(' or ')
+  throw new CommandError(`${formatItem(item)} is cached from ${origins.length} origins; name one: ${choices}`, {
+    exitCode: 2,
+  })
+}
+
+/** The error of a command that finds nothing to work on. */
+export function nothingCached(item: Item, replica?: string): CommandError {
+  if (replica !== undefined)
+    return new CommandError(
+      `replica ${replica} has not cached ${formatItem(item)}; the bucket may have it: see terramirror list --fleet`,
+    )
+  return new CommandError(`nothing is cached for ${formatItem(item)}; terramirror list shows the cached items`)
+}

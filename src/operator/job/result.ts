@@ -1,0 +1,49 @@
+import prettyBytes from 'pretty-bytes'
+import type { Job } from '../../admin-api/jobs.ts'
+import type { ExitCode } from '../../command-line/command-error.ts'
+import { formatSeconds } from '../../command-line/terminal/age.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { formatCoverage } from './coverage-text.ts'
+import { countBad, formatItemResult, formatOutcomes } from './progress-text.ts'
+import type { FinishedJob } from './watch.ts'
+
+/** More than these scroll away what one wants to see; `jobs show` has all. */
+const MOST_SHOWN = 50
+
+/**
+ * Prints the result of a job: for people a summary, each failure with its reason and what is not covered; for programs the
+ * job with the items that failed. `details` follows the failures. Resolves to the exit code.
+ * @throws CommandError as `print`
+ */
+export async function printResult(
+  finished: FinishedJob,
+  { json, details = '' }: { readonly json: boolean; readonly details?: string },
+): Promise<ExitCode> {
+  const { job, bad, isInterrupted } = finished
+  const coverage = formatCoverage(job.coverage, `terramirror jobs show ${job.id}`)
+  await (json ? printJson({ ...job, items: bad, next: null }) : print(formatResult(finished) + details + coverage))
+  return isInterrupted ? 130 : jobExitCode(job)
+}
+
+/** 0 if the job is done and no item failed, apart from optional ones. */
+export function jobExitCode(job: Job): ExitCode {
+  return job.state === 'done' && countBad(job) <= (job.coverage?.optionalFailures ?? 0) ? 0 : 1
+}
+
+function formatResult({ job, bad: failures }: FinishedJob): string {
+  // These are listed as not covered, with the file that needs them.
+  const placed = new Set(job.coverage?.notCovered.map(({ item }) => item))
+  const bad = failures.filter(({ item }) => !placed.has(item))
+  const { id, kind, state, reason, progress, startedAt, finishedAt } = job
+  const seconds = (Date.parse(finishedAt ?? '') - Date.parse(startedAt ?? '')) / 1000
+  const span = Number.isNaN(seconds) ? '' : ` in ${formatSeconds(seconds)}`
+  const lines = [
+    `${kind} ${state}${span}: ${formatOutcomes(job)}; ${prettyBytes(progress.bytes)}`,
+    ...(reason === undefined ? [] : [reason]),
+    ...bad.slice(0, MOST_SHOWN).map((item) => `  ${formatItemResult(kind, item)}`),
+  ]
+  if (bad.length > MOST_SHOWN) {
+    lines.push(`  and ${bad.length - MOST_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
+  }
+  return `${lines.join('\n')}\n`
+}

@@ -1,0 +1,74 @@
+import { Job, type JobItem, JobWithItems } from '../../admin-api/jobs.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import type { AdminClient } from '../api/client.ts'
+import { openDisplay } from './display.ts'
+import { followJob } from './follow.ts'
+import { Interruption } from './interruption.ts'
+import type { JobDisplay } from './job-display.ts'
+
+/** How a job is watched. */
+export interface WatchOptions {
+  /** No progress. */
+  readonly quiet: boolean
+  /** What the first Ctrl-C does: the job is cancelled and its end awaited, or left to itself. */
+  readonly onInterrupt: 'cancel' | 'leave'
+}
+
+/** A finished job, with the items that failed. */
+export interface FinishedJob {
+  readonly job: Job
+  readonly bad: readonly JobItem[]
+  /** Ctrl-C cancelled it. */
+  readonly isInterrupted: boolean
+}
+
+/**
+ * Shows a job on standard error until it is finished, and then asks for the items that failed.
+ * @throws CommandError as `followJob`; with exit code 130 if it is left before its end
+ */
+export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {
+  using display = await openDisplay(options)
+  const cancel = () => {
+    display.say(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
+    client
+      .ask({ method: 'DELETE', path: ['jobs', id], schema: Job })
+      .catch((error: CommandError) => display.say(`it could not be cancelled: ${error.message}`))
+  }
+  using interruption = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()
+  // Only the command that started a job cancels it.
+  const isStarted = options.onInterrupt === 'cancel'
+  const job = await showJob(client, id, { display, signal: interruption.signal, isStarted })
+  display.close()
+  return { job, bad: await listBad(client, id), isInterrupted: interruption.hasCome && job.state === 'cancelled' }
+}
+
+async function showJob(
+  client: AdminClient,
+  id: string,
+  { display, ...how }: { readonly display: JobDisplay; readonly signal: AbortSignal; readonly isStarted: boolean },
+): Promise<Job> {
+  let last: Job | undefined
+  try {
+    const onLost = (reason: string) => display.say(`${reason}; trying again`)
+    for await (const { event, data } of followJob(client, id, { ...how, onLost })) {
+      if (event === 'item') display.item(data)
+      else display.update(data)
+      if (event === 'job') last = data
+    }
+  } catch (error) {
+    if (!how.signal.aborted) throw error
+    throw new CommandError(`stopped watching; job ${id} is still running: terramirror jobs watch ${id}`, {
+      exitCode: 130,
+    })
+  }
+  if (last === undefined) throw new CommandError(`${client.name} sent no events for job ${id}`)
+  return last
+}
+
+/** The items of a job that failed. @throws CommandError */
+async function listBad(client: AdminClient, id: string): Promise<JobItem[]> {
+  const items: JobItem[] = []
+  const query = { outcome: 'failed', limit: 500 }
+  for await (const page of client.pages({ path: ['jobs', id], query, schema: JobWithItems })) items.push(...page.items)
+  return items
+}

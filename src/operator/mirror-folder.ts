@@ -1,0 +1,114 @@
+import { createReadStream, createWriteStream } from 'node:fs'
+import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { dirname, join, relative, sep } from 'node:path'
+import { Readable, type Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
+import { CommandError } from '../command-line/command-error.ts'
+import { parseMirrorFolderPath } from '../terraform/protocol/mirror-folder.ts'
+
+const LOCK_FILE = '.terraform.lock.hcl'
+/** `index.json` or `VERSION.json` of a provider. */
+const DOCUMENT = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
+
+/** A folder that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
+export interface MirrorFolder {
+  readonly path: string
+  /** Paths of the provider archives from there, with slashes. */
+  readonly archives: readonly string[]
+  /** Of all archives, in bytes. */
+  readonly bytes: number
+}
+
+/** Looks for the archives in such a folder. @throws CommandError if there are none */
+export async function readMirrorFolder(path: string): Promise<MirrorFolder> {
+  const entries = await readdir(path, { recursive: true, withFileTypes: true })
+  const archives = entries
+    .filter((entry) => entry.isFile())
+    .map((entry) => relative(path, join(entry.parentPath, entry.name)).replaceAll(sep, '/'))
+    .filter((name) => parseMirrorFolderPath(name) !== undefined)
+    .sort()
+  if (archives.length === 0) {
+    const expected = 'HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip'
+    throw new CommandError(
+      `${path} is not a directory that "terraform providers mirror" wrote: it has no ${expected}; to import an export, name its file`,
+    )
+  }
+  const sizes = await Promise.all(archives.map(async (name) => (await stat(join(path, name))).size))
+  return { path, archives, bytes: sizes.reduce((sum, size) => sum + size, 0) }
+}
+
+/** Makes a tar of its archives, behind the lock files that may prove them: those named, and its own. */
+export function packMirrorFolder(folder: MirrorFolder, lockFiles: readonly string[]): Readable {
+  const tar = createPack()
+  feed(tar, folder, lockFiles).catch((error: Error) => tar.destroy(error))
+  return Readable.from(tar as AsyncIterable<Uint8Array>, { objectMode: false })
+}
+
+async function feed(tar: Pack, { path, archives }: MirrorFolder, lockFiles: readonly string[]): Promise<void> {
+  const own = await readFile(join(path, LOCK_FILE), 'utf8').catch(() => undefined)
+  for (const [index, text] of [...lockFiles, ...(own === undefined ? [] : [own])].entries()) {
+    tar.entry({ name: `${index}/${LOCK_FILE}` }, text)
+  }
+  for (const name of archives) {
+    const file = join(path, name)
+    const { size } = await stat(file)
+    await pipeline(createReadStream(file), tar.entry({ name, size }) as unknown as Writable)
+  }
+  tar.finalize()
+}
+
+/**
+ * Unpacks a tar of such a folder into `path`, beside what is there: documents of providers that are there already name the old
+ * and the new archives. @throws CommandError for any other file; what `bytes` throws
+ */
+export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
+  const extract = createExtract()
+  const reading = pipeline(bytes, extract as unknown as Writable)
+  reading.catch(() => undefined)
+  for await (const entry of extract) {
+    const { name } = entry.header
+    const target = join(path, name)
+    const isDocument = DOCUMENT.test(name)
+    if (!isDocument && parseMirrorFolderPath(name) === undefined) {
+      throw new CommandError(
+        `the mirror sent ${JSON.stringify(name.slice(0, 200))}, which does not belong in this directory`,
+      )
+    }
+    await mkdir(dirname(target), { recursive: true })
+    const partial = `${target}.partial`
+    try {
+      if (isDocument) await writeFile(partial, await mergeDocuments(target, entry as AsyncIterable<Uint8Array>))
+      else await pipeline(entry as AsyncIterable<Uint8Array>, createWriteStream(partial))
+      await rename(partial, target)
+    } finally {
+      await rm(partial, { force: true })
+    }
+  }
+  await reading
+}
+
+async function mergeDocuments(target: string, content: AsyncIterable<Uint8Array>): Promise<string> {
+  const added = parseObject(Buffer.concat(await Array.fromAsync(content)).toString())
+  const before = parseObject(await readFile(target, 'utf8').catch(() => '{}'))
+  // Both documents have one key, `versions` or `archives`, with an object.
+  const merged = Object.entries(added).map(([key, value]) => [
+    key,
+    { ...parseMember(before, key), ...(value as object) },
+  ])
+  return `${JSON.stringify(Object.fromEntries(merged), null, 2)}\n`
+}
+
+function parseObject(text: string): Readonly<Record<string, unknown>> {
+  try {
+    const value: unknown = JSON.parse(text)
+    return typeof value === 'object' && value !== null ? { ...value } : {}
+  } catch {
+    return {}
+  }
+}
+
+function parseMember(value: Readonly<Record<string, unknown>>, key: string): object {
+  const member = value[key]
+  return typeof member === 'object' && member !== null ? member : {}
+}

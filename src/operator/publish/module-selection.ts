@@ -1,0 +1,179 @@
+import { readFile } from 'node:fs/promises'
+import { join, posix, relative, sep } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { textOf } from '../../command-line/text-files.ts'
+import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
+import { type Checkout, readCheckout } from './git-checkout.ts'
+import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
+import type { ModuleSource } from './module-source.ts'
+import { reading } from './release.ts'
+
+/** `--include` and `--exclude`, in the syntax of `.gitignore`. */
+export interface Patterns {
+  readonly include: readonly string[]
+  readonly exclude: readonly string[]
+}
+
+/** Why a file is left out, as the user reads it. */
+export const REASONS = {
+  working: 'state or working file',
+  excluded: '--exclude',
+  terraformignore: '.terraformignore',
+  secret: 'may hold secrets or local settings',
+  ignored: 'ignored by git',
+  untracked: 'not tracked by git',
+} as const
+
+/** Decides which files of a source are published. */
+export interface Selection {
+  /** Undefined for a path that is published. */
+  reasonToLeaveOut(path: string): string | undefined
+  readonly errors: readonly string[]
+  readonly warnings: readonly string[]
+}
+
+/** What git says about the files of a source. */
+interface GitView {
+  readonly isTracked: Matcher
+  /** The tracked files that nobody has changed or deleted. */
+  readonly expected?: readonly string[]
+  readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
+  readonly warnings: readonly string[]
+}
+
+/** Credentials anywhere, and at the top, the files with which someone runs the module locally. */
+const SECRET = new RegExp(
+  [
+    /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.npmrc|\.git-credentials|gha-creds-[^/]*\.json)$/,
+    /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log|tfplan(?:\.json)?|[^/]*\.tfplan)$/,
+    /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
+    /^(?:[^/]*\.tfvars|override\.(?:tf|tofu))(?:\.json)?$/,
+  ]
+    .map(({ source }) => source)
+    .join('|'),
+)
+const MAX_NAMED = 10
+
+/** Reads the ignore files of a source, and asks git about a directory. @throws CommandError */
+export async function selectFiles(source: ModuleSource, { include, exclude }: Patterns): Promise<Selection> {
+  const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
+  const isInTerraformignore = terraformignoreMatcher(rules)
+  const git = await askGit(source)
+  const isIncluded = patternMatcher(include)
+  const isExcluded = patternMatcher(exclude)
+  // Including a directory does not include the secrets in it.
+  const isNamed = patternMatcher(include.map((each) => posix.basename(each)).filter((name) => /\w/.test(name)))
+  const reasonToLeaveOut = (path: string): string | undefined => {
+    if (path.split('/').some(isWorkingFile)) return REASONS.working
+    if (isExcluded(path)) return REASONS.excluded
+    const secret = SECRET.test(path) && !git.isTracked(path) ? REASONS.secret : undefined
+    if (isIncluded(path)) return isNamed(posix.basename(path)) ? undefined : secret
+    if (isInTerraformignore(path)) return REASONS.terraformignore
+    return secret ?? git.reasonToLeaveOut(path)
+  }
+  const paths = source.entries.map(({ path }) => path)
+  const secrets = paths.filter((path) => SECRET.test(path) && !isIncluded(path) && reasonToLeaveOut(path) === undefined)
+  const present = new Set(paths.map((path) => path.normalize()))
+  const absent = (git.expected ?? []).filter(
+    (path) => !present.has(path.normalize()) && reasonToLeaveOut(path) === undefined,
+  )
+  return {
+    reasonToLeaveOut,
+    errors: naming('These tracked files are not checked out (see git sparse-checkout disable)', absent),
+    warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
+  }
+}
+
+/** Matches what these arguments of `--include` or `--exclude` name. */
+export function patternMatcher(patterns: readonly string[]): Matcher {
+  return gitignoreMatcher([
+    ['', patterns.map((pattern) => pattern.replace(/^\.\/|^\.$/, '/').replace(/^\/$/, '*')).join('\n')],
+  ])
+}
+
+async function askGit(source: ModuleSource): Promise<GitView> {
+  if (source.directory === undefined) return await viewOfArchive(source)
+  const local = new LocalDirectory(source.directory)
+  const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
+    const isIgnored = await readGitignores(source, local)
+    return {
+      isTracked: () => false,
+      reasonToLeaveOut: (path) => (isIgnored(path) ? REASONS.ignored : undefined),
+      warnings,
+    }
+  }
+  if (local.workTree === undefined) return await byIgnoreFiles()
+  const consequence = 'so only .gitignore decides what is left out'
+  const checkout = await readCheckout(local.top).catch((error: Error) => error)
+  if (checkout instanceof Error)
+    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
+  if (checkout.tracked.length > 0) return viewOfCheckout(checkout)
+  return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
+}
+
+function viewOfCheckout({ tracked, untracked, changed, emptySubmodules }: Checkout): GitView {
+  // macOS may spell a name with other code points than git does.
+  const trackedPaths = new Set(tracked.flatMap((path) => withDirectories(path.normalize())))
+  const untrackedPaths = new Set(untracked.map((path) => path.normalize()))
+  const changedPaths = new Set(changed)
+  const isTracked: Matcher = (path) => trackedPaths.has(path.normalize())
+  const isUntracked: Matcher = (path) => withDirectories(path.normalize()).some((each) => untrackedPaths.has(each))
+  return {
+    isTracked,
+    expected: tracked.filter((path) => !changedPaths.has(path)),
+    reasonToLeaveOut: (path) => (isTracked(path) ? undefined : isUntracked(path) ? REASONS.untracked : REASONS.ignored),
+    warnings: [
+      ...naming('These files were changed or deleted since the last commit', changed),
+      ...naming('These submodules are empty until you run git submodule update --init', emptySubmodules),
+    ],
+  }
+}
+
+/** Whoever packed an archive chose its files. An ignored file in it may be a build output, or tracked all the same. */
+async function viewOfArchive(source: ModuleSource): Promise<GitView> {
+  const isIgnored = await readGitignores(source, undefined)
+  const ignored = source.entries
+    .map(({ path }) => path)
+    .filter((path) => isIgnored(path) && !SECRET.test(path) && !path.split('/').some(isWorkingFile))
+  const warnings = naming('The archive has files that its .gitignore lists (see --exclude)', ignored)
+  return { isTracked: () => false, reasonToLeaveOut: () => undefined, warnings }
+}
+
+/** The rules of a source, and those of the repository around it, unless they ignore the whole source as a build output. */
+async function readGitignores(source: ModuleSource, local: LocalDirectory | undefined): Promise<Matcher> {
+  const own = await readTexts(source, (path) => posix.basename(path) === '.gitignore')
+  const below = (prefix: string) =>
+    own.map(([path, text]) => [prefix + path.replace(/\.gitignore$/, ''), text] as const)
+  if (local?.workTree === undefined) return gitignoreMatcher(below(''))
+  const { workTree, top } = local
+  const prefix = top === workTree ? '' : `${relative(workTree, top).replaceAll(sep, '/')}/`
+  const read = (path: string) => readFile(join(workTree, path), 'utf8').catch(() => '')
+  const outer: [string, string][] = [['', await read('.git/info/exclude')]]
+  for (const directory of ['', ...withDirectories(prefix)].filter((each) => each !== prefix)) {
+    outer.push([directory, await read(`${directory}.gitignore`)])
+  }
+  const isBuildOutput = gitignoreMatcher(outer)(`${prefix}main.tf`)
+  const matches = gitignoreMatcher([...(isBuildOutput ? [] : outer), ...below(prefix)])
+  return (path) => matches(prefix + path)
+}
+
+async function readTexts({ entries, directory }: ModuleSource, isWanted: Matcher): Promise<[string, string][]> {
+  const texts: [string, string][] = []
+  for (const entry of entries.filter(({ path }) => isWanted(path))) {
+    const { path } = entry
+    const bytes = entry.kind === 'file' ? buffer(entry.content()) : directory && readFile(join(directory, path))
+    if (bytes) texts.push([path, textOf(await reading(path, bytes), path)])
+  }
+  return texts
+}
+
+/** `a/`, `a/b/` and `a/b/c` for `a/b/c`. */
+export function withDirectories(path: string): string[] {
+  return [...path.matchAll(/[^/]+\/?/g)].map((match) => path.slice(0, match.index + match[0].length))
+}
+
+function naming(subject: string, paths: readonly string[]): string[] {
+  const more = paths.length > MAX_NAMED ? `, and ${paths.length - MAX_NAMED} more` : ''
+  return paths.length === 0 ? [] : [`${subject}: ${paths.slice(0, MAX_NAMED).join(', ')}${more}.`]
+}

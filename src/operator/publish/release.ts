@@ -1,0 +1,48 @@
+import { Readable, type Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { pack as createPack } from 'tar-stream'
+import { CommandError } from '../../command-line/command-error.ts'
+import type { Findings } from '../../terraform/hcl/module-check.ts'
+
+/** A file to upload. */
+export interface ReleaseContent {
+  readonly size: number
+  readonly executable: boolean
+  read(): AsyncIterable<Uint8Array>
+}
+
+/** Something that was found and is not uploaded. A path that ends in a slash stands for a whole directory. */
+export interface LeftOut {
+  readonly path: string
+  readonly reason: string
+  /** True if no one could expect it to be published. */
+  readonly isRoutine: boolean
+}
+
+/** One version as it would be published, and what is wrong with it. */
+export interface Release extends Findings {
+  /** By path. */
+  readonly files: ReadonlyMap<string, ReleaseContent>
+  readonly leftOut: readonly LeftOut[]
+}
+
+/** A tar of the files. */
+export function packRelease({ files }: Release): Readable {
+  const tar = createPack()
+  const feed = async (): Promise<void> => {
+    for (const [name, { size, executable, read }] of files) {
+      const entry = tar.entry({ name, size, mode: executable ? 0o755 : 0o644 })
+      await pipeline(read(), entry as unknown as Writable)
+    }
+    tar.finalize()
+  }
+  feed().catch((error: Error) => tar.destroy(error))
+  return Readable.from(tar as AsyncIterable<Uint8Array>, { objectMode: false })
+}
+
+/** @throws CommandError if `work` fails */
+export function reading<T>(path: string, work: Promise<T>): Promise<T> {
+  return work.catch((error: Error) => {
+    throw new CommandError(`cannot read ${path}: ${error.message}`, { cause: error })
+  })
+}

@@ -1,0 +1,135 @@
+import { hash } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import type { AuthConfig } from '../../config/auth-schema.ts'
+import type { View } from '../mirror/view.ts'
+import type { Caller, Credentials, Gate } from './gate.ts'
+import type { Identities } from './identities.ts'
+import type { LinkOwner, SignedLinks } from './signed-links.ts'
+
+const MAX_REMEMBERED_JWTS = 10_000
+const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
+
+export interface AuthGateParts {
+  readonly auth: AuthConfig
+  /** The view of a named policy, or of the common one alone. */
+  readonly viewOf: (policy: string | undefined) => View
+  readonly links: SignedLinks
+  /** Undefined if there are none. */
+  readonly identities: Identities | undefined
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** A static token or an identity. */
+interface Account extends LinkOwner {
+  readonly caller: Caller
+  readonly expires?: number
+  readonly revoked?: boolean
+  readonly inPath?: boolean
+}
+
+/** The gate of a mirror with `auth`. A link counts before a token in the path, and that before a header. */
+export class AuthGate implements Gate {
+  readonly anonymous: Caller | undefined
+  readonly #parts: AuthGateParts
+  readonly #accounts = new Map<string, Account>()
+  /** By digest. Only digests are compared, so the time of a look-up says nothing about any token. */
+  readonly #tokens = new Map<string, Account>()
+  /** Verified JWTs, by digest. */
+  readonly #jwts = new LRUCache<string, { caller: Caller; validUntil: number }>({ max: MAX_REMEMBERED_JWTS })
+
+  constructor(parts: AuthGateParts) {
+    const { auth, viewOf } = parts
+    this.#parts = parts
+    this.anonymous = auth.anonymous === 'refuse' ? undefined : { fields: {}, view: viewOf(auth.anonymous) }
+    for (const [name, token] of Object.entries(auth.tokens)) {
+      this.#tokens.set(token.sha256, this.#addAccount({ ...token, name, fingerprint: token.sha256 }, token.policy))
+    }
+    for (const { name, issuer, audience, claims, policy } of auth.identities) {
+      const fingerprint = JSON.stringify([issuer, audience, Object.entries(claims).sort()])
+      this.#addAccount({ name, fingerprint }, policy)
+    }
+  }
+
+  identify({ token, pathToken, link }: Credentials): Caller | Promise<Caller> {
+    if (link !== undefined) return this.#byLink(link)
+    if (pathToken !== undefined) return this.#byPath(pathToken)
+    if (token !== undefined) return this.#byHeader(token)
+    if (this.anonymous !== undefined) return this.anonymous
+    const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
+    throw new MirrorError('CREDENTIALS_MISSING', message, {})
+  }
+
+  #byLink(link: string): Caller {
+    const { owner, assertScope } = this.#parts.links.verify(link, this.#accounts)
+    const { fields, view } = this.#admit(owner)
+    return { fields, view, assertScope }
+  }
+
+  #byPath(token: string): Caller {
+    const account = this.#tokens.get(hash('sha256', token))
+    if (account === undefined) return this.#unknown()
+    const caller = this.#admit(account)
+    if (account.inPath) return caller
+    const message = 'this token is not accepted in a URL; send it in a header, or ask the operator to set inPath: true'
+    throw new MirrorError('TOKEN_REFUSED', message, { caller: account.name })
+  }
+
+  #byHeader(token: string): Caller | Promise<Caller> {
+    const digest = hash('sha256', token)
+    const account = this.#tokens.get(digest)
+    if (account !== undefined) return this.#admit(account)
+    const { identities, now } = this.#parts
+    const verified = this.#jwts.get(digest)
+    if (verified !== undefined && now() < verified.validUntil) return verified.caller
+    return identities === undefined ? this.#unknown() : this.#byJwt(identities, token, digest)
+  }
+
+  async #byJwt(identities: Identities, token: string, digest: string): Promise<Caller> {
+    const verified = await identities.verify(token).catch((error: unknown) => {
+      // A JWT that is not for us may be for the origin, like any other unknown token.
+      if (this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
+      this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
+    })
+    const account = verified ? this.#accounts.get(verified.identity.name) : undefined
+    if (!verified || account === undefined) return this.#unknown()
+    const { identity, subject, project, validUntil } = verified
+    const { fields, view } = account.caller
+    const caller = {
+      ...account.caller,
+      fields: { ...fields, issuer: identity.issuer, subject, ...(project && { project }) },
+      view: { ...view, id: `${view.id} ${JSON.stringify([subject, project])}` },
+    }
+    this.#jwts.set(digest, { caller, validUntil })
+    return caller
+  }
+
+  /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
+  #unknown(): Caller {
+    if (this.anonymous !== undefined) return this.anonymous
+    const message = 'this mirror does not know the token that was sent; check that it is the token for this mirror'
+    throw new MirrorError('TOKEN_UNKNOWN', message, {})
+  }
+
+  #admit({ name, caller, revoked, expires }: Account): Caller {
+    if (revoked) throw new MirrorError('TOKEN_REVOKED', `the token was revoked; ${ASK_OPERATOR}`, { caller: name })
+    if (expires === undefined || this.#parts.now() < expires) return caller
+    const message = `the token expired at ${new Date(expires).toISOString()}; ${ASK_OPERATOR}`
+    throw new MirrorError('TOKEN_EXPIRED', message, { caller: name })
+  }
+
+  #addAccount(owner: Omit<Account, 'caller'>, policy: string | undefined): Account {
+    const { viewOf, links } = this.#parts
+    const view = viewOf(policy)
+    const caller: Caller = {
+      fields: { caller: owner.name },
+      view: { ...view, id: `${view.id}/${owner.name}` },
+      signLink: (scope) => links.sign(owner, scope),
+    }
+    const account = { ...owner, caller }
+    this.#accounts.set(owner.name, account)
+    return account
+  }
+}

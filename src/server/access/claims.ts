@@ -1,0 +1,48 @@
+import { matchesGlob } from '../../terraform/protocol/glob.ts'
+
+/**
+ * The value of a claim, or undefined. `name` is a top-level name, a dotted path (`realm_access.roles`) or a JSON pointer
+ * (`/realm_access/roles`). Names may contain dots themselves (`kubernetes.io.namespace`); the longest one wins.
+ */
+export function findClaim(claims: unknown, name: string): unknown {
+  const whole = child(claims, name)
+  if (whole !== undefined) return whole
+  if (name.startsWith('/')) {
+    const steps = name.split('/').slice(1)
+    return steps.reduce((parent, step) => child(parent, step.replaceAll('~1', '/').replaceAll('~0', '~')), claims)
+  }
+  for (let dot = name.lastIndexOf('.'); dot > 0; dot = name.lastIndexOf('.', dot - 1)) {
+    const parent = child(claims, name.slice(0, dot))
+    if (parent !== undefined) return findClaim(parent, name.slice(dot + 1))
+  }
+  return undefined
+}
+
+/** Where GitHub, GitLab, HCP Terraform, Buildkite, Spacelift and Kubernetes name what a job belongs to. */
+const PROJECT_CLAIMS = [
+  'repository',
+  'project_path',
+  'terraform_full_workspace',
+  'pipeline_slug',
+  'callerId',
+  'kubernetes.io.namespace',
+]
+
+/** The repository or project that a token was issued for, if it says so. */
+export function findProject(claims: unknown): string | undefined {
+  return PROJECT_CLAIMS.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string')
+}
+
+/** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */
+export function findUnmatched(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
+  return Object.entries(patterns).filter(([name, pattern]) => {
+    const values = [findClaim(claims, name)].flat().filter((each) => each !== undefined && typeof each !== 'object')
+    return !values.some((each) => matchesGlob(pattern, `${each}`))
+  })
+}
+
+function child(parent: unknown, name: string): unknown {
+  return typeof parent === 'object' && parent !== null && Object.hasOwn(parent, name)
+    ? Reflect.get(parent, name)
+    : undefined
+}

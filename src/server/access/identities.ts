@@ -1,0 +1,118 @@
+import { decodeJwt, errors, type JWTPayload } from 'jose'
+import { isMirrorError, MirrorError, redactUrl } from '../../base/errors.ts'
+import type { IdentityConfig } from '../../config/auth-schema.ts'
+import { findProject, findUnmatched } from './claims.ts'
+import type { IssuerKeys } from './issuer-keys.ts'
+
+/** Only asymmetric ones: with any other, the public key would be enough to make a token. */
+const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
+/** How far the clock of an issuer may be ahead. */
+const CLOCK_SKEW_MS = 60_000
+/** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
+const VERIFY_AGAIN_MS = 3_600_000
+const MAX_SUBJECT_LENGTH = 300
+
+/** A configured identity with the keys of its issuer. */
+export interface Identity {
+  readonly config: IdentityConfig
+  readonly keys: Pick<IssuerKeys, 'verify'>
+}
+
+/** A JWT that matches an identity. */
+export interface VerifiedJwt {
+  readonly identity: IdentityConfig
+  /** `sub`, for the log. */
+  readonly subject: string
+  /** The repository or project in its claims. */
+  readonly project: string | undefined
+  /** Until when it needs no new verification, in milliseconds since 1970. */
+  readonly validUntil: number
+}
+
+/** Verifies the JWTs that CI systems and clusters issue. */
+export class Identities {
+  readonly #identities: readonly Identity[]
+  readonly #now: () => number
+
+  constructor(identities: readonly Identity[], now: () => number) {
+    this.#identities = identities
+    this.#now = now
+  }
+
+  /**
+   * The first identity that a token matches. Undefined if the token is not a JWT.
+   * @throws MirrorError `TOKEN_REFUSED`, `TOKEN_EXPIRED`, `ISSUER_UNAVAILABLE`. The message never says what the
+   *   configuration expects; the cause of a `TOKEN_REFUSED` does, for operators.
+   */
+  async verify(token: string): Promise<VerifiedJwt | undefined> {
+    const issuer = readIssuer(token)
+    if (issuer === undefined) return undefined
+    const mismatches: string[] = []
+    let isValid = false
+    let isExpired = false
+    let reason = 'its issuer is not configured here'
+    for (const { config, keys } of this.#identities.filter(({ config }) => config.issuer === issuer)) {
+      const payload = await this.#readPayload(token, { config, keys })
+      if (typeof payload === 'string') {
+        reason = payload
+        mismatches.push(`${config.name}, for the audience ${config.audience}: ${payload}`)
+        continue
+      }
+      const subject = String(payload.sub ?? '').slice(0, MAX_SUBJECT_LENGTH)
+      const project = findProject(payload)?.slice(0, MAX_SUBJECT_LENGTH)
+      const [[claim, pattern] = []] = findUnmatched(config.claims, payload)
+      const endsAt = (payload.exp ?? 0) * 1_000 + config.leeway
+      isExpired = endsAt <= this.#now()
+      // An expired token must not move on to a later identity with more leeway and another policy.
+      if (claim === undefined && isExpired) break
+      if (claim === undefined)
+        return { identity: config, subject, project, validUntil: Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS) }
+      isValid = true
+      mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but it does not match for ${subject}`)
+    }
+    if (isExpired) {
+      const message =
+        'the JWT has expired; request a new one right before the command, or have the operator raise "leeway" of the identity'
+      throw new MirrorError('TOKEN_EXPIRED', message, {})
+    }
+    const cause = new Error(mismatches.join('; ') || `no identity has the issuer ${redactUrl(issuer).slice(0, 200)}`)
+    if (isValid) reason = 'its claims match no identity'
+    const message = `the JWT was rejected: ${reason}; the operator can check it with "terramirror doctor"`
+    throw new MirrorError('TOKEN_REFUSED', message, { reason }, cause)
+  }
+
+  /** The claims of an authentic token for the audience of an identity, even if it has expired; else what is wrong with it. */
+  async #readPayload(token: string, { config, keys }: Identity): Promise<JWTPayload | string> {
+    try {
+      const payload = await keys.verify(token, {
+        algorithms: ALGORITHMS,
+        issuer: config.issuer,
+        audience: config.audience,
+        requiredClaims: ['exp'],
+        // jose has one tolerance for both ends of the validity, but `leeway` extends only the expiry.
+        clockTolerance: Number.MAX_SAFE_INTEGER,
+      })
+      return (payload.nbf ?? 0) * 1_000 > this.#now() + CLOCK_SKEW_MS ? 'it is not valid yet' : payload
+    } catch (error) {
+      if (isMirrorError(error)) throw error
+      return describeFailure(error)
+    }
+  }
+}
+
+function readIssuer(token: string): string | undefined {
+  try {
+    const { iss } = decodeJwt(token)
+    return typeof iss === 'string' ? iss : undefined
+  } catch {
+    return undefined
+  }
+}
+
+function describeFailure(error: unknown): string {
+  if (error instanceof errors.JOSEAlgNotAllowed) return 'its algorithm is not asymmetric'
+  if (error instanceof errors.JWKSNoMatchingKey) return 'its issuer does not publish the key that it names'
+  if (!(error instanceof errors.JWTClaimValidationFailed)) return 'its signature is not valid'
+  if (error.claim === 'aud') return 'it was issued for another audience'
+  return `its claim "${error.claim}" is missing or invalid`
+}

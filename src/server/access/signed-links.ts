@@ -1,0 +1,80 @@
+import { createHmac, hash, timingSafeEqual } from 'node:crypto'
+import { MirrorError } from '../../base/errors.ts'
+import { whileYoung } from '../mirror/freshness.ts'
+import type { SignedLink } from './gate.ts'
+
+/** A caller gets the same link for this part of the validity, so that its documents can be cached: 5 minutes of an hour. */
+const ROUNDING = 1 / 12
+/** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
+const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
+const REMEDY = 'run the command again to get a new one'
+
+/** The token or identity that a link is made for. */
+export interface LinkOwner {
+  readonly name: string
+  /** Signed, but not in the link. It changes when the name is given to another token or identity, which ends its links. */
+  readonly fingerprint: string
+}
+
+/** How links are signed. */
+export interface SignedLinksOptions {
+  /** The first key signs; all are accepted. */
+  readonly keys: readonly [string, ...string[]]
+  /** The longest that a link works. */
+  readonly validForMs: number
+  readonly now: () => number
+}
+
+/** Links that say who they are for, until when and for what. Clients send no credentials when they fetch archives. */
+export class SignedLinks {
+  readonly #options: SignedLinksOptions
+
+  constructor(options: SignedLinksOptions) {
+    this.#options = options
+  }
+
+  /** A link for `owner` to the files of `scope`. */
+  sign(owner: LinkOwner, scope: string): SignedLink {
+    const { keys, validForMs, now } = this.#options
+    const stepMs = Math.ceil(validForMs * ROUNDING)
+    const from = Math.floor(now() / stepMs) * stepMs
+    const claim = `~${owner.name}.${Math.ceil((from + validForMs) / 1_000)}.${digestOf(scope)}`
+    return { segment: `${claim}.${signatureOf(keys[0], claim, owner)}`, isCurrent: whileYoung(from, stepMs, now) }
+  }
+
+  /**
+   * The owner of a link, and the check that it is used for its scope. No error tells which owners exist.
+   * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
+   */
+  verify<Owner extends LinkOwner>(
+    segment: string,
+    owners: ReadonlyMap<string, Owner>,
+  ): { owner: Owner; assertScope: (scope: string | undefined) => void } {
+    const { keys, now } = this.#options
+    const [, claim = '', name = '', expiry, digest, signature = ''] = SEGMENT.exec(segment) ?? []
+    const owner = owners.get(name)
+    const isSignedBy = (key: string): boolean =>
+      signature !== '' && timingSafeEqual(Buffer.from(signature), Buffer.from(signatureOf(key, claim, owner)))
+    if (!keys.some(isSignedBy) || owner === undefined) {
+      const message = `this link was altered, or its key or its owner is no longer configured; ${REMEDY}`
+      throw new MirrorError('LINK_INVALID', message, {})
+    }
+    const expiresAt = Number(expiry) * 1_000
+    if (now() >= expiresAt) {
+      throw new MirrorError('LINK_EXPIRED', `this link expired at ${new Date(expiresAt).toISOString()}; ${REMEDY}`, {})
+    }
+    const assertScope = (scope: string | undefined): void => {
+      if (scope !== undefined && digestOf(scope) === digest) return
+      throw new MirrorError('LINK_INVALID', `this link was issued for another resource; ${REMEDY}`, {})
+    }
+    return { owner, assertScope }
+  }
+}
+
+function digestOf(scope: string): string {
+  return hash('sha256', scope, 'base64url').slice(0, 22)
+}
+
+function signatureOf(key: string, claim: string, owner: LinkOwner | undefined): string {
+  return createHmac('sha256', key).update(`link\n${claim}\n${owner?.fingerprint}`).digest('base64url')
+}

@@ -1,0 +1,134 @@
+import { OpenAPIHono } from '@hono/zod-openapi'
+import type { MiddlewareHandler } from 'hono'
+import { except } from 'hono/combine'
+import { routePath } from 'hono/route'
+import { MirrorError } from '../../base/errors.ts'
+import { exchangeOf } from '../http/exchange.ts'
+import type { AdminObserver } from '../metrics/admin-observer.ts'
+import { ADMIN_BASE } from './admin-base.ts'
+import type { AdminEnv, Change } from './admin-env.ts'
+import type { AuditLog } from './audit-log.ts'
+import { auditChanges } from './audited.ts'
+import { createChangeRoutes } from './change-routes.ts'
+import { createJobRoutes } from './job-routes.ts'
+import { createDocumentRoutes } from './openapi-document.ts'
+import type { Operations } from './operations.ts'
+import { operatorOf } from './operators.ts'
+import { createPinRoutes } from './pin-routes.ts'
+import { problemOf, problemResponse } from './problem.ts'
+import { createPublishRoutes } from './publish-routes.ts'
+import { createRepositoryRoutes } from './repository-routes.ts'
+import { limitBodies, limitTransfers } from './request-limits.ts'
+import { createStockRoutes } from './stock-routes.ts'
+import { createTransferRoutes } from './transfer-routes.ts'
+import { createUnpublishRoutes } from './unpublish-routes.ts'
+import { createUsageRoutes } from './usage-routes.ts'
+
+const PUBLISH = `${ADMIN_BASE}/publish`
+
+export interface AdminAppParts extends Operations {
+  readonly audit: AuditLog
+  readonly observer: AdminObserver
+  /** Of the program. */
+  readonly version: string
+  /** Fires when the mirror stops: streams of events end. */
+  readonly stopping: AbortSignal
+}
+
+/**
+ * Everything that the admin listener answers. It asks for no token: `createAdminRequestListener` does, before anything of
+ * a request is looked at.
+ */
+export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
+  const app = new OpenAPIHono<AdminEnv>({ strict: true })
+  app.use(accountForRoute, auditChanges({ ...parts, actionOf: createActions(app) }), enforceRole)
+  app.use(except([`${ADMIN_BASE}/import`, PUBLISH], limitBodies()))
+  app.use(PUBLISH, limitTransfers('uploads to publish', 2))
+  app.use(`${ADMIN_BASE}/import`, limitTransfers('imports', 2))
+  app.use(`${ADMIN_BASE}/export`, limitTransfers('exports', 4))
+  for (const routes of [
+    createJobRoutes({ ...parts, base: ADMIN_BASE }),
+    createStockRoutes(parts),
+    createRepositoryRoutes(parts),
+    createUsageRoutes(parts),
+    createPinRoutes(parts),
+    createChangeRoutes(parts),
+    createTransferRoutes(parts),
+    createPublishRoutes(parts),
+    createUnpublishRoutes(parts),
+  ]) {
+    app.route(ADMIN_BASE, routes)
+  }
+  app.route(ADMIN_BASE, createDocumentRoutes(app, parts.version))
+  refuseOtherMethods(app)
+  app.notFound(() => {
+    const message = `there is no route at this path; ${ADMIN_BASE}/openapi.json lists the routes of the admin API`
+    throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: `${ADMIN_BASE}/` })
+  })
+  app.onError((error, context) => {
+    const exchange = exchangeOf(context.env.incoming)
+    exchange.error = problemOf(error)
+    return problemResponse(exchange.error, exchange.id)
+  })
+  return app
+}
+
+/** The routes as `METHOD path template`, as the app itself has them. */
+export function listRoutes(app: OpenAPIHono<AdminEnv>): readonly string[] {
+  const routes = app.routes.filter(({ method }) => method !== 'ALL').map(({ method, path }) => `${method} ${path}`)
+  return [...new Set(routes)]
+}
+
+const accountForRoute: MiddlewareHandler<AdminEnv> = async (context, next) => {
+  const { method, path } = context.req
+  const isChange = method !== 'GET' && method !== 'HEAD'
+  const change: Change = { target: path.slice(ADMIN_BASE.length + 1), isChange }
+  context.set('change', change)
+  // The last one that matches; the first are for every path.
+  const route = routePath(context, -1)
+  context.set('route', route)
+  exchangeOf(context.env.incoming).route = route === '/*' ? 'not found' : route
+  await next()
+  context.header('Cache-Control', 'no-store')
+}
+
+/** Decides by method and path alone, before the body is read, so that no route can forget it. `/metrics` is not in this app. */
+const enforceRole: MiddlewareHandler<AdminEnv> = async (context, next) => {
+  const { name, role } = operatorOf(context.env.incoming)
+  const needed = context.req.path === PUBLISH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
+  if (role !== needed && role !== 'write') {
+    const message = `${name} has the role ${role}, and this request needs the role ${needed} (admin.tokens)`
+    throw new MirrorError('ROLE_INSUFFICIENT', message, {})
+  }
+  await next()
+}
+
+/** The operations of the OpenAPI document, by method and path template. */
+function createActions(app: OpenAPIHono<AdminEnv>): (method: string, path: string) => string | undefined {
+  let actions: Map<string, string | undefined> | undefined
+  return (method, path) => {
+    actions ??= new Map(
+      app.openAPIRegistry.definitions.flatMap((definition) => {
+        if (definition.type !== 'route') return []
+        const { method, path, operationId } = definition.route
+        return [[`${method.toUpperCase()} ${path.replaceAll(/{(\w+)}/g, ':$1')}`, operationId] as const]
+      }),
+    )
+    return actions.get(`${method} ${path}`)
+  }
+}
+
+/** A path that is there with another method is told as such. */
+function refuseOtherMethods(app: OpenAPIHono<AdminEnv>): void {
+  const methods = Map.groupBy(
+    app.routes.filter(({ method }) => method !== 'ALL'),
+    ({ path }) => path,
+  )
+  for (const [path, routes] of methods) {
+    const names = new Set(routes.flatMap(({ method }) => (method === 'GET' ? ['GET', 'HEAD'] : [method])))
+    const allow = [...names].join(', ')
+    app.all(path, ({ req: { method } }) => {
+      throw new MirrorError('METHOD_NOT_ALLOWED', `${method} is not served here; use ${allow}`, { method, allow })
+    })
+  }
+}

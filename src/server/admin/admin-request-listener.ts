@@ -1,0 +1,73 @@
+import type { RequestListener } from 'node:http'
+import type { Hono } from 'hono'
+import { MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { exchangeOf } from '../http/exchange.ts'
+import { logRequest, secondsOf } from '../http/request-account.ts'
+import { createRequestListener, findHostileTarget, type RequestListenerParts } from '../http/request-listener.ts'
+import type { AdminObserver } from '../metrics/admin-observer.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { AuditLog } from './audit-log.ts'
+import { clientOf } from './audited.ts'
+import type { Operators, TokenRefusal } from './operators.ts'
+
+/** What the listener needs besides the app. */
+export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {
+  readonly operators: Operators
+  readonly audit: AuditLog
+  readonly observer: AdminObserver
+  readonly log: Log
+}
+
+/**
+ * The request listener of the admin API. A request without a valid token gets 401, whatever the method, the path and the
+ * rest of the request: it is asked for here, where no route can forget it, and before anything is looked at.
+ */
+export function createAdminRequestListener(
+  app: Pick<Hono<AdminEnv>, 'fetch'>,
+  { operators, audit, observer, proxies, log }: AdminRequestListenerParts,
+): RequestListener {
+  return createRequestListener(app, {
+    account: accountForAdmin({ observer, log }),
+    proxies,
+    findRefusal(incoming) {
+      const { id: requestId, fields } = exchangeOf(incoming)
+      const caller = operators.authenticate(incoming)
+      if ('name' in caller) fields.operator = caller.name
+      if (!('refusal' in caller)) return findHostileTarget(incoming.url ?? '')
+      observer.tokenRefused(caller.refusal)
+      void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
+      return unauthorized(incoming.url ?? '', caller)
+    },
+  })
+}
+
+/** Logs and counts the requests of the admin listener. */
+export function accountForAdmin({
+  observer,
+  log,
+}: Pick<AdminRequestListenerParts, 'observer' | 'log'>): RequestListenerParts['account'] {
+  return {
+    end(exchange, ending) {
+      observer.adminAnswered({ route: exchange.route, status: ending.status, seconds: secondsOf(exchange) })
+      logRequest(log, exchange, ending)
+    },
+  }
+}
+
+function unauthorized(url: string, caller: TokenRefusal): MirrorError {
+  if (caller.refusal === 'expired') {
+    const expiredAt = new Date(caller.expires).toISOString()
+    const message = `the token of ${caller.name} expired at ${expiredAt}; ask for a new one`
+    return new MirrorError('UNAUTHORIZED', message, { expiredAt })
+  }
+  const where =
+    'use a token from admin.tokens, admin.token, TERRAMIRROR_ADMIN_TOKEN, or the file admin-token in stateDir'
+  const fault =
+    caller.refusal === 'missing'
+      ? `the admin API needs its bearer token (Authorization: Bearer …): ${where}`
+      : `the Authorization header does not contain the bearer token of the admin API: ${where}`
+  const isForClients = !url.startsWith('/admin/')
+  const hint = isForClients ? '. Terraform and OpenTofu connect to the port of listen.port, not to this one' : ''
+  return new MirrorError('UNAUTHORIZED', fault + hint, {})
+}

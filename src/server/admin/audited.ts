@@ -1,0 +1,59 @@
+import type { IncomingMessage } from 'node:http'
+import type { MiddlewareHandler } from 'hono'
+import { isMirrorError } from '../../base/errors.ts'
+import { exchangeOf } from '../http/exchange.ts'
+import { unmapIpv4 } from '../http/trusted-proxies.ts'
+import type { AdminObserver } from '../metrics/admin-observer.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { AuditLog } from './audit-log.ts'
+import { operatorOf } from './operators.ts'
+
+/** The client of a Unix socket has no address. */
+const SOCKET = 'socket'
+
+/** What the audit needs to know. */
+export interface AuditParts {
+  readonly audit: AuditLog
+  readonly observer: AdminObserver
+  /** Names the operation of a request by method and path; undefined if that is none. */
+  readonly actionOf: (method: string, path: string) => string | undefined
+}
+
+/**
+ * Writes one line for each change and each export, also if it was rejected or failed, before the response. A change that
+ * cannot be recorded is reported as a failure, though it was made. An export continues, so that a full disk can be rescued.
+ */
+export function auditChanges({ audit, observer, actionOf }: AuditParts): MiddlewareHandler<AdminEnv> {
+  return async (context, next) => {
+    await next()
+    const { incoming } = context.env
+    const { change, route } = context.var
+    const action = actionOf(context.req.method, route)
+    if (action === undefined || !(change.isChange || action === 'export')) return
+    const { id, error } = exchangeOf(incoming)
+    const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'
+    const { status } = context.res
+    try {
+      await audit.record({
+        who: operatorOf(incoming).name,
+        client: clientOf(incoming),
+        action,
+        target: change.target,
+        result: status < 400 ? 'done' : status < 500 ? 'refused' : 'failed',
+        ...(code === undefined ? {} : { code }),
+        requestId: id,
+      })
+    } catch (failure) {
+      observer.auditFailed()
+      if (!change.isChange) return
+      // Else Hono would put the headers of the answer that is not given on the one that is.
+      context.res = undefined
+      throw failure
+    }
+  }
+}
+
+/** The caller's address in the audit log. */
+export function clientOf(incoming: IncomingMessage): string {
+  return unmapIpv4(exchangeOf(incoming).client ?? SOCKET)
+}

@@ -1,0 +1,119 @@
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import { z } from 'zod'
+import { PurgeQuery, PurgeResult, RefreshRefusal, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
+import type { Fixed } from '../../admin-api/common.ts'
+import { type ErrorFields, isMirrorError, redactInput } from '../../base/errors.ts'
+import { formatItemName, type ItemKind, type ItemScope } from '../../terraform/protocol/item-address.ts'
+import { errorDocument } from '../http/error-response.ts'
+import { exchangeOf } from '../http/exchange.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { Operations } from './operations.ts'
+import { moduleScope, packageScope } from './purge-scope.ts'
+import { answer, body, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
+
+const MAX_TARGET_LENGTH = 700
+const segment = z.string().min(1).max(300)
+const provider = z.object({ origin: segment, namespace: segment, type: segment })
+const providerVersion = provider.extend({ version: segment })
+const providerPlatform = providerVersion.extend({ platform: segment })
+const module = z.object({ origin: segment, namespace: segment, name: segment, system: segment })
+const moduleVersion = module.extend({ version: segment })
+
+function purgeRoute<Path extends string, Params extends z.ZodObject>(
+  path: Path,
+  params: Params,
+  { operationId, what }: { operationId: string; what: string },
+) {
+  return createRoute({
+    method: 'delete',
+    path,
+    operationId,
+    summary: `Removes ${what} from the cache. Pinned items are kept and listed.`,
+    tags: ['changes'],
+    request: { params, query: PurgeQuery },
+    responses: { 200: answer(PurgeResult, 'What was removed.'), default: failure },
+  })
+}
+
+const { provider: PROVIDER, module: MODULE } = {
+  provider: '/packages/{origin}/{namespace}/{type}',
+  module: '/modules/{origin}/{namespace}/{name}/{system}',
+} as const satisfies Record<ItemKind, string>
+
+const purgeProvider = purgeRoute(PROVIDER, provider, { operationId: 'purgeProvider', what: 'a provider' })
+const purgeProviderVersion = purgeRoute(`${PROVIDER}/{version}`, providerVersion, {
+  operationId: 'purgeProviderVersion',
+  what: 'one version of a provider',
+})
+const purgePackage = purgeRoute(`${PROVIDER}/{version}/{platform}`, providerPlatform, {
+  operationId: 'purgePackage',
+  what: 'one version of a provider for one platform',
+})
+const purgeModule = purgeRoute(MODULE, module, { operationId: 'purgeModule', what: 'a module' })
+const purgeModuleVersion = purgeRoute(`${MODULE}/{version}`, moduleVersion, {
+  operationId: 'purgeModuleVersion',
+  what: 'one version of a module',
+})
+
+const refresh = createRoute({
+  method: 'post',
+  path: '/refresh',
+  operationId: 'refresh',
+  summary:
+    'Queries the origin again now. This is the only way to replace a version that was republished with different content.',
+  tags: ['changes'],
+  request: { query: noQuery, body: body(RefreshRequest) },
+  responses: {
+    200: answer(RefreshResult, 'The result of the refresh.'),
+    409: answer(
+      RefreshRefusal,
+      'The origin offers different content, and `accept` was not given: nothing is replaced.',
+    ),
+    default: failure,
+  },
+})
+
+type Parts = Pick<Operations, 'purge' | 'refresh'>
+
+/** The routes that change the cache: `DELETE /packages`, `DELETE /modules`, `/refresh`. */
+export function createChangeRoutes({ purge, refresh: refreshing }: Parts): OpenAPIHono<AdminEnv> {
+  const routes = createRoutes()
+  const remove = (
+    change: AdminEnv['Variables']['change'],
+    scope: ItemScope,
+    { forget }: z.output<typeof PurgeQuery>,
+  ) => {
+    change.target = formatItemName(scope)
+    return purge.purge(scope, { forget: forget === 'true' }).then(plain<PurgeResult>)
+  }
+  for (const route of [purgeProvider, purgeProviderVersion, purgePackage]) {
+    routes.openapi(route, async (context) => {
+      const scope = packageScope(context.req.valid('param'))
+      return context.json(await remove(context.var.change, scope, context.req.valid('query')), 200)
+    })
+  }
+  for (const route of [purgeModule, purgeModuleVersion]) {
+    routes.openapi(route, async (context) => {
+      const scope = moduleScope(context.req.valid('param'))
+      return context.json(await remove(context.var.change, scope, context.req.valid('query')), 200)
+    })
+  }
+  routes.openapi(refresh, async (context) => {
+    const { accept, ...rest } = context.req.valid('json')
+    context.var.change.target = redactInput([rest.address, rest.version ?? ''].join(' ').trimEnd(), MAX_TARGET_LENGTH)
+    try {
+      return context.json(plain<RefreshResult>(await refreshing.refresh(rest, { accept })), 200)
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('ACCEPT_REQUIRED')) throw error
+      const exchange = exchangeOf(context.env.incoming)
+      exchange.error = error
+      const refusal = { ...errorDocument(error, exchange.id), ...changedResult(error.fields) }
+      return context.json(plain<RefreshRefusal>(refusal), 409)
+    }
+  })
+  return routes
+}
+
+function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIRED']): Fixed<RefreshResult> {
+  return { address, version, outcome: 'changed', added: [], changes }
+}

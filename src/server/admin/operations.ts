@@ -1,0 +1,146 @@
+import type {
+  PinRequest,
+  PinSet,
+  PurgeResult,
+  RefreshRequest,
+  RefreshResult,
+  VerifyRequest,
+} from '../../admin-api/changes.ts'
+import type { Fixed } from '../../admin-api/common.ts'
+import type { Explanation } from '../../admin-api/explain.ts'
+import type { Job, JobEvent, JobItem, JobOutcome } from '../../admin-api/jobs.ts'
+import type { HiddenItem } from '../../admin-api/policy.ts'
+import type { PublishResult, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
+import type {
+  CachedModule,
+  CachedPackage,
+  CachedRepository,
+  FleetStatistics,
+  OriginState,
+  Statistics,
+  UncachedItem,
+} from '../../admin-api/stock.ts'
+import type { ImportedItem } from '../../admin-api/transfer.ts'
+import type { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
+import type { ItemKind, ItemScope, ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import type { ListPage } from '../cache/list-page.ts'
+import type { Activity } from '../operations/activity/activity.ts'
+import type { Rows } from '../operations/kinds/kind.ts'
+import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
+import type { FleetPage, StockQuery } from '../operations/stock.ts'
+import type { ExportSelection, PreparedExport } from '../operations/transfer/export.ts'
+
+/*
+ * What an operator can do, as the admin app needs it: the use cases of `mirror`, put together in `src/server/startup/admin-operations.ts`.
+ * Answers are documents of `schema/`. Errors are `MirrorError`s.
+ */
+
+/** Which part of a list: what comes behind `after`, at most `limit`. */
+export interface PageRequest {
+  readonly after?: string
+  readonly limit: number
+}
+
+type Awaitable<T> = Fixed<T> | Promise<Fixed<T>>
+
+/** Pieces of work that run in the background. */
+export interface JobOperations {
+  list(page: PageRequest): Awaitable<ListPage<Job>>
+  /** @throws MirrorError `ITEM_NOT_FOUND`, as all below */
+  get(id: string): Awaitable<Job>
+  items(id: string, page: PageRequest & { readonly outcome?: JobOutcome }): Awaitable<ListPage<JobItem>>
+  /** From how it stands now to its end. Keeps a bounded backlog for slow readers. */
+  events(id: string, signal: AbortSignal): AsyncIterable<Fixed<JobEvent>>
+  cancel(id: string): Awaitable<Job>
+}
+
+/** Everything that the admin API offers. */
+export interface Operations {
+  /** Only in a fleet: the name of this replica, whose folder `stock` and `statistics` describe. */
+  readonly replica?: string | undefined
+  readonly jobs: JobOperations
+  readonly warm: {
+    plan(request: WarmRequest, signal: AbortSignal): Promise<Fixed<WarmPlan>>
+    start(request: WarmRequest): Promise<Fixed<Job>>
+  }
+  readonly verify: { start(request: VerifyRequest): Promise<Fixed<Job>> }
+  /** What the bucket has; undefined without other replicas. Every method throws MirrorError `BUCKET_*`. */
+  readonly fleet?:
+    | {
+        list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>>
+        listRepositories(query: RepositoryQuery, signal: AbortSignal): Promise<FleetPage<CachedRepository>>
+        statistics(signal: AbortSignal): Promise<FleetStatistics>
+      }
+    | undefined
+  readonly stock: {
+    listPackages(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedPackage>>>
+    listModules(query: StockQuery, signal: AbortSignal): Promise<ListPage<Fixed<CachedModule>>>
+  }
+  /** Adds what in-house origins have beyond the cache to a page of `stock` or `fleet`. */
+  readonly withPublished: <Row extends { readonly item: string }>(
+    page: ListPage<Row>,
+    query: StockQuery & { readonly kind: ItemKind },
+  ) => Promise<ListPage<Row> & { readonly uncached: readonly UncachedItem[]; readonly warnings: readonly string[] }>
+  readonly repositories: {
+    list(query: RepositoryQuery): Promise<ListPage<Fixed<CachedRepository>>>
+    /** @throws MirrorError `ITEM_NOT_FOUND` */
+    purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<Fixed<PurgeResult>>
+  }
+  readonly statistics: { read(): Awaitable<Statistics> }
+  /** Recent traffic, rejections and fetches; in a fleet, of all replicas. */
+  readonly activity: Pick<Activity, 'recordsCallers' | 'read' | 'listFetches'>
+  readonly origins: { list(): Awaitable<OriginState[]> }
+  readonly pins: {
+    list(page: PageRequest): Awaitable<ListPage<PinSet>>
+    /** @throws MirrorError `ITEM_NOT_FOUND` */
+    get(name: string): Awaitable<PinSet>
+    put(name: string, request: PinRequest): Promise<Fixed<PinSet>>
+    /** @throws MirrorError `ITEM_NOT_FOUND` */
+    delete(name: string): Promise<void>
+  }
+  readonly purge: { purge(scope: ItemScope, options: { readonly forget: boolean }): Promise<Fixed<PurgeResult>> }
+  readonly refresh: {
+    /** @throws MirrorError `ACCEPT_REQUIRED` where there are other bytes and `accept` was not given */
+    refresh(
+      request: Omit<RefreshRequest, 'accept'>,
+      options: { readonly accept: boolean },
+    ): Promise<Fixed<RefreshResult>>
+  }
+  readonly export: {
+    /** @throws MirrorError `ITEM_NOT_FOUND` without such a set of pins; why a lost file could not be fetched again */
+    prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport>
+  }
+  readonly import: {
+    /** @throws MirrorError `REQUEST_INVALID` if it is no export, or no whole one; what `archive` throws */
+    take(
+      archive: AsyncIterable<Uint8Array>,
+      signal: AbortSignal,
+      options: { readonly layout: 'export' | 'mirror' },
+    ): Promise<Fixed<ImportedItem[]>>
+  }
+  /**
+   * Calls `authorize` with each further address under which the item would be served.
+   * @throws MirrorError `REQUEST_INVALID` with all that is wrong with the files; `VERSION_EXISTS`; what `authorize` throws
+   */
+  readonly publish: (
+    item: ItemScope,
+    body: AsyncIterable<Uint8Array>,
+    options: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
+  ) => Promise<PublishResult>
+  /** Both methods throw MirrorError `ITEM_NOT_FOUND`, and `REQUEST_INVALID` if the origin is not in-house. */
+  readonly unpublish: {
+    preview(item: ItemVersion): Promise<UnpublishPreview>
+    run(item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult>
+  }
+  /** Asks no origin. */
+  readonly explain: {
+    explain(address: string, version: string | undefined, policy?: string): Promise<Fixed<Explanation>>
+  }
+  readonly policy: {
+    /** @throws MirrorError `ITEM_NOT_FOUND` without such a policy */
+    listHidden(
+      query: PageRequest & { readonly policy: string | undefined; readonly days: number },
+    ): Promise<ListPage<Fixed<HiddenItem>>>
+  }
+}

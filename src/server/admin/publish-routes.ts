@@ -1,0 +1,55 @@
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import { z } from 'zod'
+import { PublishQuery, PublishResult } from '../../admin-api/publish.ts'
+import { MirrorError } from '../../base/errors.ts'
+import { matchesAddress } from '../../terraform/protocol/address-pattern.ts'
+import { assertItemVersion, formatItemAddress, parseFullAddress } from '../../terraform/protocol/item-address.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { Operations } from './operations.ts'
+import { operatorOf } from './operators.ts'
+import { atMinimumRate } from './request-limits.ts'
+import { answer, createRoute, createRoutes, failure } from './route.ts'
+import { bodyOf } from './transfer-routes.ts'
+
+const publishing = createRoute({
+  method: 'post',
+  path: '/publish',
+  operationId: 'publish',
+  summary: 'Adds a version of a provider or module to an in-house origin.',
+  tags: ['publish'],
+  description:
+    'For a provider, the body is a tar of its release files. For a module, it is a tar, tar.gz or zip of its directory. A version is never replaced.',
+  request: {
+    query: PublishQuery,
+    body: { required: true, content: { 'application/x-tar': { schema: z.string().meta({ format: 'binary' }) } } },
+  },
+  responses: { 200: answer(PublishResult, 'The version is published.'), default: failure },
+})
+
+/** `/publish`, the only route that the role `publish` allows. */
+export function createPublishRoutes(parts: Pick<Operations, 'publish'>): OpenAPIHono<AdminEnv> {
+  const routes = createRoutes()
+  routes.openapi(publishing, async (context) => {
+    const { incoming } = context.env
+    const query = context.req.valid('query')
+    const item = parseFullAddress(query.address)
+    const version = query.version === undefined ? undefined : assertItemVersion(item.kind, query.version)
+    const address = formatItemAddress(item)
+    context.var.change.target = version === undefined ? address : `${address} ${version}`
+    const { name, role, addresses = [] } = operatorOf(incoming)
+    const authorize = (served: string): void => {
+      if (role !== 'publish' || addresses.some((pattern) => matchesAddress(pattern, served))) return
+      const reason = served === address ? '' : ', whose origin has the same directory'
+      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (admin.tokens)`
+      throw new MirrorError('ROLE_INSUFFICIENT', message, {})
+    }
+    authorize(address)
+    const { signal } = context.req.raw
+    const force = query.force === 'true'
+    const body = atMinimumRate(bodyOf(incoming))
+    const result = await parts.publish({ ...item, version }, body, { signal, authorize, force })
+    context.var.change.target = `${address} ${result.version}`
+    return context.json(result, 200)
+  })
+  return routes
+}

@@ -1,0 +1,91 @@
+import { addAbortSignal } from 'node:stream'
+import { text as readText } from 'node:stream/consumers'
+import type { MiddlewareHandler } from 'hono'
+import { Budget } from '../../base/concurrency/budget.ts'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { measureJson } from '../../terraform/protocol/json-size.ts'
+import type { AdminEnv } from './admin-env.ts'
+import { requestInvalid } from './request-problems.ts'
+
+/** Lock files and configurations of a whole company. */
+const MAX_BODY_BYTES = 32_000_000
+/** The largest request leaves room for small ones. */
+const TOTAL_BODY_BYTES = 40_000_000
+/** A small request can cause much work too, so it counts as this large. */
+const MIN_SHARE_BYTES = 250_000
+const MAX_VALUES = 250_000
+/** Commands wait a minute for a response. */
+const BODY_WAIT_MS = 30_000
+/** For a body to arrive, while it holds its share. */
+const RECEIVE_MS = 300_000
+/** Commands wait five minutes for a transfer to move. */
+const TRANSFER_WAIT_MS = 240_000
+/** An upload may fall this far behind `MIN_BYTES_PER_SECOND`. */
+const MAX_LAG_MS = 20_000
+const MIN_BYTES_PER_SECOND = 10_000
+
+/**
+ * Reads the JSON body of a request once it fits into the total, and holds its share until the handler returns. Rejects a body
+ * that is too large, or of unknown size, before any of it is read.
+ */
+export function limitBodies(): MiddlewareHandler<AdminEnv> {
+  const name = `admin requests (${TOTAL_BODY_BYTES / 1_000_000} MB together)`
+  const budget = new Budget({ name, total: TOTAL_BODY_BYTES, maxWaitMs: BODY_WAIT_MS })
+  return async ({ req, env }, next) => {
+    if (req.header('transfer-encoding') !== undefined) throw requestInvalid(['body: needs a Content-Length'])
+    const bytes = Number(req.header('content-length') ?? 0)
+    if (bytes > MAX_BODY_BYTES) throw requestInvalid([`body: larger than ${MAX_BODY_BYTES / 1_000_000} MB`])
+    if (bytes === 0) return await next()
+    using _share = await budget.acquire(Math.max(bytes, MIN_SHARE_BYTES))
+    const text = await readText(addAbortSignal(AbortSignal.timeout(RECEIVE_MS), env.incoming)).catch(
+      (error: unknown) => {
+        throw requestInvalid(['body: the upload was interrupted'], error)
+      },
+    )
+    if (measureJson(text).values > MAX_VALUES) throw requestInvalid([`body: more than ${MAX_VALUES} JSON values`])
+    // The route parses this. If Hono read the body, it would keep the bytes as well as the text.
+    Object.assign(req.bodyCache, { text: Promise.resolve(text) })
+    await next()
+  }
+}
+
+/** Lets `total` transfers run at a time, each until its handler has returned and its response has ended. */
+export function limitTransfers(name: string, total: number): MiddlewareHandler<AdminEnv> {
+  const budget = new Budget({ name: `${name} (${total} at a time)`, total, maxWaitMs: TRANSFER_WAIT_MS })
+  return async ({ env: { outgoing } }, next) => {
+    const share = await budget.acquire()
+    try {
+      await next()
+    } finally {
+      if (outgoing.destroyed) share[Symbol.dispose]()
+      else outgoing.once('close', () => share[Symbol.dispose]())
+    }
+  }
+}
+
+/**
+ * Passes on a body as long as it arrives at a minimum rate, so that a stalled client cannot keep its turn from the others. Only
+ * the time spent waiting for the client counts. @throws MirrorError `REQUEST_INVALID`
+ */
+export async function* atMinimumRate(body: AsyncIterator<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let creditMs = MAX_LAG_MS
+  try {
+    for (;;) {
+      const [next, startedAt] = [body.next(), performance.now()]
+      if (!(await settledWithin(next, creditMs))) {
+        const rate = `${MIN_BYTES_PER_SECOND / 1_000} kB/s`
+        throw requestInvalid([
+          `body: the upload stalled, or was slower than ${rate}; check the connection and try again`,
+        ])
+      }
+      const { done, value } = await next
+      if (done) return
+      const earnedMs = (1_000 * value.length) / MIN_BYTES_PER_SECOND
+      creditMs = Math.min(MAX_LAG_MS, creditMs - (performance.now() - startedAt) + earnedMs)
+      yield value
+    }
+  } finally {
+    // Not awaited: after a stall, it waits until the connection closes.
+    body.return?.().catch(() => undefined)
+  }
+}

@@ -1,0 +1,121 @@
+import type { IncomingMessage } from 'node:http'
+import { ReadableStream } from 'node:stream/web'
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import type { Context } from 'hono'
+import { z } from 'zod'
+import { ExportQuery, type ImportedItem, ImportQuery, ImportResult } from '../../admin-api/transfer.ts'
+import { exchangeOf } from '../http/exchange.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { Operations } from './operations.ts'
+import { requestInvalid } from './request-problems.ts'
+import { answer, createRoute, createRoutes, failure, plain } from './route.ts'
+
+const TAR = 'application/x-tar'
+/** Reverse proxies often allow only 4 kB of headers. */
+const MAX_WARNING_LENGTH = 3_000
+const tags = ['transfer']
+const archive = { [TAR]: { schema: z.string().meta({ format: 'binary' }) } }
+
+const exporting = createRoute({
+  method: 'get',
+  path: '/export',
+  operationId: 'export',
+  summary: 'Exports cached and in-house items, with their checksums and signatures, as a tar for another mirror.',
+  tags,
+  request: { query: ExportQuery },
+  responses: {
+    200: {
+      description: 'The tar. It is laid out as a data directory. A truncated tar lacks its last file, `format`.',
+      content: archive,
+      headers: z.object({
+        'Terramirror-Items': z
+          .string()
+          .meta({ description: 'How many packages, modules and repositories it contains.' }),
+        'Terramirror-Bytes': z
+          .string()
+          .meta({ description: 'The size of their archives; the tar is a little larger.' }),
+        'Terramirror-Warning': z
+          .string()
+          .optional()
+          .meta({ description: 'Which in-house items are left out and why, percent-encoded.' }),
+      }),
+    },
+    default: failure,
+  },
+})
+
+const importing = createRoute({
+  method: 'post',
+  path: '/import',
+  operationId: 'import',
+  summary: "Imports another mirror's export, and verifies it like a download from an origin. There is no size limit.",
+  tags,
+  description:
+    'With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
+  request: { query: ImportQuery, body: { required: true, content: archive } },
+  responses: { 200: answer(ImportResult, 'The result for each item.'), default: failure },
+})
+
+/** What goes from one mirror to another: `/export`, `/import`. */
+export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'>): OpenAPIHono<AdminEnv> {
+  const routes = createRoutes()
+  routes.openapi(exporting, async (context) => {
+    const { since, ...selection } = context.req.valid('query')
+    const { raw } = context.req
+    const prepared = await parts.export.prepare(
+      { ...selection, since: since === undefined ? undefined : Date.parse(since) },
+      raw.signal,
+    )
+    context.var.change.target = `${prepared.items} items${new URL(raw.url).search.replace('?', ' with ')}`
+    return new Response(ReadableStream.from(counted(prepared.archive(), context)) as BodyInit, {
+      headers: {
+        'Content-Type': TAR,
+        'Terramirror-Items': String(prepared.items),
+        'Terramirror-Bytes': String(prepared.bytes),
+        ...(prepared.warnings.length > 0 && { 'Terramirror-Warning': formatWarnings(prepared.warnings) }),
+      },
+    })
+  })
+  routes.openapi(importing, async (context) => {
+    const { incoming } = context.env
+    const items = await parts.import.take(bodyOf(incoming), context.req.raw.signal, context.req.valid('query'))
+    context.var.change.target = `${items.length} items`
+    return context.json({ items: plain<ImportedItem[]>(items), next: null }, 200)
+  })
+  return routes
+}
+
+function formatWarnings(warnings: readonly string[]): string {
+  let text = ''
+  for (const [index, warning] of warnings.entries()) {
+    const line = encodeURI(`${warning.toWellFormed()}\n`)
+    if (text.length + line.length <= MAX_WARNING_LENGTH) text += line
+    else return text + encodeURI(`the log of the mirror has ${warnings.length - index} more warnings about this export`)
+  }
+  return text
+}
+
+/** A request's body as a stream. @throws MirrorError `REQUEST_INVALID` if the client leaves before its end */
+export async function* bodyOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
+  try {
+    // An answer may come before the end of the request: the connection must stay for it.
+    yield* incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>
+  } catch (error) {
+    throw requestInvalid(['body: the upload was interrupted'], error)
+  }
+}
+
+/** Logs how much was sent, and why it ended early. Hono would write that past the log. */
+async function* counted(bytes: AsyncIterable<Uint8Array>, { env }: Context<AdminEnv>): AsyncGenerator<Uint8Array> {
+  const exchange = exchangeOf(env.incoming)
+  try {
+    for await (const piece of bytes) {
+      exchange.sentBytes += piece.length
+      yield piece
+    }
+  } catch (error) {
+    exchange.error = error instanceof Error ? error : new Error(String(error))
+    // All that can still be said is that this is not all.
+    env.outgoing.destroy()
+  }
+}

@@ -1,0 +1,27 @@
+import type { OpenAPIHono } from '@hono/zod-openapi'
+import { type Fetch, UsagePage, UsageQuery } from '../../admin-api/usage.ts'
+import type { AdminEnv } from './admin-env.ts'
+import type { Operations } from './operations.ts'
+import { pageOf, pageRequest } from './paging.ts'
+import { answer, createRoute, createRoutes, failure } from './route.ts'
+
+const list = createRoute({
+  method: 'get',
+  path: '/usage',
+  operationId: 'listUsage',
+  summary: 'Which callers fetched which versions, the most recent first. In a fleet, from all replicas.',
+  tags: ['stock'],
+  request: { query: UsageQuery },
+  responses: { 200: answer(UsagePage, 'A page of fetches.'), default: failure },
+})
+
+/** Who uses what: `/usage`. */
+export function createUsageRoutes({ activity }: Pick<Operations, 'activity'>): OpenAPIHono<AdminEnv> {
+  const routes = createRoutes()
+  routes.openapi(list, async (context) => {
+    const { cursor, limit, ...filters } = context.req.valid('query')
+    const page = await activity.listFetches({ ...filters, ...pageRequest({ cursor, limit }) })
+    return context.json({ ...pageOf<Fetch>(page), recording: activity.recordsCallers }, 200)
+  })
+  return routes
+}

@@ -1,0 +1,83 @@
+import type { Log } from '../../../base/log.ts'
+import type { Journal } from '../../store/journal.ts'
+import { type InventoryFact, type InventoryLine, parseInventoryLine } from './inventory-line.ts'
+
+/** When this many lines follow a snapshot, a new one is written. */
+const MAX_CHANGES = 10_000
+const WARN_EVERY_MS = 60_000
+
+export interface InventoryJournalParts {
+  readonly log: Log
+  /** Where the lines are written; without it, nothing is. The caller closes it. */
+  readonly journal?: Journal
+  /** The lines of a complete snapshot, as of now. */
+  readonly snapshot: () => Iterable<InventoryLine>
+}
+
+/**
+ * Saves a copy of the inventory for the next process: a snapshot, and the changes since. It is only a copy, so a failed write
+ * is logged and nothing else.
+ */
+export class InventoryJournal {
+  /** Lines since the last snapshot. After `read`, the caller subtracts the lines of the snapshot itself. */
+  changes = 0
+  readonly #parts: InventoryJournalParts
+  #compacting: Promise<void> | undefined
+  #warnedAt = Number.NEGATIVE_INFINITY
+
+  constructor(parts: InventoryJournalParts) {
+    this.#parts = parts
+  }
+
+  /** Everything saved, in order; nothing if it does not begin with a snapshot. @throws MirrorError `STORAGE_FAILED` */
+  async *read(): AsyncIterable<InventoryFact> {
+    let isFirst = true
+    for await (const entry of this.#parts.journal?.read() ?? []) {
+      const fact = parseInventoryLine(entry)
+      if (isFirst && fact?.kind !== 'start') return
+      isFirst = false
+      this.changes += 1
+      if (fact !== undefined) yield fact
+    }
+  }
+
+  /** Adds a line. Never rejects: a missing line is noticed when the inventory is compared with the records. */
+  async append(line: InventoryLine): Promise<void> {
+    const { journal } = this.#parts
+    if (journal === undefined) return
+    this.changes += 1
+    await journal.append(line, 'written').catch((error: unknown) => this.warn(error))
+  }
+
+  /** Writes a new snapshot if the last one is far behind. */
+  compactIfLong(): void {
+    if (this.changes > MAX_CHANGES) void this.compact()
+  }
+
+  /** Writes a new snapshot, or joins if one is being written. Never rejects. */
+  compact(): Promise<void> {
+    this.#compacting ??= this.#replace().finally(() => {
+      this.#compacting = undefined
+    })
+    return this.#compacting
+  }
+
+  /** Waits until a running snapshot is written. */
+  async settle(): Promise<void> {
+    await this.#compacting
+  }
+
+  /** Logs a failure, at most once a minute. */
+  warn(error: unknown): void {
+    const now = performance.now()
+    if (now - this.#warnedAt < WARN_EVERY_MS) return
+    this.#warnedAt = now
+    this.#parts.log.warn({ err: error }, 'could not save the inventory; the next start rebuilds it from the records')
+  }
+
+  async #replace(): Promise<void> {
+    this.changes = 0
+    const { journal, snapshot } = this.#parts
+    await journal?.replace(snapshot()).catch((error: unknown) => this.warn(error))
+  }
+}

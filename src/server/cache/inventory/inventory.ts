@@ -1,0 +1,290 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import type { Log } from '../../../base/log.ts'
+import { findKind, type ItemKind } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Journal } from '../../store/journal.ts'
+import type { ListPage } from '../list-page.ts'
+import { type CachedItem, isSameItem } from './cached-item.ts'
+import { InventoryJournal } from './inventory-journal.ts'
+import { type InventoryFact, lineOf, snapshotLines } from './inventory-line.ts'
+import { ItemIndex, type ItemQuery } from './item-index.ts'
+import type { ItemRecords } from './item-records.ts'
+import { Pace } from './pace.ts'
+import { PendingBlobs } from './pending-blobs.ts'
+
+/** If more changes than this follow the snapshot, the start writes a new one. */
+const MIN_CHANGES_AT_START = 1_000
+const RETRY_MS = 30_000
+
+export interface InventoryParts {
+  readonly log: Log
+  /** Where a copy is saved for the next process; without it, every start reads all records. The caller closes it. */
+  readonly journal?: Journal
+  /** Called when an item is not cached any more. */
+  readonly onRemoved?: (name: string) => void
+}
+
+/**
+ * Everything that is cached, in memory, for code that looks at many items: lists, counts, eviction. To look at one item, read
+ * its record (`ProviderCatalogue`, `ModuleCatalogue`). The inventory is a copy, and the records are right if both differ: it
+ * is loaded from the journal, which survives a crash at any moment, and then compared with all records in the background.
+ */
+export class Inventory {
+  /** Protects blobs that a record is about to refer to. */
+  readonly pending = new PendingBlobs()
+  readonly #index = new ItemIndex()
+  #evidence = new Set<Sha256>()
+  readonly #parts: InventoryParts
+  readonly #journal: InventoryJournal
+  /** Names whose records are being written, and by how many changes at once. */
+  readonly #changing = new Map<string, number>()
+  /** While everything is loaded or compared: names that changed meanwhile, for which the inventory is right. */
+  #changed: Set<string> | undefined = new Set()
+  #newEvidence: Set<Sha256> | undefined = new Set()
+  readonly #complete = Promise.withResolvers<void>()
+  readonly #reconciled = Promise.withResolvers<void>()
+  #isComplete = false
+  #records: readonly ItemRecords[] = []
+  #starting: Promise<void> | undefined
+  #reconciling: Promise<void> | undefined
+
+  constructor(parts: InventoryParts) {
+    this.#parts = parts
+    const facts = (): Parameters<typeof snapshotLines>[1] => {
+      return { evidence: [...this.#evidence], changing: [...this.#changing.keys()] }
+    }
+    this.#journal = new InventoryJournal({ ...parts, snapshot: () => snapshotLines(this.all(), facts()) })
+  }
+
+  /** True as soon as everything that was cached at the start is in the inventory. */
+  get isComplete(): boolean {
+    return this.#isComplete
+  }
+
+  /** Resolves when `isComplete` becomes true. @throws the reason of `signal`, if that comes first */
+  whenComplete(signal?: AbortSignal): Promise<void> {
+    return untilAborted(this.#complete.promise, signal)
+  }
+
+  /** Resolves when the inventory has been compared with all records. @throws the reason of `signal`, if that comes first */
+  whenReconciled(signal?: AbortSignal): Promise<void> {
+    return untilAborted(this.#reconciled.promise, signal)
+  }
+
+  /** The cached item with this name, if there is one. */
+  get(name: string): CachedItem | undefined {
+    return this.#index.get(name)
+  }
+
+  /** True if an item with this name is cached. */
+  has(name: string): boolean {
+    return this.get(name) !== undefined
+  }
+
+  /** The items that need a blob. */
+  ownersOf(digest: Sha256): readonly CachedItem[] {
+    return this.#index.ownersOf(digest)
+  }
+
+  /** True if an item needs the blob, or a release as evidence. May still be true for evidence that was just deleted. */
+  needs(digest: Sha256): boolean {
+    return this.#evidence.has(digest) || this.ownersOf(digest).length > 0
+  }
+
+  /** All items as of now: packages first, then modules, each sorted by name. */
+  all(): readonly CachedItem[] {
+    return this.#index.all()
+  }
+
+  /** One page of items, sorted by name. */
+  page(query: ItemQuery): ListPage<CachedItem> {
+    return this.#index.page(query)
+  }
+
+  /** How many items of a kind are cached, from one origin or from all. */
+  count(kind: ItemKind, origin?: string): number {
+    return this.#index.count(kind, origin)
+  }
+
+  /** The size of all items of a kind together. */
+  bytes(kind: ItemKind): number {
+    return this.#index.bytes(kind)
+  }
+
+  /**
+   * Runs `write`, which changes the record of an item and returns the new item, or undefined if it was deleted. Changes of
+   * one name must not overlap. @throws what `write` throws
+   */
+  async change(name: string, write: () => Promise<CachedItem | undefined>): Promise<void> {
+    this.#changing.set(name, (this.#changing.get(name) ?? 0) + 1)
+    this.#changed?.add(name)
+    try {
+      // Written before the record, so that after a crash the next process reads this record again.
+      await this.#journal.append({ changing: name })
+      this.#set(name, await write())
+    } catch (error) {
+      await this.#reread(name)
+      throw error
+    } finally {
+      const running = this.#changing.get(name) ?? 0
+      if (running > 1) this.#changing.set(name, running - 1)
+      else this.#changing.delete(name)
+    }
+  }
+
+  /** Adds blobs that a recorded release needs as evidence. */
+  addEvidence(digests: Iterable<Sha256>): void {
+    const added: Sha256[] = []
+    for (const digest of digests) {
+      this.#newEvidence?.add(digest)
+      if (this.#evidence.has(digest)) continue
+      this.#evidence.add(digest)
+      added.push(digest)
+    }
+    if (added.length > 0) void this.#journal.append({ evidence: added })
+  }
+
+  /** Loads the copy, then compares it with the records, and tries again until that succeeds. Never rejects. */
+  start(records: readonly ItemRecords[], signal: AbortSignal): Promise<void> {
+    this.#records = records
+    this.#starting = this.#start(signal)
+    return this.#starting
+  }
+
+  /**
+   * Compares everything with the records, corrects the inventory, and saves it for the next start. Joins a comparison that is
+   * already running. Leaves time for other work once the inventory is complete.
+   * @throws MirrorError `STORAGE_FAILED`; the reason of `signal`
+   */
+  reconcile(signal: AbortSignal): Promise<void> {
+    this.#reconciling ??= this.#reconcile(signal).finally(() => {
+      this.#reconciling = undefined
+    })
+    return this.#reconciling
+  }
+
+  /** Waits until the copy is saved. Abort the signal of `start` first, and close the journal afterwards. */
+  async close(): Promise<void> {
+    await this.#starting
+    await this.#journal.settle()
+  }
+
+  async #start(signal: AbortSignal): Promise<void> {
+    const changed = this.#changed ?? new Set()
+    const loaded = await this.#load(changed).catch((error: unknown) => {
+      this.#parts.log.warn({ err: error }, 'could not read the inventory; it is rebuilt from the records')
+      return false
+    })
+    if (loaded) this.#setComplete()
+    for (;;) {
+      try {
+        await this.reconcile(signal)
+        return
+      } catch (error) {
+        if (signal.aborted) return
+        this.#parts.log.warn({ err: error }, 'could not compare the inventory with the records; trying again later')
+      }
+      await delay(RETRY_MS, undefined, { signal, ref: false }).catch(() => undefined)
+      if (signal.aborted) return
+    }
+  }
+
+  async #reconcile(signal: AbortSignal): Promise<void> {
+    this.#changed ??= new Set(this.#changing.keys())
+    this.#newEvidence ??= new Set()
+    const [changed, newEvidence] = [this.#changed, this.#newEvidence]
+    const evidence = new Set<Sha256>()
+    const seen = new Set<CachedItem>()
+    let differences = 0
+    const pace = new Pace(signal)
+    for (const records of this.#records) {
+      for await (const part of records.recorded()) {
+        for (const digest of part.evidence) evidence.add(digest)
+        for (const item of part.items) {
+          if (changed.has(item.name)) continue
+          const known = this.get(item.name)
+          const same = known !== undefined && isSameItem(known, item)
+          if (!same) this.#index.set(item)
+          if (!same) differences += 1
+          seen.add(same ? known : item)
+        }
+        signal.throwIfAborted()
+        if (this.#isComplete) await pace.rest()
+      }
+    }
+    differences += await this.#dropUnseen(seen, changed)
+    for (const digest of newEvidence) evidence.add(digest)
+    this.#evidence = evidence
+    this.#changed = undefined
+    this.#newEvidence = undefined
+    if (this.#isComplete && differences > 0) {
+      this.#parts.log.info({ differences }, 'the inventory differed from the records and was corrected')
+    }
+    const mustSave = !this.#isComplete || differences > 0 || this.#journal.changes > MIN_CHANGES_AT_START
+    this.#setComplete()
+    this.#reconciled.resolve()
+    if (mustSave) await this.#journal.compact()
+  }
+
+  #setComplete(): void {
+    this.#isComplete = true
+    this.#complete.resolve()
+  }
+
+  /** True if the journal had a complete snapshot. */
+  async #load(changed: ReadonlySet<string>): Promise<boolean> {
+    let isWhole = false
+    const unsettled = new Set<string>()
+    for await (const fact of this.#journal.read()) {
+      if (fact.kind === 'start') isWhole = true
+      else if (fact.kind === 'evidence') for (const digest of fact.digests) this.#evidence.add(digest)
+      else this.#apply(fact, { changed, unsettled })
+    }
+    // The last process ended while the records of these were being written.
+    for (const name of unsettled) if (!changed.has(name)) await this.#reread(name)
+    this.#journal.changes -= Math.min(this.#journal.changes, this.all().length)
+    return isWhole
+  }
+
+  #apply(
+    fact: InventoryFact & { kind: 'cached' | 'gone' | 'changing' },
+    { changed, unsettled }: { changed: ReadonlySet<string>; unsettled: Set<string> },
+  ): void {
+    const name = fact.kind === 'cached' ? fact.item.name : fact.name
+    if (changed.has(name)) return
+    if (fact.kind === 'cached') this.#index.set(fact.item)
+    if (fact.kind === 'gone') this.#index.delete(name)
+    if (fact.kind === 'changing') unsettled.add(name)
+    else unsettled.delete(name)
+  }
+
+  async #dropUnseen(seen: ReadonlySet<CachedItem>, changed: ReadonlySet<string>): Promise<number> {
+    const before = this.all().filter((item) => !seen.has(item))
+    let dropped = 0
+    for (const item of before) {
+      if (changed.has(item.name) || this.get(item.name) !== item) continue
+      await this.#reread(item.name)
+      dropped += 1
+    }
+    return dropped
+  }
+
+  /** Updates one item from its record, if that can be read. */
+  async #reread(name: string): Promise<void> {
+    const records = this.#records.find(({ kind }) => kind === findKind(name))
+    if (records === undefined) return
+    try {
+      this.#set(name, await records.readItem(name))
+    } catch (error) {
+      this.#journal.warn(error)
+    }
+  }
+
+  #set(name: string, item: CachedItem | undefined): void {
+    if (item !== undefined) this.#index.set(item)
+    else if (this.#index.delete(name)) this.#parts.onRemoved?.(name)
+    void this.#journal.append(lineOf(name, item))
+    if (this.#isComplete) this.#journal.compactIfLong()
+  }
+}

@@ -1,0 +1,178 @@
+import { ITEM_KINDS, type ItemKind, SYNTAX } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { ListPage } from '../list-page.ts'
+import { blobsOf, type CachedItem } from './cached-item.ts'
+
+/** Selects items. The parts of the address must be equal; `q` may be anywhere in the name, in upper or lower case. */
+export interface ItemQuery {
+  readonly kind: ItemKind
+  readonly origin?: string | undefined
+  readonly namespace?: string | undefined
+  /** Modules only. */
+  readonly name?: string | undefined
+  /** A provider's type, a module's target system. */
+  readonly type?: string | undefined
+  readonly version?: string | undefined
+  readonly platform?: string | undefined
+  readonly q?: string | undefined
+  /** Only items whose names come after this one. */
+  readonly after?: string | undefined
+  readonly limit: number
+}
+
+/**
+ * Cached items by name and by blob. Names are sorted by their UTF-16 code units, so that a page begins where the last one
+ * ended, even if items were added or removed in between.
+ */
+export class ItemIndex {
+  /** Sorted by name, for binary search: a map would need more memory than the items themselves. */
+  readonly #sorted: Readonly<Record<ItemKind, CachedItem[]>> = { provider: [], module: [] }
+  readonly #owners = new Map<Sha256, CachedItem | readonly CachedItem[]>()
+  readonly #bytes: Record<ItemKind, number> = { provider: 0, module: 0 }
+
+  get(name: string): CachedItem | undefined {
+    for (const kind of ITEM_KINDS) {
+      const item = this.#sorted[kind][firstFrom(this.#sorted[kind], name)]
+      if (item?.name === name) return item
+    }
+    return undefined
+  }
+
+  /** Adds an item, or replaces the one with the same name. */
+  set(item: CachedItem): void {
+    const items = this.#sorted[item.kind]
+    const index = firstFrom(items, item.name)
+    const before = items[index]
+    if (before?.name === item.name) {
+      this.#drop(before)
+      items[index] = item
+    } else {
+      items.splice(index, 0, item)
+    }
+    this.#bytes[item.kind] += item.size
+    for (const digest of blobsOf(item)) this.#addOwner(digest, item)
+  }
+
+  /** Returns false if there is no item with this name. */
+  delete(name: string): boolean {
+    const item = this.get(name)
+    if (item === undefined) return false
+    const items = this.#sorted[item.kind]
+    items.splice(firstFrom(items, name), 1)
+    this.#drop(item)
+    return true
+  }
+
+  /** The items that need a blob. */
+  ownersOf(digest: Sha256): readonly CachedItem[] {
+    const owners = this.#owners.get(digest)
+    return owners === undefined ? [] : isList(owners) ? owners : [owners]
+  }
+
+  /** The number of items of a kind, from one origin or from all. */
+  count(kind: ItemKind, origin?: string): number {
+    const items = this.#sorted[kind]
+    if (origin === undefined) return items.length
+    return firstFrom(items, `${origin}0`) - firstFrom(items, `${origin}/`)
+  }
+
+  /** The size of all items of a kind; a blob that two items share counts twice. */
+  bytes(kind: ItemKind): number {
+    return this.#bytes[kind]
+  }
+
+  /** All items: packages first, then modules, each sorted by name. */
+  all(): CachedItem[] {
+    return ([] as CachedItem[]).concat(...Object.values(this.#sorted))
+  }
+
+  /** One page of items, sorted by name. */
+  page(query: ItemQuery): ListPage<CachedItem> {
+    const { kind, after, limit } = query
+    const all = this.#sorted[kind]
+    const { prefix, matches } = compile(query)
+    const items: CachedItem[] = []
+    const start = Math.max(firstFrom(all, prefix), after === undefined ? 0 : firstFrom(all, `${after}\0`))
+    for (let index = start; index < all.length; index += 1) {
+      const item = all[index]
+      if (!item?.name.startsWith(prefix)) break
+      if (!matches(item.name)) continue
+      const last = items.at(-1)
+      if (items.length === limit && last !== undefined) return { items, next: last.name }
+      items.push(item)
+    }
+    return { items }
+  }
+
+  #addOwner(digest: Sha256, item: CachedItem): void {
+    const owners = this.#owners.get(digest)
+    this.#owners.set(digest, owners === undefined ? item : isList(owners) ? [...owners, item] : [owners, item])
+  }
+
+  #drop(item: CachedItem): void {
+    this.#bytes[item.kind] -= item.size
+    for (const digest of blobsOf(item)) {
+      const [owner, ...others] = this.ownersOf(digest).filter((each) => each !== item)
+      if (owner === undefined) this.#owners.delete(digest)
+      else this.#owners.set(digest, others.length === 0 ? owner : [owner, ...others])
+    }
+  }
+}
+
+/** The items that match a query, in their order and without its limit. */
+export function selectItems<T extends Pick<CachedItem, 'name' | 'kind'>>(items: readonly T[], query: ItemQuery): T[] {
+  const { prefix, matches } = compile(query)
+  const { after = '' } = query
+  return items.filter(
+    ({ name, kind }) => kind === query.kind && name > after && name.startsWith(prefix) && matches(name),
+  )
+}
+
+/** The index of the first item whose name is not less than `name`. */
+function firstFrom(items: readonly CachedItem[], name: string): number {
+  let low = 0
+  let high = items.length
+  while (low < high) {
+    const middle = (low + high) >>> 1
+    if ((items[middle]?.name ?? '') < name) low = middle + 1
+    else high = middle
+  }
+  return low
+}
+
+/** The leading parts become a prefix, which binary search finds. The others are compared with each name. */
+function compile(query: ItemQuery): {
+  prefix: string
+  matches: (name: string) => boolean
+} {
+  const { kind, version, platform, q } = query
+  const wanted = SYNTAX[kind].segments.map((segment) => query[segment])
+  const gap = wanted.indexOf(undefined)
+  const prefix =
+    gap === -1
+      ? `${wanted.join('/')} `
+      : wanted
+          .slice(0, gap)
+          .map((part) => `${part}/`)
+          .join('')
+  const parts = wanted.map((part) => (part === undefined ? '[^/]*' : literal(part)))
+  const end = [
+    version === undefined ? '[^ ]*' : literal(version),
+    platform === undefined ? '( |$)' : ` ${literal(platform)}$`,
+  ]
+  const isNarrowed = [...wanted.slice(gap === -1 ? wanted.length : gap), version, platform].some(
+    (part) => part !== undefined,
+  )
+  const shape = isNarrowed ? new RegExp(`^${parts.join('/')} ${end.join('')}`) : undefined
+  const search = q === undefined ? undefined : new RegExp(literal(q), 'iu')
+  return { prefix, matches: (text) => (shape?.test(text) ?? true) && (search?.test(text) ?? true) }
+}
+
+/** A pattern that matches exactly this text. */
+function literal(text: string): string {
+  return text.replaceAll(/[\\^$.*+?()[\]{}|/]/g, '\\$&')
+}
+
+function isList(owners: CachedItem | readonly CachedItem[]): owners is readonly CachedItem[] {
+  return Array.isArray(owners)
+}

@@ -1,0 +1,60 @@
+import type { z } from 'zod'
+import type { ItemKind, ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { RecordKey } from '../../store/record-store.ts'
+import type { CachedItem } from './cached-item.ts'
+
+/** What is recorded of one provider or module version. */
+export interface Recorded {
+  readonly items: readonly CachedItem[]
+  /** Blobs that a release needs apart from its archives. */
+  readonly evidence: Iterable<Sha256>
+}
+
+/** What a file is needed for. */
+export type FileUse =
+  | { readonly kind: 'item'; readonly item: CachedItem; readonly id: ItemVersion }
+  /** SHA256SUMS, signatures and keys of a release. */
+  | { readonly kind: 'evidence'; readonly id: ItemVersion }
+
+/** A blob that a record refers to. */
+export interface CachedFile {
+  readonly digest: Sha256
+  readonly use: FileUse
+  /** False for outdated files: they are kept if they are there, and not missed if they are not. */
+  readonly isRequired: boolean
+}
+
+/** All files of one version of a provider or module. */
+export interface FileGroup {
+  /** As `registry.terraform.io/hashicorp/aws 5.100.0`. */
+  readonly name: string
+  /** The files that are recorded when this is called. @throws MirrorError `STORAGE_FAILED` */
+  files(): Promise<CachedFile[]>
+}
+
+/**
+ * The records of one kind of item: everything that the inventory, eviction, purging and verification need to know of it.
+ * The records are the truth; the inventory is a copy of them.
+ */
+export interface ItemRecords {
+  readonly kind: ItemKind
+  /** Everything that is recorded, version by version, in no particular order. @throws MirrorError `STORAGE_FAILED` */
+  recorded(): AsyncIterable<Recorded>
+  /** One item as it is recorded now. @throws MirrorError `STORAGE_FAILED` */
+  readItem(name: string): Promise<CachedItem | undefined>
+  /** Deletes the record of an item, if there is one. The caller deletes its blobs. @throws MirrorError `STORAGE_*` */
+  deleteItem(id: ItemVersion): Promise<void>
+  /** Every blob that a record refers to, for items whose name begins with `prefix`. @throws MirrorError `STORAGE_FAILED` */
+  files(prefix: string): AsyncIterable<FileGroup>
+}
+
+/** How verification checks the records of one kind. */
+export interface RecordSchemas {
+  /** The schema of each record by its key, in which `*` stands for any name. */
+  readonly schemas: Readonly<Record<string, z.ZodType>>
+  /** The schemas of records that are computed from an archive and named after its digest, by their directory. */
+  readonly derivedSchemas: Readonly<Record<string, z.ZodType>>
+  /** What must be fetched again to restore the record with this key. */
+  ownerOf(key: RecordKey): ItemVersion | undefined
+}

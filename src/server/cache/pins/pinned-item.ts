@@ -1,0 +1,56 @@
+import { MirrorError, redactInput } from '../../../base/errors.ts'
+import {
+  formatItemAddress,
+  formatItemName,
+  parseFullAddress,
+  SYNTAX,
+} from '../../../terraform/protocol/item-address.ts'
+import { parsePlatform } from '../../../terraform/protocol/platform.ts'
+import {
+  formatRepositoryAddress,
+  isRepositoryName,
+  parseRepositoryName,
+} from '../../../terraform/protocol/repository-address.ts'
+
+/**
+ * Normalizes what an operator pins: the name of an item (`HOST/NAMESPACE/TYPE VERSION OS_ARCH` or
+ * `HOST/NAMESPACE/NAME/SYSTEM VERSION`), or a shorter form of it, which stands for all platforms or versions; or the
+ * name of a git repository.
+ * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
+ */
+export function parsePinnedItem(text: string): string {
+  const [address = '', version, platform, ...rest] = text.trim().split(/ +/, 4)
+  if (isRepositoryName(address)) {
+    if (version !== undefined) throw invalid(text, 'a git repository is pinned as a whole')
+    return formatRepositoryAddress(parseRepositoryName(address))
+  }
+  const item = parseFullAddress(address)
+  if (rest.length > 0 || (platform !== undefined && !SYNTAX[item.kind].hasPlatforms))
+    throw invalid(text, 'it has too many parts')
+  if (version === undefined) return formatItemAddress(item)
+  const canonical = SYNTAX[item.kind].parseVersion(version)
+  if (canonical === undefined) throw invalid(text, `${JSON.stringify(version)} is not a version`)
+  return formatItemName({
+    ...item,
+    version: canonical,
+    platform: platform === undefined ? undefined : parsePlatform(platform),
+  })
+}
+
+/** What pins and items are compared by. All spellings of a git repository share one copy. */
+export function pinKey(item: string): string {
+  return isRepositoryName(item) ? item.toLowerCase() : item
+}
+
+/** The keys of all pins that protect an item: its name and every shorter form. */
+export function pinnableForms(item: string): string[] {
+  const parts = pinKey(item).split(' ')
+  return parts.map((_, index) => parts.slice(0, index + 1).join(' '))
+}
+
+function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
+  const input = redactInput(text)
+  const message = `not the name of an item: ${JSON.stringify(input)}: ${reason}`
+  const hint = 'write HOST/NAMESPACE/TYPE VERSION OS_ARCH, or HOST/NAMESPACE/NAME/SYSTEM VERSION for a module'
+  return new MirrorError('INVALID_ADDRESS', message, { input, reason, hint })
+}

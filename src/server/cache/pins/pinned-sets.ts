@@ -1,0 +1,126 @@
+import { z } from 'zod'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { Log } from '../../../base/log.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import { parsePinnedItem, pinKey, pinnableForms } from './pinned-item.ts'
+
+const PinSetRecord = z.object({ format: z.literal(1), updatedAt: z.string(), items: z.array(z.string()) })
+
+/** A named set of items that eviction and purge leave alone. */
+export interface PinnedSet {
+  readonly name: string
+  /** ISO 8601. */
+  readonly updatedAt: string
+  /** Normalized by `parsePinnedItem`, without duplicates. An item without platform or version stands for all of them. */
+  readonly items: readonly string[]
+}
+
+/** `now` in milliseconds since 1970. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS` */
+export function createPinnedSet(name: string, items: Iterable<string>, now: number): PinnedSet {
+  return {
+    name,
+    updatedAt: new Date(now).toISOString(),
+    items: [...new Set(Array.from(items, parsePinnedItem))].sort(),
+  }
+}
+
+export interface PinnedSetsParts {
+  /** The records of this instance. Everything below `pins` belongs to this class. */
+  readonly records: RecordStore
+  readonly now: () => number
+  readonly log: Log
+}
+
+/**
+ * Sets of pins, stored in the state folder and kept in memory. An item may be pinned before it is cached. (A release whose
+ * files may not change is called frozen, not pinned.)
+ */
+export class PinnedSets {
+  readonly #parts: PinnedSetsParts
+  readonly #sets = new Map<string, PinnedSet>()
+  /** The names of the sets by pinned item. */
+  readonly #setsByItem = new Map<string, Set<string>>()
+  readonly #serial = new SerialByKey()
+
+  private constructor(parts: PinnedSetsParts) {
+    this.#parts = parts
+  }
+
+  /** Loads all sets. @throws MirrorError `STORAGE_FAILED` */
+  static async open(parts: PinnedSetsParts): Promise<PinnedSets> {
+    const sets = new PinnedSets(parts)
+    for (const name of await parts.records.children(['pins'])) {
+      const parsed = PinSetRecord.safeParse(await parts.records.get(['pins', name]))
+      if (parsed.success) sets.#take({ name, updatedAt: parsed.data.updatedAt, items: parsed.data.items })
+      else parts.log.error({ set: name }, 'cannot read a pin set, so it protects nothing: create it again')
+    }
+    return sets
+  }
+
+  /** All sets, sorted by name. */
+  list(): PinnedSet[] {
+    return [...this.#sets.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
+  }
+
+  get(name: string): PinnedSet | undefined {
+    return this.#sets.get(name)
+  }
+
+  /**
+   * Creates or replaces a set. It is effective when this resolves.
+   * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
+   */
+  async put(name: string, items: Iterable<string>): Promise<PinnedSet> {
+    return await this.save(createPinnedSet(name, items, this.#parts.now()))
+  }
+
+  /** As `put`, for a complete set. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  async save(set: PinnedSet): Promise<PinnedSet> {
+    const { name, updatedAt, items } = set
+    return await this.#serial.run(name, async () => {
+      await this.#parts.records.put(['pins', name], { format: 1, updatedAt, items })
+      this.#drop(name)
+      this.#take(set)
+      return set
+    })
+  }
+
+  /** Deletes a set, so that its items may be evicted. False if there is none. @throws MirrorError `STORAGE_FAILED` */
+  async delete(name: string): Promise<boolean> {
+    return await this.#serial.run(name, async () => {
+      if (!this.#sets.has(name)) return false
+      await this.#parts.records.delete(['pins', name])
+      this.#drop(name)
+      return true
+    })
+  }
+
+  /** True if a set has this item, its version or its address. */
+  isPinned(item: string): boolean {
+    return pinnableForms(item).some((form) => this.#setsByItem.has(form))
+  }
+
+  /** The names of the sets that protect this item, sorted. */
+  setsOf(item: string): string[] {
+    const names = pinnableForms(item).flatMap((form) => [...(this.#setsByItem.get(form) ?? [])])
+    return [...new Set(names)].sort()
+  }
+
+  #take(set: PinnedSet): void {
+    this.#sets.set(set.name, set)
+    for (const item of set.items.map(pinKey)) {
+      const names = this.#setsByItem.get(item)
+      if (names === undefined) this.#setsByItem.set(item, new Set([set.name]))
+      else names.add(set.name)
+    }
+  }
+
+  #drop(name: string): void {
+    for (const item of this.#sets.get(name)?.items.map(pinKey) ?? []) {
+      const names = this.#setsByItem.get(item)
+      names?.delete(name)
+      if (names?.size === 0) this.#setsByItem.delete(item)
+    }
+    this.#sets.delete(name)
+  }
+}

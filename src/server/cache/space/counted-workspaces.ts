@@ -1,0 +1,75 @@
+import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
+import type { SpaceLedger } from './space-ledger.ts'
+import type { SpaceReservation } from './space-reservation.ts'
+
+const MEASURE_EVERY_MS = 500
+
+/** A temporary folder. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
+export interface Workspace extends AsyncDisposable {
+  readonly path: string
+  run<T>(work: () => Promise<T>): Promise<T>
+}
+
+/** Creates workspaces. */
+export interface Workspaces {
+  create(): Promise<Workspace>
+}
+
+/**
+ * Workspaces that count as reserved space. `git` and unpacking threads cannot wait for space while they run. So they wait
+ * before they start, their folder is measured while they work, and eviction makes up for its size. The limits for modules
+ * bound that size.
+ */
+export class CountedWorkspaces implements Workspaces {
+  readonly #inner: Workspaces
+  readonly #ledger: SpaceLedger
+
+  constructor(inner: Workspaces, ledger: SpaceLedger) {
+    this.#inner = inner
+    this.#ledger = ledger
+  }
+
+  /** Waits for space. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`, `SHUTTING_DOWN` */
+  async create(): Promise<Workspace> {
+    using stack = new DisposableStack()
+    const reservation = stack.use(await this.#ledger.reserve())
+    const workspace = await this.#inner.create()
+    stack.move()
+    return new CountedWorkspace(workspace, reservation)
+  }
+}
+
+class CountedWorkspace implements Workspace {
+  readonly #inner: Workspace
+  readonly #reservation: SpaceReservation
+  readonly #timer: NodeJS.Timeout
+  #measuring = false
+
+  constructor(inner: Workspace, reservation: SpaceReservation) {
+    this.#inner = inner
+    this.#reservation = reservation
+    this.#timer = setInterval(() => void this.#measure(), MEASURE_EVERY_MS)
+    this.#timer.unref()
+  }
+
+  get path(): string {
+    return this.#inner.path
+  }
+
+  run<T>(work: () => Promise<T>): Promise<T> {
+    return this.#inner.run(work)
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    using _reservation = this.#reservation
+    clearInterval(this.#timer)
+    await this.#inner[Symbol.asyncDispose]()
+  }
+
+  async #measure(): Promise<void> {
+    if (this.#measuring) return
+    this.#measuring = true
+    this.#reservation.set(await measureDiskUsage(this.path))
+    this.#measuring = false
+  }
+}

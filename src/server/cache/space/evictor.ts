@@ -1,0 +1,179 @@
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import type { Log } from '../../../base/log.ts'
+import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { BlobLeases } from '../../store/blob-leases.ts'
+import { blobsOf, type CachedItem } from '../inventory/cached-item.ts'
+import type { Inventory } from '../inventory/inventory.ts'
+import type { ItemRemoval } from '../inventory/item-removal.ts'
+import type { SpaceObserver } from '../observer.ts'
+import type { PinnedSets } from '../pins/pinned-sets.ts'
+import { type EvictionCandidate, type Survey, survey } from './eviction-order.ts'
+import type { Eviction } from './eviction-sources.ts'
+import type { OrphanSweep } from './orphan-sweep.ts'
+
+/** Time between two searches for orphans. The first one is at the first eviction. */
+const SWEEP_EVERY_MS = 6 * 3_600_000
+/** After a survey that found nothing, the next one waits this many times as long as that one took. */
+const REST_FACTOR = 10
+/** Small items that are evicted in parallel. */
+const AT_ONCE = 8
+
+/** When items were used last. Milliseconds since 1970. */
+export interface UsageTimes {
+  /** False until the times from before the start are loaded. */
+  readonly isLoaded: boolean
+  of(name: string): { readonly lastUsedAt: number | undefined }
+}
+
+export interface EvictorParts {
+  readonly inventory: Pick<Inventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled' | 'pending'>
+  readonly usage: UsageTimes
+  readonly pins: Pick<PinnedSets, 'isPinned'>
+  readonly removal: Pick<ItemRemoval, 'remove'>
+  readonly orphans: Pick<OrphanSweep, 'run'>
+  readonly leases: BlobLeases
+  readonly observer: Pick<SpaceObserver, 'evicted'>
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/**
+ * Evicts the least recently used items; in the background also orphans, which no record names. Pinned items, and those that
+ * are being read or stored, are never evicted; but if a download waits for space, slow clients are disconnected. Records of releases stay, so that an archive that is fetched again must have
+ * the same digest.
+ */
+export class Evictor {
+  readonly #parts: EvictorParts
+  readonly #turn = new ConcurrencyLimit(1)
+  #survey: Survey = { candidates: [], isBusy: false, pinned: 0 }
+  #restUntil = Number.NEGATIVE_INFINITY
+  #sweptAt = Number.NEGATIVE_INFINITY
+  #isReconciled = false
+
+  constructor(parts: EvictorParts) {
+    this.#parts = parts
+    const { inventory, shutdown } = parts
+    inventory.whenReconciled(shutdown).then(
+      () => {
+        this.#isReconciled = true
+      },
+      () => undefined,
+    )
+  }
+
+  /**
+   * Evicts at least one archive, and some more if they are smaller than `bytes`; or all orphans. Failures are logged.
+   */
+  async evict({ urgent, bytes = 1 }: { urgent: boolean; bytes?: number }): Promise<Eviction> {
+    const swept = urgent ? 0 : await this.#sweep()
+    // Without all times of use, this might evict what was used last.
+    if (!this.#isReady) return { freed: swept, mayFreeMore: true, pinned: 0, isLoading: true }
+    const freed = swept > 0 ? swept : await this.#turn.run(() => this.#evictNext(bytes))
+    if (urgent && freed === 0) this.#dropSlowClients()
+    return { freed, mayFreeMore: this.#survey.isBusy, pinned: this.#survey.pinned }
+  }
+
+  /** Makes one more blob evictable. The end of its leases causes the next eviction. */
+  #dropSlowClients(): void {
+    const { inventory, pins, leases } = this.#parts
+    const dropped = leases.dropSlowClients((digest) => {
+      const owners = inventory.ownersOf(assertSha256(digest))
+      return owners.length > 0 && !owners.some((item) => pins.isPinned(item.name))
+    })
+    if (dropped !== undefined) this.#restUntil = Number.NEGATIVE_INFINITY
+  }
+
+  async #sweep(): Promise<number> {
+    const { orphans, shutdown, log } = this.#parts
+    if (!this.#isReconciled || performance.now() - this.#sweptAt < SWEEP_EVERY_MS) return 0
+    this.#sweptAt = performance.now()
+    try {
+      return await orphans.run(shutdown)
+    } catch (error) {
+      if (!shutdown.aborted) log.warn({ err: error }, 'could not look for files without a record')
+      return 0
+    }
+  }
+
+  get #isReady(): boolean {
+    const { inventory, usage } = this.#parts
+    return inventory.isComplete && usage.isLoaded
+  }
+
+  async #evictNext(bytes: number): Promise<number> {
+    const freed = await this.#evictFirst(bytes)
+    if (freed > 0 || performance.now() < this.#restUntil) return freed
+    await this.#look()
+    return await this.#evictFirst(bytes)
+  }
+
+  async #look(): Promise<void> {
+    const { inventory, usage, pins } = this.#parts
+    const began = performance.now()
+    this.#survey = await survey(inventory.all(), {
+      ownersOf: (item) => inventory.ownersOf(item.digest),
+      lastUsed: (item) => usage.of(item.name).lastUsedAt ?? item.cachedAt,
+      isPinned: (item) => pins.isPinned(item.name),
+      isBusy: (item) => this.#isBusy(item),
+    })
+    const now = performance.now()
+    if (this.#survey.candidates.length === 0) this.#restUntil = now + REST_FACTOR * (now - began)
+  }
+
+  /** Evicts the first candidates that still may be evicted. */
+  async #evictFirst(bytes: number): Promise<number> {
+    const { candidates } = this.#survey
+    while (candidates.length > 0) {
+      const freed = await Promise.all(takeSome(candidates, bytes).map((candidate) => this.#remove(candidate)))
+      const sum = freed.reduce((total, each) => total + each, 0)
+      if (sum > 0) return sum
+    }
+    return 0
+  }
+
+  async #remove({ digest, usedAt }: EvictionCandidate): Promise<number> {
+    const { inventory, usage, pins, leases, removal, observer, log } = this.#parts
+    const owners = inventory.ownersOf(digest)
+    const isUsedSince = owners.some(({ name, cachedAt }) => (usage.of(name).lastUsedAt ?? cachedAt) > usedAt)
+    if (isUsedSince || owners.some((item) => pins.isPinned(item.name))) return 0
+    if (owners.some((item) => this.#isBusy(item))) return this.#skipBusy()
+    using locks = new DisposableStack()
+    for (const blob of new Set(owners.flatMap((item) => [...blobsOf(item)]))) {
+      const lock = leases.lockOut(blob)
+      if (lock === undefined) return this.#skipBusy()
+      locks.use(lock)
+    }
+    let freed = 0
+    try {
+      for (const item of owners) freed += await removal.remove(item)
+    } catch (error) {
+      log.warn({ items: owners.map(({ name }) => name), err: error }, 'could not evict')
+    }
+    if (freed === 0) return 0
+    observer.evicted({ reason: 'unused', bytes: freed })
+    const items = owners.map(({ name }) => name)
+    log.info({ items, bytes: freed, usedAt: new Date(usedAt).toISOString() }, 'evicted to make space')
+    return freed
+  }
+
+  #skipBusy(): 0 {
+    this.#survey = { ...this.#survey, isBusy: true }
+    return 0
+  }
+
+  #isBusy(item: CachedItem): boolean {
+    const { leases, inventory } = this.#parts
+    return [...blobsOf(item)].some((digest) => leases.isLeased(digest) || inventory.pending.has(digest))
+  }
+}
+
+/** Removes the first candidates from the list: as many as have `bytes` together, but not too many at once. */
+function takeSome(candidates: EvictionCandidate[], bytes: number): EvictionCandidate[] {
+  let [count, sum] = [0, 0]
+  for (const { size } of candidates.slice(0, AT_ONCE)) {
+    if (sum >= bytes) break
+    count += 1
+    sum += size
+  }
+  return candidates.splice(0, Math.max(1, count))
+}

@@ -1,0 +1,41 @@
+import prettyBytes from 'pretty-bytes'
+import { MirrorError } from '../../../base/errors.ts'
+import type { SpaceLimits, SpaceUse } from './space-limits.ts'
+
+/** There is no space, and nothing can be evicted. `pinned`: bytes that sets of pins protect. */
+export function noSpace(
+  { maxSize, minFree }: SpaceLimits,
+  { used, reserved, free }: SpaceUse,
+  pinned: number,
+): MirrorError<'STORAGE_FULL'> {
+  const facts = [
+    ...(maxSize === undefined
+      ? []
+      : [
+          `archives.maxSize is ${prettyBytes(maxSize)}, of which ${prettyBytes(used)} are used and ${prettyBytes(reserved)} are reserved by downloads`,
+        ]),
+    ...(minFree === undefined
+      ? []
+      : [`archives.minFree is ${prettyBytes(minFree)}, and the disk has ${prettyBytes(free)} free`]),
+  ]
+  return full(
+    `There is no space left: ${facts.join('; ')}. Nothing more can be evicted now: ${prettyBytes(pinned)} are pinned, and the rest is in use or consists of checksums and signatures. Delete pin sets, raise the limit, or use a larger disk.`,
+  )
+}
+
+/** The download alone exceeds `maxSize`. `bytes`: its size, if known. */
+export function tooLarge(maxSize: number, bytes?: number): MirrorError<'STORAGE_FULL'> {
+  const size = bytes === undefined ? 'This download is' : `This download (${prettyBytes(bytes)}) is`
+  return full(`${size} larger than the cache size limit: archives.maxSize is ${prettyBytes(maxSize)}. Raise it.`)
+}
+
+/** The download does not fit on the disk, even if everything else is evicted. */
+export function tooLargeForDisk(minFree: number, bytes: number): MirrorError<'STORAGE_FULL'> {
+  return full(
+    `This download (${prettyBytes(bytes)}) does not fit on the disk, even if everything else is evicted: archives.minFree keeps ${prettyBytes(minFree)} free. Use a larger disk, or lower the limit.`,
+  )
+}
+
+function full(message: string): MirrorError<'STORAGE_FULL'> {
+  return new MirrorError('STORAGE_FULL', message, { operation: 'reserve' })
+}

@@ -1,0 +1,95 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Log } from '../../../base/log.ts'
+import { BlobLeases } from '../../store/blob-leases.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { MetadataCache } from '../../store/metadata-cache.ts'
+import { CountedBlobStore } from './counted-blob-store.ts'
+import { SpaceLedger } from './space-ledger.ts'
+import type { SpaceLimits } from './space-limits.ts'
+
+/** Time between two checks of the disk. Each also counts 1/256 of the blobs again, so all of them in 45 minutes. */
+const LOOK_MS = 10_000
+const USED_KEY = 'disk usage'
+
+/** How full the disk is, in bytes. */
+export interface SpaceFigures {
+  /** Disk blocks of all stored files; null until they are counted. */
+  readonly used: number | null
+  /** Reserved for running downloads. */
+  readonly reserved: number
+  readonly maxSize: number | null
+  /** Free space of the file system. */
+  readonly free: number
+  readonly minFree: number | null
+  /** Since the start. */
+  readonly evictions: { readonly items: number; readonly bytes: number }
+}
+
+export interface SpaceParts {
+  /** The blobs on the disk. */
+  readonly blobs: BlobStore
+  readonly limits: SpaceLimits
+  /** Keeps the measured disk usage for the next start: measuring a large cache takes a minute. */
+  readonly memory: MetadataCache
+  /** As in `SpaceLedgerParts`. */
+  readonly diskFree: () => Promise<number>
+  readonly shutdown: AbortSignal
+  readonly log: Log
+  /** Called after every change of the stored bytes. */
+  readonly onChange: () => void
+  /** As in `SpaceLedgerParts`. */
+  readonly onRefused?: () => void
+}
+
+/** The disk space of the mirror: usage, reservations and limits. */
+export class Space {
+  readonly ledger: SpaceLedger
+  readonly blobs: CountedBlobStore
+  readonly leases = new BlobLeases()
+  readonly #parts: SpaceParts
+
+  constructor(parts: SpaceParts) {
+    this.#parts = parts
+    const { blobs, log, onChange } = parts
+    const onFailure = (error: unknown): void => log.error({ err: error }, 'could not make space')
+    this.ledger = new SpaceLedger({ ...parts, onFailure })
+    this.blobs = new CountedBlobStore(blobs, this.ledger, onChange)
+    this.leases.onReleased = () => this.ledger.poke()
+  }
+
+  /** The current usage and limits. @throws MirrorError `STORAGE_FAILED` */
+  async figures(): Promise<Omit<SpaceFigures, 'evictions'>> {
+    const { used, reserved, limits } = this.ledger
+    return {
+      used: used ?? null,
+      reserved,
+      maxSize: limits.maxSize ?? null,
+      free: await this.ledger.diskFree(),
+      minFree: limits.minFree ?? null,
+    }
+  }
+
+  /** Measures the stored blobs, then watches for changes by other programs until the process stops. Never rejects. */
+  async watch(): Promise<void> {
+    const { shutdown, memory } = this.#parts
+    const { stored } = this.blobs
+    let remembered = await memory.get(USED_KEY)
+    if (typeof remembered === 'number') stored.remember(remembered)
+    do {
+      await this.#attempt(() => (stored.isMeasured ? stored.remeasure() : stored.measure(shutdown)))
+      await this.#attempt(() => this.ledger.look())
+      if (stored.isMeasured && stored.diskBytes !== remembered) {
+        remembered = stored.diskBytes
+        await memory.set(USED_KEY, remembered)
+      }
+    } while (await sleep(LOOK_MS, true, { signal: shutdown, ref: false }).catch(() => false))
+  }
+
+  async #attempt(look: () => Promise<void>): Promise<void> {
+    try {
+      await look()
+    } catch (error) {
+      this.#parts.log.warn({ err: error }, 'could not check the disk; trying again shortly')
+    }
+  }
+}

@@ -1,0 +1,163 @@
+import { z } from 'zod'
+import { each } from '../../base/concurrency/each.ts'
+import { forAddress, formatItemName } from '../../terraform/protocol/item-address.ts'
+import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { parseItemName } from '../cache/item-name.ts'
+import { type BlobObject, blobName, isSpare, ORPHAN_AGE_MS } from '../store/bucket/bucket-blobs.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { BucketIndex } from './bucket-index.ts'
+import type { FleetParts, SharedKinds } from './fleet-parts.ts'
+import type { IndexCache } from './index-cache.ts'
+import { purgeSharedRepository } from './shared-tags.ts'
+import type { SharedUsage } from './shared-usage.ts'
+
+const AT_ONCE = 8
+
+/** Bytes, and milliseconds since the last use. */
+export interface BucketLimits {
+  readonly maxSize?: number | undefined
+  readonly maxAge?: number | undefined
+}
+
+export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'pins' | 'shutdown' | 'log'> {
+  readonly kinds: SharedKinds
+  readonly indexCache: IndexCache
+  readonly usage: SharedUsage
+  readonly sharedPins: { readAll(): Promise<void> }
+  /** Undefined if this replica evicts nothing from the bucket. */
+  readonly limits: BucketLimits | undefined
+}
+
+/** Deletes archives from the bucket. Every method throws MirrorError `BUCKET_*` and `STORAGE_*`. */
+export class BucketCleanup {
+  readonly #parts: BucketCleanupParts
+
+  constructor(parts: BucketCleanupParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Deletes the `released` blobs, and old ones that no record names. A blob that any record needs stays, because equal bytes share
+   * one blob. Returns the index, the sizes of the remaining blobs, and the deleted digests.
+   */
+  async deleteBlobs(released: Iterable<string> = []) {
+    const { store, indexCache, shutdown: signal, log } = this.#parts
+    const orphanedBefore = store.bucket.now() - ORPHAN_AGE_MS
+    const blobs = await store.waits.patiently(() => Array.fromAsync(store.blobs.list()))
+    let { index } = await indexCache.current()
+    if (!index.isComplete)
+      log.warn(
+        'the bucket has invalid records; archives without a record are kept until the invalid records are replaced',
+      )
+    const doomed = new Set(released)
+    const objects = new Map<string, BlobObject>(blobs.map((blob) => [blob.name, blob]))
+    // A listing may lack the newest objects.
+    for (const digest of doomed) {
+      const name = blobName(digest)
+      if (!objects.has(name)) objects.set(name, { name, digest, size: 0, modifiedAt: Infinity })
+    }
+    const isOld = ({ modifiedAt }: Pick<BlobObject, 'modifiedAt'>): boolean => modifiedAt < orphanedBefore
+    const findKept = (among: readonly BlobObject[]): Set<BlobObject> => {
+      const [isNeeded, { isComplete }] = [index.findNeeded(), index]
+      return new Set(
+        among.filter((each) => isNeeded(each.digest) || !(doomed.has(each.digest) || (isComplete && isOld(each)))),
+      )
+    }
+    const kept = findKept([...objects.values()])
+    const candidates = [...objects.values()].filter((object) => !kept.has(object) || isSpare(object))
+    const names = await store.blobs.delete(candidates, async () => {
+      index = (await indexCache.current()).index
+      const needed = findKept(candidates)
+      // Older replicas ignore announcements. They upload an old blob again before they give it a record.
+      await each(candidates.filter(isOld), { atOnce: AT_ONCE, signal }, async (object) => {
+        const stored = await store.waits.patiently(() => store.bucket.stat(object.name))
+        if (stored !== undefined && !isOld(stored)) needed.add(object)
+      })
+      return needed
+    })
+    const sizes = new Map(blobs.flatMap(({ name, digest, size }) => (names.has(name) ? [] : [[digest, size] as const])))
+    const deleted = new Set(
+      candidates.flatMap(({ name, digest }) => (names.has(name) && !sizes.has(digest) ? digest : [])),
+    )
+    if (deleted.size > 0) log.info({ archives: deleted.size }, 'deleted unreferenced archives from the bucket')
+    return { index, sizes, deleted }
+  }
+
+  /** As `run`, unless another replica has done so within `scanEveryMs`. */
+  async runIfDue(): Promise<void> {
+    const { records, bucket, scanEveryMs } = this.#parts.store
+    let isDue = false
+    const claim = (startedAt = 0): number | undefined => {
+      isDue = Math.abs(bucket.now() - startedAt) >= scanEveryMs
+      return isDue ? bucket.now() : undefined
+    }
+    await records.update(['cleanup'], z.number(), claim, { repair: true })
+    if (isDue) await this.run()
+  }
+
+  /** Deletes blobs that no record needs, and evicts items until the bucket is within its limits. */
+  async run(): Promise<void> {
+    const { store, usage, sharedPins, limits, log } = this.#parts
+    if (limits === undefined) return void (await this.deleteBlobs())
+    const { maxSize = Infinity, maxAge = Infinity } = limits
+    const { index, sizes } = await this.deleteBlobs()
+    await usage.begin()
+    await sharedPins.readAll()
+    const now = store.bucket.now()
+    let size = [...sizes.values()].reduce((sum, each) => sum + each, 0)
+    const chosen: string[] = []
+    for (const { name, bytes, usedAt } of this.#candidates(index, sizes)) {
+      // An item in use would only be fetched again.
+      if (now - usedAt < store.scanEveryMs) break
+      if (size <= maxSize && now - Math.max(usedAt, usage.knownSince(name) ?? now) <= maxAge) continue
+      chosen.push(name)
+      size -= bytes
+    }
+    if (chosen.length > 0) await this.#evict(chosen)
+    if (size > maxSize) log.warn({ size, maxSize }, 'the bucket exceeds shared.maxSize; the rest is pinned or in use')
+  }
+
+  /** Items that are not pinned, the least recently used first. Items that share a blob count as one. */
+  #candidates({ items, repositories }: BucketIndex, sizes: ReadonlyMap<string, number>) {
+    const { usage, pins } = this.#parts
+    const usedAt = ({ name, cachedAt }: { name: string; cachedAt: number }): number =>
+      pins.isPinned(name) ? Infinity : Math.max(cachedAt, usage.of(name).lastUsedAt ?? 0)
+    const versions = items.all().map(({ name, digest }) => {
+      const owners = items.ownersOf(digest)
+      return { name, bytes: (sizes.get(digest) ?? 0) / owners.length, usedAt: Math.max(...owners.map(usedAt)) }
+    })
+    const bundles = Array.from(repositories, ([name, { size, cachedAt }]) => {
+      return { name, bytes: size, usedAt: usedAt({ name, cachedAt: Date.parse(cachedAt) }) }
+    })
+    return [...versions, ...bundles].filter(({ usedAt }) => usedAt < Infinity).sort((a, b) => a.usedAt - b.usedAt)
+  }
+
+  /** An eviction is a purge that keeps the digests. A replica that kept its copy would only upload it again. */
+  async #evict(names: readonly string[]): Promise<void> {
+    const { store, kinds, pins, shutdown: signal, log } = this.#parts
+    const released = new Set<string>()
+    const changed: { topic: string; name: string }[] = []
+    const evict = async (name: string): Promise<void> => {
+      if (pins.isPinned(name)) return
+      const id = parseItemName(name)
+      if (id === undefined) {
+        const { bundles } = await purgeSharedRepository(store, parseRepositoryName(name), false)
+        for (const digest of bundles) released.add(digest)
+        return
+      }
+      const claim = (item: { name: string; digest: string }) => item.name === name && Boolean(released.add(item.digest))
+      changed.push({ topic: kinds[id.kind].topic, name: formatItemName({ ...id, platform: undefined }) })
+      await forAddress(kinds, id).purge(id.version, { forget: false, claim })
+    }
+    try {
+      await each(names, { atOnce: AT_ONCE, signal }, async (item) => {
+        await store.waits.patiently(() => evict(item)).catch(skipInvalid)
+        log.info({ item }, 'evicted an item from the bucket')
+      })
+    } finally {
+      for (const [topic, changes] of Map.groupBy(changed, ({ topic }) => topic))
+        await store.changes.announce(topic, [...new Set(changes.map(({ name }) => name))])
+    }
+    await this.deleteBlobs(released)
+  }
+}

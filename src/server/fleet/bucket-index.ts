@@ -1,0 +1,174 @@
+import { z } from 'zod'
+import { each } from '../../base/concurrency/each.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
+import { ItemIndex, type ItemQuery } from '../cache/inventory/item-index.ts'
+import type { ListPage } from '../cache/list-page.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { type RecordState, skipInvalid } from '../store/bucket/signed-records.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import type { IndexedKind, RecordSummary, StoredKind, StoredRow } from './record-summary.ts'
+
+const READS_AT_ONCE = 16
+/** The saved copy is a cache by ETag, so a piece that is missing or outdated costs only reads. */
+const SAVED = ['index', '1']
+const RECORDS_PER_PIECE = 500
+/** The copy is saved again after reading this many records that it lacks, or 5% of all if that is more. */
+const MIN_UNSAVED = 200
+
+const Piece = z.array(z.tuple([z.array(z.string()), z.string(), z.string()]))
+
+/** Every kind of record that names blobs. A blob that none of them names is deleted. */
+export type IndexedKinds = { readonly [K in StoredKind]: IndexedKind<K> }
+
+interface Entry {
+  readonly etag: string
+  /** Missing in the saved copy. */
+  readonly generation?: number
+  /** A `RecordSummary` as JSON, which needs far less memory than objects. Undefined for an invalid record. */
+  readonly text: string | undefined
+}
+
+type IndexedItem = CachedItem & { readonly entry: Entry }
+
+/** What the records in the bucket say, in memory, as of the last `update`. */
+export class BucketIndex {
+  /** Packages and modules. */
+  readonly items = new ItemIndex()
+  /** By name, unsorted. */
+  readonly repositories = new Map<string, StoredRow<'repository'>>()
+  /** How long the last `update` took to list the records, in milliseconds. */
+  listingMs = 0
+  readonly #store: SharedStore
+  readonly #kinds: IndexedKinds
+  /** By key, joined with NUL. */
+  readonly #entries = new Map<string, Entry>()
+  /** `otherBlobs` of the records that have any. */
+  readonly #otherBlobs = new Map<string, readonly string[]>()
+  #unsaved = 0
+
+  constructor(store: SharedStore, kinds: IndexedKinds) {
+    this.#store = store
+    this.#kinds = kinds
+  }
+
+  /** False if a record is invalid, so that the blobs it needs are unknown. */
+  get isComplete(): boolean {
+    return [...this.#entries.values()].every(({ text }) => text !== undefined)
+  }
+
+  /** Returns a test for whether any record needs a blob. */
+  findNeeded(): (digest: string) => boolean {
+    const others = new Set([...this.#otherBlobs.values()].flat())
+    return (digest) => others.has(digest) || this.items.ownersOf(digest as Sha256).length > 0
+  }
+
+  /** As `ItemIndex.page`, with all details. */
+  page<K extends ItemKind>(query: ItemQuery & { kind: K }): ListPage<StoredRow<K>> {
+    const { items, next } = this.items.page(query)
+    const rowsOf = ({ entry, name }: IndexedItem) => parse(entry).rows.filter(({ item }) => item === name)
+    return { items: (items as IndexedItem[]).flatMap(rowsOf) as StoredRow<K>[], next }
+  }
+
+  /** Lists the records, and reads those that have changed. Calls must not overlap. @throws MirrorError `BUCKET_*` */
+  async update(signal: AbortSignal): Promise<void> {
+    const { records } = this.#store
+    if (this.#entries.size === 0) await this.#load()
+    const [gone, changed] = [new Set(this.#entries.keys()), [] as RecordKey[]]
+    const startedAt = performance.now()
+    for (const { root } of Object.values(this.#kinds)) {
+      for await (const { key, etag } of records.scan([root])) {
+        gone.delete(key.join('\0'))
+        if (this.#entries.get(key.join('\0'))?.etag !== unquoted(etag)) changed.push(key)
+      }
+    }
+    this.listingMs = performance.now() - startedAt
+    // A listing may lack the newest records, so only a read shows that one is gone.
+    const keys = [...changed, ...Array.from(gone, (name) => name.split('\0'))]
+    await each(keys, { atOnce: READS_AT_ONCE, signal }, async (key) => {
+      const before = this.#entries.get(key.join('\0'))
+      const state = await records.inspect(key)
+      if (this.#entries.get(key.join('\0')) === before) this.#apply(key, state)
+      else if (state !== undefined) this.applyIfNewer(key, state)
+    })
+    if (this.#unsaved >= Math.max(MIN_UNSAVED, this.#entries.size / 20)) {
+      this.#unsaved = 0
+      this.#store.waits.later('save the index of the bucket', this.#save())
+    }
+  }
+
+  /** Takes a state of any record. The response to a write can arrive after a read has found a later state. */
+  applyIfNewer(key: RecordKey, state: RecordState): void {
+    if (state.generation > (this.#entries.get(key.join('\0'))?.generation ?? 0)) this.#apply(key, state)
+  }
+
+  /** `state` is undefined if the record was deleted. */
+  #apply(key: RecordKey, state: RecordState | undefined): void {
+    const kind = this.#kindOf(key)
+    if (kind === undefined) return
+    const summary = state && this.#kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
+    this.#set(
+      key,
+      state && { etag: unquoted(state.etag), generation: state.generation, text: summary && JSON.stringify(summary) },
+    )
+    this.#unsaved++
+  }
+
+  #kindOf([folder]: RecordKey): StoredKind | undefined {
+    return (Object.keys(this.#kinds) as StoredKind[]).find((kind) => this.#kinds[kind].root === folder)
+  }
+
+  #set(key: RecordKey, entry: Entry | undefined): void {
+    const [name, kind] = [key.join('\0'), this.#kindOf(key)]
+    if (kind === undefined) return
+    for (const { item } of parse(this.#entries.get(name)).rows)
+      this.repositories.delete(item) || this.items.delete(item)
+    this.#otherBlobs.delete(name)
+    if (entry === undefined) return void this.#entries.delete(name)
+    this.#entries.set(name, entry)
+    const { rows, otherBlobs } = parse(entry)
+    if (otherBlobs.length > 0) this.#otherBlobs.set(name, otherBlobs)
+    for (const row of rows) {
+      if (!('digest' in row)) this.repositories.set(row.item, row)
+      else if (kind !== 'repository') {
+        const { item, digest, size, cachedAt } = row
+        this.items.set({ name: item, kind, digest, size, cachedAt: Date.parse(cachedAt), entry } as IndexedItem)
+      }
+    }
+  }
+
+  async #load(): Promise<void> {
+    const { records } = this.#store
+    for (const { key } of await records.list(SAVED)) {
+      for (const [recordKey, etag, text] of (await records.read(key, Piece).catch(skipInvalid)) ?? [])
+        this.#set(recordKey, { etag, text })
+    }
+  }
+
+  /** Sorted, because `ItemIndex` adds items fastest at its end. */
+  async #save(): Promise<void> {
+    const { records } = this.#store
+    const names = [...this.#entries.keys()].sort()
+    const outdated = new Set((await records.list(SAVED)).map(({ key }) => key.at(-1) ?? ''))
+    for (let start = 0; start < names.length; start += RECORDS_PER_PIECE) {
+      const piece = names.slice(start, start + RECORDS_PER_PIECE).flatMap((name): z.infer<typeof Piece> => {
+        const { etag = '', text } = this.#entries.get(name) ?? {}
+        return text === undefined ? [] : [[name.split('\0'), etag, text]]
+      })
+      const name = String(start / RECORDS_PER_PIECE).padStart(5, '0')
+      outdated.delete(name)
+      await records.update([...SAVED, name], z.unknown(), () => piece, { repair: true })
+    }
+    for (const name of outdated) await records.delete([...SAVED, name])
+  }
+}
+
+function parse(entry: Entry | undefined): RecordSummary {
+  return entry?.text === undefined ? { rows: [], otherBlobs: [] } : JSON.parse(entry.text)
+}
+
+/** Some servers quote an ETag in headers, but not in listings. */
+function unquoted(etag: string): string {
+  return etag.replaceAll('"', '')
+}

@@ -1,0 +1,70 @@
+import type { Log } from '../../base/log.ts'
+import type { Addresses, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { CachedItem } from '../cache/inventory/cached-item.ts'
+import type { ItemRemoval } from '../cache/inventory/item-removal.ts'
+import type { PendingBlobs } from '../cache/inventory/pending-blobs.ts'
+import type { MirrorObserver } from '../cache/observer.ts'
+import type { Sources } from '../mirror/upstreams.ts'
+import type { Part } from '../operations/kinds/kind.ts'
+import type { BlobLeases } from '../store/blob-leases.ts'
+import type { BlobStore } from '../store/blob-store.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { MetadataCache } from '../store/metadata-cache.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import type { IndexedKind } from './record-summary.ts'
+
+export interface FleetParts {
+  readonly store: SharedStore
+  /** For a sealed origin, the bucket is the only source. */
+  readonly sources: Sources
+  /** How long answers of origins count. Milliseconds. */
+  readonly freshForMs: number
+  readonly blobs: BlobStore
+  readonly pending: PendingBlobs
+  readonly leases: BlobLeases
+  /** A replica keeps what it knows as pinned, even if one that lacked the pin has purged it. */
+  readonly pins: { isPinned(item: string): boolean }
+  readonly removal: ItemRemoval
+  /** Deletes a blob from the bucket in the background, unless a record needs it. For an upload that ended after a purge. */
+  readonly releaseBlob: (digest: string) => void
+  /** Call it when something was cached. Runs `SharedVersions.remember` in the background. */
+  readonly rememberVersions: (item: ItemAddress) => void
+  readonly metadata: MetadataCache
+  readonly observer: MirrorObserver
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** How one version is purged in the bucket. */
+export interface VersionPurge {
+  readonly forget: boolean
+  /** Called with each item, possibly several times. Returns false if it stays. */
+  readonly claim: (item: Pick<CachedItem, 'name' | 'digest' | 'size'>) => boolean
+}
+
+/** The versions of one address in the bucket. `pull`, `exchange`, `accept` and `purge` are as in `ReleaseSync`. */
+export interface SharedAddress {
+  /** Where its versions are. */
+  readonly key: RecordKey
+  pull(version: Version): Promise<unknown>
+  exchange(version: Version): Promise<unknown>
+  accept<T>(version: Version, refresh: () => Promise<T>): Promise<T>
+  purge(version: Version, purge: VersionPurge): Promise<boolean>
+  /** Forgets what is recorded about the address itself. True if there was anything. */
+  forget?(): Promise<boolean>
+  /** Makes sure that the bucket has a cached item. */
+  publish(part: Part): Promise<void>
+  /** True if an operator has purged an item, and no replica has fetched it since. */
+  isPurged(part: Part): Promise<boolean>
+}
+
+/** How a fleet shares one kind of item. */
+export interface SharedKind<K extends ItemKind> extends IndexedKind<K> {
+  /** The topic of its changes in the feed. */
+  readonly topic: string
+  at(address: Addresses[K]): SharedAddress
+}
+
+/** The table of kinds in a fleet; `server/startup/fleet.ts` fills it. */
+export type SharedKinds = { readonly [K in ItemKind]: SharedKind<K> }

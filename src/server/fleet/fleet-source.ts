@@ -1,0 +1,211 @@
+import { isDeepStrictEqual } from 'node:util'
+import { isMirrorError } from '../../base/errors.ts'
+import {
+  formatRepositoryAddress,
+  parseRepositoryName,
+  type RepositoryAddress,
+} from '../../terraform/protocol/repository-address.ts'
+import type { FetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
+import type { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
+import { notCached } from '../mirror/upstreams.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { IncomingBundle, ReleaseTags, UpdatedCopy, UpdateOptions } from '../upstream/repository-copies.ts'
+import { BundleRemoval } from './bundle-removal.ts'
+import { SharedBundles } from './shared-bundles.ts'
+import {
+  type FleetSourceParts,
+  GIT_TOPIC,
+  hasAll,
+  purgeSharedRepository,
+  type SharedRepository,
+  SharedTags,
+  UNKNOWN,
+} from './shared-tags.ts'
+
+/** How long a list of repositories waits for the bucket, if it is optional. */
+const BRIEF_MS = 1_500
+/** A bundle has the whole history, so a busy branch alone replaces it no more often than this. */
+const BUNDLE_MS = 10 * 60_000
+
+/** One update of a copy. */
+interface Update {
+  readonly address: RepositoryAddress
+  /** What the bucket said when the update began. */
+  readonly seen: SharedRepository
+  readonly accepted?: string | undefined
+  readonly wanted?: UpdateOptions['wanted']
+  readonly signal: AbortSignal
+}
+
+/** The source of a replica. Each has its own copies; the bucket has the frozen tags and a bundle of each repository. */
+export class FleetSource implements RepositorySource {
+  readonly #parts: FleetSourceParts
+  readonly #shared: SharedTags
+  readonly #bundles: SharedBundles
+  readonly #removal: BundleRemoval
+  readonly #listings = new SingleFlight<string[]>()
+
+  constructor(parts: FleetSourceParts) {
+    this.#parts = parts
+    this.#shared = new SharedTags(parts)
+    this.#removal = new BundleRemoval(parts.store, parts.shutdown)
+    this.#bundles = new SharedBundles(parts, this.#shared, this.#removal)
+  }
+
+  /** From now on, `updates` hears what operators do at any replica. Every update reads the record too, so none is missed. */
+  follow(updates: RepositoryUpdates): void {
+    const { store, space } = this.#parts
+    const syncAll = async (): Promise<void> => {
+      for (const { address } of await space.list()) await updates.sync(address).catch(skipInvalid)
+    }
+    // In the background, because a running clone must not delay other changes.
+    store.changes.follow(GIT_TOPIC, {
+      changed: async (name) => store.waits.later(`follow a change of ${name}`, updates.sync(parseRepositoryName(name))),
+      changedAll: async () => store.waits.later('follow changes of git repositories', syncAll()),
+    })
+  }
+
+  async sync(address: RepositoryAddress): Promise<void> {
+    await this.#read(address)
+  }
+
+  async syncPins(): Promise<void> {
+    await this.#parts.store.changes.poll()
+  }
+
+  async publish(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
+    const update = { address, seen: await this.#read(address, signal), signal }
+    await this.#freeze(update, await this.#parts.tags.read(address))
+    await this.#bundles.publish(address, { ...update, maxAgeMs: Infinity })
+  }
+
+  async isShared(address: RepositoryAddress): Promise<boolean> {
+    return (await this.#shared.read(address).catch(skipInvalid)) !== UNKNOWN
+  }
+
+  async listShared(host: string, { isRequired }: { readonly isRequired: boolean }): Promise<string[]> {
+    const { waits } = this.#parts.store
+    const list = (): Promise<string[]> => this.#shared.list(host)
+    if (isRequired) return await this.#listings.run(host, () => waits.patiently(list)).done
+    try {
+      return await waits.within(BRIEF_MS, list)
+    } catch (error) {
+      if (isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) return []
+      throw error
+    }
+  }
+
+  async restore(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
+    await this.#takeBundle({ address, seen: await this.#read(address, signal), signal })
+  }
+
+  async fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy> {
+    const { store, sources } = this.#parts
+    const update = { ...request, address, seen: await this.#readFor(address, request, signal), signal }
+    const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
+    if (request.by === 'operator') await this.#share(update)
+    else store.waits.later('upload a git bundle', this.#bundles.publish(address, { ...update, maxAgeMs: BUNDLE_MS }))
+    return updated
+  }
+
+  async import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy> {
+    const update = { address, seen: await this.#read(address, signal), signal }
+    // The new bundle must also have what was imported at other replicas.
+    await this.#takeBundle(update)
+    const updated = await this.#parts.copies.import(address, bundle, await this.#options(update))
+    await this.#share(update)
+    return updated
+  }
+
+  async purge(address: RepositoryAddress, { forget }: { readonly forget: boolean }): Promise<number> {
+    const { record, bundles } = await purgeSharedRepository(this.#parts.store, address, forget)
+    await this.#removal.delete(bundles)
+    return await this.#shared.applyPurge(address, record)
+  }
+
+  async #read(address: RepositoryAddress, signal?: AbortSignal): Promise<SharedRepository> {
+    const seen = await this.#parts.store.waits.patiently(() => this.#shared.read(address), signal)
+    await this.#apply(address, seen)
+    return seen
+  }
+
+  /** Clients of a cached repository wait only seconds for the bucket. Then the update fails, and they get the copy as it is. */
+  async #readFor(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<SharedRepository> {
+    const { store, copies } = this.#parts
+    if (request.accepted !== undefined) return (await this.#read(address, signal).catch(skipInvalid)) ?? UNKNOWN
+    if (request.by === 'operator' || !(await copies.has(address))) return await this.#read(address, signal)
+    const seen = await store.waits.firmly(() => this.#shared.read(address))
+    await this.#apply(address, seen)
+    return seen
+  }
+
+  async #fetchOnline(update: Update): Promise<UpdatedCopy> {
+    const { copies } = this.#parts
+    const { address, signal } = update
+    const askOrigin = async (): Promise<UpdatedCopy> => await copies.update(address, await this.#options(update))
+    const isRestored = !(await copies.has(address)) && (await this.#takeBundle(update))
+    const updated = await askOrigin().catch(async (error: unknown) => {
+      if (!signal.aborted) await this.#takeBundle(update)
+      throw error
+    })
+    // Another replica may have saved a release that the origin has lost since.
+    const lacksRelease = updated.moved.some(({ cached }) => cached === undefined)
+    if (lacksRelease && (await this.#takeBundle(update))) return { ...(await askOrigin()), isChanged: true }
+    return { ...updated, isChanged: updated.isChanged || isRestored }
+  }
+
+  async #fetchSealed(update: Update): Promise<UpdatedCopy> {
+    const { copies, tags } = this.#parts
+    const { address } = update
+    const isChanged = await this.#takeBundle(update)
+    if (!(await copies.has(address))) throw notCached(formatRepositoryAddress(address))
+    const releases = await this.#freeze(update, await tags.read(address))
+    return { isChanged, releases, moved: [], overruled: [], followed: [] }
+  }
+
+  async #takeBundle({ address, seen, signal }: Update): Promise<boolean> {
+    return await this.#bundles.take(address, seen, await this.#options({ address, seen, signal }))
+  }
+
+  async #options(update: Update): Promise<UpdateOptions> {
+    const { address, seen, accepted, wanted, signal } = update
+    return {
+      releases: await this.#shared.merge(address, seen),
+      accepted,
+      wanted,
+      signal,
+      freeze: (proposed) => this.#freeze(update, proposed),
+      onListed: (renamedTo) => this.#noteRename(update, renamedTo),
+    }
+  }
+
+  async #noteRename({ address, seen, signal }: Update, to: RepositoryAddress | undefined): Promise<void> {
+    const { store, renames } = this.#parts
+    await renames.write(address, to)
+    if (!isDeepStrictEqual(to, seen.renamedTo))
+      await store.waits.patiently(() => this.#shared.rename(address, to), signal)
+  }
+
+  /** Applies what other replicas have recorded. */
+  async #apply(address: RepositoryAddress, seen: SharedRepository): Promise<void> {
+    await this.#shared.applyPurge(address, seen)
+    if (seen !== UNKNOWN) await this.#parts.renames.write(address, seen.renamedTo)
+  }
+
+  async #freeze({ address, seen, accepted, signal }: Update, proposed: ReleaseTags): Promise<ReleaseTags> {
+    const { store, tags } = this.#parts
+    const add = (): Promise<SharedRepository> => this.#shared.add(address, proposed, { seen, accepted })
+    const record = accepted === undefined && hasAll(seen, proposed) ? seen : await store.waits.patiently(add, signal)
+    const releases = new Map([...proposed, ...(await this.#shared.merge(address, record))])
+    await tags.write(address, releases)
+    return releases
+  }
+
+  /** Makes what an operator did available to all replicas. */
+  async #share({ address, seen, accepted, signal }: Update): Promise<void> {
+    const { waits, changes } = this.#parts.store
+    const isNew = await waits.patiently(() => this.#bundles.publish(address, { seen, maxAgeMs: 0, signal }), signal)
+    if (isNew || accepted !== undefined) await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
+  }
+}

@@ -1,0 +1,91 @@
+import type { CachedRepository, FleetStatistics } from '../../admin-api/stock.ts'
+import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
+import type { Rows } from '../operations/kinds/kind.ts'
+import { pageOfRepositories, type RepositoryQuery } from '../operations/repositories/repository-stock.ts'
+import { TOP_ITEMS } from '../operations/statistics.ts'
+import { describeUse, type FleetPage, type StockQuery } from '../operations/stock.ts'
+import type { FleetContents } from '../operations/transfer/export.ts'
+import type { BucketIndex } from './bucket-index.ts'
+import type { IndexCache } from './index-cache.ts'
+import type { SharedUsage } from './shared-usage.ts'
+
+export interface FleetStockParts {
+  readonly indexCache: IndexCache
+  readonly usage: SharedUsage
+  readonly pins: Pick<PinnedSets, 'setsOf'>
+  readonly maxSize: number | undefined
+}
+
+/** What the bucket has, for listings, statistics and exports. Every method throws MirrorError `BUCKET_*`, or the reason of the signal. */
+export class FleetStock {
+  readonly #parts: FleetStockParts
+
+  constructor(parts: FleetStockParts) {
+    this.#parts = parts
+  }
+
+  /** As `Stock.list`. */
+  async list<K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal): Promise<FleetPage<Rows[K]>> {
+    const { index, indexedAt } = await this.#recent(signal)
+    const { items, next } = index.page({ ...query, kind })
+    const rows = items.map((row) => ({ ...row, ...describeUse(this.#parts, row.item) }))
+    return { items: rows as unknown as Rows[K][], next, indexedAt }
+  }
+
+  /** As `listRepositories`. */
+  async listRepositories(query: RepositoryQuery, signal: AbortSignal): Promise<FleetPage<CachedRepository>> {
+    const { index, indexedAt } = await this.#recent(signal)
+    const { items, next } = pageOfRepositories(copiesIn(index), query)
+    return { items: items.map(({ row }) => ({ ...row, ...describeUse(this.#parts, row.item) })), next, indexedAt }
+  }
+
+  async statistics(signal: AbortSignal): Promise<FleetStatistics> {
+    const { usage, maxSize = null } = this.#parts
+    const { index, indexedAt } = await this.#recent(signal)
+    const { items, repositories } = index
+    const total = (kind: ItemKind) => ({ count: items.count(kind), bytes: items.bytes(kind) })
+    const top = usage.top(TOP_ITEMS, (name) => items.get(name) !== undefined || repositories.has(name))
+    return {
+      indexedAt,
+      packages: total('provider'),
+      modules: total('module'),
+      repositories: {
+        count: repositories.size,
+        bytes: [...repositories.values()].reduce((sum, { size }) => sum + size, 0),
+      },
+      maxSize,
+      top: top.map((item) => {
+        const { hits, lastUsedAt = 0 } = usage.of(item)
+        return { item, hits, lastUsedAt: new Date(lastUsedAt).toISOString() }
+      }),
+    }
+  }
+
+  /** For the catalog; as recent as the listings. */
+  async recentContents(signal: AbortSignal): Promise<FleetContents> {
+    const { index } = await this.#recent(signal)
+    return { items: index.items.all(), copies: copiesIn(index) }
+  }
+
+  /** Unlike the listings, it is never out of date. */
+  async contents(signal: AbortSignal): Promise<FleetContents> {
+    const { index } = await untilAborted(this.#parts.indexCache.current(), signal)
+    return { items: index.items.all(), copies: copiesIn(index) }
+  }
+
+  async #recent(signal: AbortSignal) {
+    const { index, indexedAt } = await untilAborted(this.#parts.indexCache.recent(), signal)
+    return { index, indexedAt: new Date(indexedAt).toISOString() }
+  }
+}
+
+/** Sorted by name. */
+function copiesIn({ repositories }: BucketIndex) {
+  return Array.from(repositories, ([name, row]) => {
+    const changedAt = Date.parse(row.cachedAt)
+    return { name, address: parseRepositoryName(name), bytes: row.size, changedAt, usedAt: changedAt, row }
+  }).sort((a, b) => (a.name < b.name ? -1 : 1))
+}

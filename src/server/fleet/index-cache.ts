@@ -1,0 +1,84 @@
+import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { BucketIndex, type IndexedKinds } from './bucket-index.ts'
+import type { FleetParts } from './fleet-parts.ts'
+import type { SharedUsage } from './shared-usage.ts'
+
+/** After a listing, the index stays in memory and up to date for this long. */
+const KEEP_MS = 24 * 3_600_000
+/** A replica spends at most about one part in this many on listing the bucket for requests. */
+const REST_FACTOR = 20
+/** A request waits for an update only if the last one was faster than this, and at most twice as long. */
+const QUICK_MS = 500
+
+/** The index of the bucket, and when its last update started, on the clock of the bucket. */
+export interface IndexView {
+  readonly index: BucketIndex
+  readonly indexedAt: number
+}
+
+/** Decides when the index of the bucket is loaded, updated and dropped. It costs nothing until it is used. */
+export class IndexCache {
+  readonly #store: SharedStore
+  readonly #kinds: IndexedKinds
+  readonly #usage: SharedUsage
+  readonly #shutdown: AbortSignal
+  readonly #serial = new SerialByKey()
+  readonly #background = new SingleFlight<IndexView>()
+  #index: BucketIndex | undefined
+  #view: IndexView | undefined
+  #triedAt = 0
+  #keepUntil = 0
+
+  constructor({ store, shutdown }: Pick<FleetParts, 'store' | 'shutdown'>, kinds: IndexedKinds, usage: SharedUsage) {
+    this.#store = store
+    this.#kinds = kinds
+    this.#usage = usage
+    this.#shutdown = shutdown
+    store.records.writeListeners.add((key, state) => this.#index?.applyIfNewer(key, state))
+  }
+
+  /** For exports and deletions: includes everything that was written before the call. @throws MirrorError `BUCKET_*` */
+  current(): Promise<IndexView> {
+    return this.#serial.run('update', async () => {
+      const { bucket, waits } = this.#store
+      this.#index ??= new BucketIndex(this.#store, this.#kinds)
+      const [index, indexedAt] = [this.#index, bucket.now()]
+      this.#triedAt = performance.now()
+      await waits.patiently(async () => {
+        await index.update(this.#shutdown)
+        await this.#usage.load()
+      })
+      this.#triedAt = performance.now()
+      this.#view = { index, indexedAt }
+      return this.#view
+    })
+  }
+
+  /** For listings. Only the first call waits for a large or unavailable bucket. @throws MirrorError `BUCKET_*` */
+  async recent(): Promise<IndexView> {
+    const { timing, waits } = this.#store
+    const view = this.#view
+    const update = () => this.#background.run('update', () => this.current()).done
+    this.#keepUntil = performance.now() + KEEP_MS
+    if (view === undefined) return await update()
+    const { listingMs } = view.index
+    if (performance.now() - this.#triedAt < Math.max(timing.syncEvery, REST_FACTOR * listingMs)) return view
+    const updating = update()
+    waits.later('update the index of the bucket', updating)
+    if (listingMs < QUICK_MS) await settledWithin(updating, 2 * QUICK_MS)
+    return this.#view ?? view
+  }
+
+  /** Call it regularly. Updates an index that listings use, and drops one that nothing uses. @throws MirrorError `BUCKET_*` */
+  async maintain(): Promise<void> {
+    if (performance.now() < this.#keepUntil) return void (await this.current())
+    await this.#serial.run('update', async () => {
+      if (performance.now() - this.#triedAt < 2 * this.#store.scanEveryMs) return
+      this.#index = this.#view = undefined
+      this.#usage.unload()
+    })
+  }
+}

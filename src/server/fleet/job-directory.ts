@@ -1,0 +1,103 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { each } from '../../base/concurrency/each.ts'
+import { isExpired } from '../operations/jobs/ended-jobs.ts'
+import { isFinal, type Job, type JobEvent } from '../operations/jobs/job.ts'
+import { JobItems } from '../operations/jobs/job-items.ts'
+import { itemsIn } from '../operations/jobs/job-journal.ts'
+import { unknownJob } from '../operations/jobs/jobs.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+import { readPieces, SharedJob } from './shared-journal.ts'
+
+const READS_AT_ONCE = 16
+const WATCH_EVERY_MS = 500
+
+/** A job of any replica, as the last listing showed it. */
+export interface ListedJob extends Pick<SharedJob, 'job' | 'owner'> {
+  /** For how long its record has certainly not been written, on the monotonic clock of this replica. */
+  readonly silentForMs: number
+}
+
+/** Reads the jobs of all replicas from the bucket. Every method throws MirrorError `BUCKET_*`. */
+export class JobDirectory {
+  readonly #store: SharedStore
+  readonly #closing: AbortSignal
+  #seen = new Map<string, { etag: string; since: number; shared: Pick<SharedJob, 'job' | 'owner'> | undefined }>()
+
+  constructor(store: SharedStore, closing: AbortSignal) {
+    this.#store = store
+    this.#closing = closing
+  }
+
+  /** All jobs, newest first. Reads only the records that have changed. */
+  async list(): Promise<ListedJob[]> {
+    const { records } = this.#store
+    const [before, askedAt] = [this.#seen, performance.now()]
+    const seen: typeof before = new Map()
+    await each(
+      await records.list(['jobs']),
+      { atOnce: READS_AT_ONCE, signal: this.#closing },
+      async ({ key, etag }) => {
+        const known = before.get(key.join('/'))
+        if (known?.etag === etag) return void seen.set(key.join('/'), known)
+        const read = await records.read(key, SharedJob).catch(skipInvalid)
+        seen.set(key.join('/'), {
+          etag,
+          since: performance.now(),
+          shared: read && { job: read.job, owner: read.owner },
+        })
+      },
+    )
+    this.#seen = seen
+    return [...seen.values()]
+      .flatMap(({ shared, since }) => (shared === undefined ? [] : [{ ...shared, silentForMs: askedAt - since }]))
+      .sort((a, b) => (a.job.id < b.job.id ? 1 : -1))
+  }
+
+  /** @throws MirrorError `ITEM_NOT_FOUND` too, as the next two */
+  async get(id: string): Promise<SharedJob> {
+    const shared = /^[0-9a-z-]{1,40}$/.test(id) ? await this.#store.records.read(['jobs', id], SharedJob) : undefined
+    if (shared === undefined) throw unknownJob(id)
+    return shared
+  }
+
+  /** While a job runs, only the items that have an outcome. */
+  async items(id: string): Promise<JobItems> {
+    const { pieces, recent } = await this.get(id)
+    const items = new JobItems()
+    for (const item of itemsIn([...(await readPieces(this.#store, id, pieces)), ...recent])) items.restore(item)
+    return items
+  }
+
+  /** The job, then the outcomes of its items and the job again, until it ends or the signal fires. */
+  async *events(id: string, signal: AbortSignal): AsyncGenerator<JobEvent, void, undefined> {
+    const [seenPieces, told] = [new Set<string>(), new Map<string, unknown>()]
+    let job: Job = (await this.get(id)).job
+    yield { event: 'job', data: job }
+    while (!isFinal(job.state) && (await sleep(WATCH_EVERY_MS, true, { signal }).catch(() => false))) {
+      const shared = await this.#store.waits.patiently(() => this.get(id), signal)
+      const entries = await readPieces(
+        this.#store,
+        id,
+        shared.pieces.filter((piece) => !seenPieces.has(piece)),
+      )
+      for (const piece of shared.pieces) seenPieces.add(piece)
+      for (const item of itemsIn([...entries, ...shared.recent])) {
+        if (told.get(item.item) !== item.outcome) yield { event: 'item', data: item }
+        told.set(item.item, item.outcome)
+      }
+      job = shared.job
+      yield { event: 'job', data: job }
+    }
+  }
+
+  /** Deletes the ended jobs of a listing that are beyond the limits. */
+  async prune(listed: readonly ListedJob[]): Promise<void> {
+    const { records, bucket } = this.#store
+    for (const [place, { job }] of listed.filter(({ job }) => isFinal(job.state)).entries()) {
+      if (!isExpired(job, { place, now: bucket.now() })) continue
+      for (const { key } of await records.list(['journals', job.id])) await records.delete(key)
+      await records.delete(['jobs', job.id])
+    }
+  }
+}

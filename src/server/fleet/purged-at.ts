@@ -1,0 +1,24 @@
+import { z } from 'zod'
+import { MirrorError } from '../../base/errors.ts'
+import type { Bucket } from '../store/bucket/bucket.ts'
+
+/** Replicas know the clock of the bucket only to a second. */
+const CLOCK_ERROR_MS = 1_000
+
+/** When a record was last purged, on the clock of the bucket. Older replicas neither write nor keep it. */
+export const PurgedAt = z.number().optional()
+
+/**
+ * A fetch outlives its clients, and can wait for the bucket for a minute. It must not bring back what an operator has purged since
+ * the last request for it, at `requestedAt` of `performance.now()`.
+ * @throws MirrorError `ITEM_PURGED`
+ */
+export function assertRequestedSincePurge(
+  item: string,
+  { purgedAt = 0, requestedAt }: { purgedAt: number | undefined; requestedAt: number },
+  bucket: Pick<Bucket, 'now'>,
+): void {
+  if (bucket.now() - purgedAt + CLOCK_ERROR_MS >= performance.now() - requestedAt) return
+  const message = `${item} was purged while this request was waiting; request it again if you still need it`
+  throw new MirrorError('ITEM_PURGED', message, { item })
+}

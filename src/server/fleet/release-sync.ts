@@ -1,0 +1,241 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
+import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
+import { assertVersion } from '../../terraform/protocol/version.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
+import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import type { CachedVersion } from '../mirror/providers/provider-records.ts'
+import { releaseChanged } from '../mirror/providers/release-growth.ts'
+import { evidenceOf, packageItem } from '../mirror/providers/release-record.ts'
+import type { Releases } from '../mirror/providers/releases.ts'
+import type { ChangeFollower } from '../store/bucket/change-feed.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { FleetParts, VersionPurge } from './fleet-parts.ts'
+import { assertRequestedSincePurge } from './purged-at.ts'
+import {
+  FORGOTTEN_RELEASE,
+  findConflict,
+  growShared,
+  isOverruled,
+  isPurged,
+  planAdoption,
+  SharedRelease,
+  sharedReleaseKey,
+  storedPlatforms,
+} from './shared-release.ts'
+import type { SharedTrust } from './shared-trust.ts'
+
+export interface ReleaseSyncParts extends FleetParts {
+  readonly catalogue: ProviderCatalogue
+  readonly trust: SharedTrust
+  /** Uploads a cached archive in the background. */
+  readonly resumeUpload: (id: PackageId) => void
+  /** A function, because `Releases` is made of the fleet too. */
+  readonly releases: () => Pick<Releases, 'adopt' | 'forget'>
+}
+
+type Change = (shared: SharedRelease | undefined, cached: CachedVersion) => Promise<SharedRelease | undefined>
+
+/**
+ * Keeps the releases of this replica and those in the bucket in step. The first replica with a verified archive creates the
+ * record, and all others take it. Every method makes one try, and throws MirrorError `BUCKET_*` and `STORAGE_*`.
+ */
+export class ReleaseSync implements ChangeFollower {
+  readonly #parts: ReleaseSyncParts
+  /** So that an older state of a record is never applied after a newer one. */
+  readonly #serial = new SerialByKey()
+  readonly #stored = new LRUCache<string, readonly string[]>({ max: 5_000 })
+
+  constructor(parts: ReleaseSyncParts) {
+    this.#parts = parts
+    parts.store.changes.follow('release', this)
+  }
+
+  /** The platforms whose archive was in the bucket at the last read. */
+  storedPlatforms(id: ReleaseId): readonly string[] {
+    return this.#stored.get(formatReleaseName(id)) ?? []
+  }
+
+  /** True if an operator has purged a package, and no replica has fetched it since. */
+  async isPurged(id: PackageId): Promise<boolean> {
+    const shared = await this.#parts.store.records.read(sharedReleaseKey(id), SharedRelease)
+    return isPurged(shared, id)
+  }
+
+  /** Takes what the bucket has. True if it has a release. */
+  async pull(id: ReleaseId): Promise<boolean> {
+    const shared = await this.#update(id, async () => undefined)
+    if (!shared?.release) await this.#parts.trust.pull(id.address)
+    return Boolean(shared?.release)
+  }
+
+  /** Adds what this replica has frozen to the bucket, and takes what the bucket has. Returns the record in the bucket. */
+  exchange(id: ReleaseId): Promise<SharedRelease | undefined> {
+    return this.#update(id, async (shared, cached) => cached.frozen && (await this.#offer(id, shared, cached)))
+  }
+
+  /** As `exchange`; also starts the uploads that a crash or an emptied bucket has left open. */
+  async repair(id: ReleaseId): Promise<void> {
+    for (const [name, { state }] of Object.entries((await this.exchange(id))?.archives ?? {})) {
+      if (state === 'fetched') this.#parts.resumeUpload({ ...id, platform: parsePlatform(name) })
+    }
+  }
+
+  /** As `FleetArchives.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED` too */
+  async freeze(id: PackageId, digest: Sha256, requestedAt: number): Promise<void> {
+    const { trust, blobs, store } = this.#parts
+    const platform = formatPlatform(id.platform)
+    await this.#update(id, async (shared, cached) => {
+      const purgedAt = isPurged(shared, id) ? shared?.purgedAt : undefined
+      assertRequestedSincePurge(formatPackageName(id), { purgedAt, requestedAt }, store.bucket)
+      if (cached.release?.platforms[platform]?.digest !== digest) return undefined
+      if (!shared?.release && cached.frozen === undefined) await trust.assertAcceptable(id.address, cached.release)
+      const grown = await this.#offer(id, shared, cached)
+      const next = grown ?? shared
+      const state = next?.archives[platform]?.state ?? 'purged'
+      if (next?.release?.platforms[platform]?.digest !== digest || state !== 'purged') return grown
+      const size = (await blobs.stat(digest))?.size ?? 0
+      return { ...next, archives: { ...next.archives, [platform]: { state: 'fetched', size } } }
+    })
+  }
+
+  /** Records that an archive was uploaded. False if it was purged or replaced meanwhile. */
+  async markStored(id: PackageId, digest: Sha256): Promise<boolean> {
+    const platform = formatPlatform(id.platform)
+    const after = await this.#update(id, async (shared) => {
+      const archive = shared?.archives[platform]
+      if (shared?.release?.platforms[platform]?.digest !== digest || archive?.state !== 'fetched') return undefined
+      const stored = { ...archive, state: 'stored', storedAt: this.#parts.store.bucket.now() } as const
+      return { ...shared, archives: { ...shared.archives, [platform]: stored } }
+    })
+    return after?.release?.platforms[platform]?.digest === digest && !isPurged(after, id)
+  }
+
+  /** Runs an operator's `refresh --accept`, and makes its result the release of all replicas. Replaces an invalid record too. */
+  accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
+    const { store, catalogue } = this.#parts
+    const key = sharedReleaseKey(id)
+    return this.#serial.run(formatReleaseName(id), async () => {
+      await this.#apply(id, await store.records.read(key, SharedRelease).catch(skipInvalid))
+      const result = await refresh()
+      const cached = await catalogue.find(id)
+      if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
+      const own = await this.#describe(cached)
+      const replace = (shared: SharedRelease | undefined): SharedRelease => {
+        const unchanged = Object.entries(shared?.archives ?? {}).filter(
+          ([name]) => shared?.release?.platforms[name]?.digest === own.release?.platforms[name]?.digest,
+        )
+        return { ...own, archives: { ...own.archives, ...Object.fromEntries(unchanged) }, overrules: true }
+      }
+      await this.#apply(
+        id,
+        await store.waits.patiently(() => store.records.update(key, SharedRelease, replace, { repair: true })),
+      )
+      return result
+    })
+  }
+
+  /** Purges archives in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
+  async purge(id: ReleaseId, { forget, claim }: VersionPurge): Promise<boolean> {
+    const { store, catalogue } = this.#parts
+    if (
+      (await store.records.etag(sharedReleaseKey(id))) === undefined &&
+      (await catalogue.find(id)).frozen === undefined
+    )
+      return false
+    const change: Change = async (current, cached) => {
+      const shared = current ?? (await this.#describe(cached))
+      const archives = { ...shared.archives }
+      for (const [platform, { state, size }] of Object.entries(archives)) {
+        const digest = shared.release?.platforms[platform]?.digest
+        if (state === 'purged' || digest === undefined) continue
+        if (claim({ name: `${formatReleaseName(id)} ${platform}`, digest, size }))
+          archives[platform] = { state: 'purged', size }
+      }
+      const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
+      const purgedAt = isDeepStrictEqual(archives, shared.archives) ? shared.purgedAt : store.bucket.now()
+      return { ...(forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
+    }
+    await this.#update(id, change, { repair: forget })
+    return true
+  }
+
+  async changed(name: string): Promise<void> {
+    const [address = '', version = ''] = name.split(' ')
+    const id = { address: parseProviderAddressText(address), version: assertVersion(version) }
+    const { release, frozen } = await this.#parts.catalogue.read(id)
+    if (release !== undefined || frozen !== undefined) await this.exchange(id)
+  }
+
+  async changedAll(): Promise<void> {
+    const { records } = this.#parts.catalogue
+    for await (const address of records.providers()) {
+      for (const version of await records.versions(address)) await this.repair({ address, version }).catch(skipInvalid)
+    }
+  }
+
+  #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedRelease | undefined> {
+    const { store, catalogue } = this.#parts
+    return this.#serial.run(formatReleaseName(id), async () => {
+      const shared = await store.records.update(
+        sharedReleaseKey(id),
+        SharedRelease,
+        async (current) => change(current, await catalogue.find(id)),
+        options,
+      )
+      await this.#apply(id, shared)
+      return shared
+    })
+  }
+
+  /** The record with what this replica adds; undefined if it adds nothing, or disagrees. */
+  async #offer(
+    id: ReleaseId,
+    shared: SharedRelease | undefined,
+    cached: CachedVersion,
+  ): Promise<SharedRelease | undefined> {
+    if (cached.release === undefined) return undefined
+    if (shared !== undefined && (isOverruled(cached, shared) || findConflict(cached, shared))) return undefined
+    if (!shared?.release) await this.#parts.trust.push(id.address, cached.release)
+    const own = await this.#describe(cached)
+    return shared === undefined ? own : growShared(shared, own)
+  }
+
+  async #describe({ release, archives }: CachedVersion): Promise<SharedRelease> {
+    const own: SharedRelease = { release: release ?? null, evidence: {}, archives: {}, overrules: false }
+    for (const [platform, { size }] of archives) own.archives[platform] = { state: 'fetched', size }
+    for (const digest of release === undefined ? [] : evidenceOf(release)) {
+      const bytes = await this.#parts.blobs.read(digest)
+      if (bytes !== undefined) own.evidence[digest] = bytes.toString('base64')
+    }
+    return own
+  }
+
+  /** Makes the folder of this replica follow a record. A missing record changes nothing. */
+  async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
+    const { catalogue, releases, removal, observer, log } = this.#parts
+    const name = formatReleaseName(id)
+    this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
+    if (shared === undefined) return
+    await releases().adopt(id, (cached) => planAdoption(cached, shared))
+    const cached = await catalogue.find(id)
+    const isPinned = (platform: string): boolean => this.#parts.pins.isPinned(`${name} ${platform}`)
+    const isForgotten =
+      shared.release === null && ![...cached.archives.keys()].some(isPinned) && isOverruled(cached, shared)
+    for (const [platform, archive] of cached.archives) {
+      if (isForgotten || (shared.archives[platform]?.state === 'purged' && !isPinned(platform)))
+        await removal.remove(packageItem(`${name} ${platform}`, archive))
+    }
+    if (isForgotten) await releases().forget(id, () => catalogue.deleteVersion(id, { forget: true }))
+    const conflict = findConflict(cached, shared)
+    if (conflict === undefined) return
+    observer.releaseChanged(name)
+    log.error(
+      { release: name, err: releaseChanged(id, conflict) },
+      'the bucket has different files than this replica; "terramirror refresh --accept" resolves this for all replicas',
+    )
+  }
+}

@@ -1,0 +1,86 @@
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { formatPackageName, type PackageId } from '../cache/item-name.ts'
+import type { FleetArchives } from '../mirror/providers/provider-fleet.ts'
+import { notCached } from '../mirror/upstreams.ts'
+import type { IncomingBlob } from '../store/blob-store.ts'
+import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
+
+/** Provider archives on their way into the bucket and out of it. */
+export class SharedArchives implements FleetArchives {
+  readonly #parts: ReleaseSyncParts
+  readonly #sync: ReleaseSync
+  readonly #resumed = new ConcurrencyLimit(2)
+  /** A caller does not join a running upload, which may have read the record before a purge. */
+  readonly #uploads = new SerialByKey()
+  /** Bytes of running uploads, by digest. They count as progress of the lease. */
+  readonly #uploaded = new Map<Sha256, number>()
+
+  constructor(parts: ReleaseSyncParts, sync: ReleaseSync) {
+    this.#parts = parts
+    this.#sync = sync
+  }
+
+  async prepare(id: PackageId, signal: AbortSignal): Promise<void> {
+    const { store, sources } = this.#parts
+    await store.waits.patiently(() => this.#sync.pull(id), signal)
+    if (sources.isSealed(id.address.hostname) && !this.#sync.storedPlatforms(id).includes(formatPlatform(id.platform)))
+      throw notCached(formatPackageName(id))
+  }
+
+  async obtain(
+    digest: Sha256,
+    fetch: { progress: () => number; signal: AbortSignal },
+  ): Promise<Disposable | undefined> {
+    const { waits, blobs, leases } = this.#parts.store
+    const { signal } = fetch
+    const isDone = () => blobs.download(digest, signal)
+    const progress = () => fetch.progress() + (this.#uploaded.get(digest) ?? 0)
+    return await waits.patiently(() => leases.acquire(digest, { isDone, progress, signal }), signal)
+  }
+
+  uploadEarly(digest: Sha256, incoming: IncomingBlob, size: number | undefined): Disposable | undefined {
+    return this.#parts.store.blobs.uploadEarly(digest, incoming, size)
+  }
+
+  freeze(id: PackageId, digest: Sha256, requestedAt: () => number): Promise<void> {
+    return this.#parts.store.waits.patiently(() => this.#sync.freeze(id, digest, requestedAt()))
+  }
+
+  publish(id: PackageId): Promise<void> {
+    return this.#parts.store.waits.patiently(() => this.#uploads.run(formatPackageName(id), () => this.#upload(id)))
+  }
+
+  publishLater(id: PackageId, lease: Disposable): void {
+    const uploading = this.publish(id).finally(() => lease[Symbol.dispose]())
+    this.#parts.store.waits.later(`upload ${formatPackageName(id)} to the bucket`, uploading)
+  }
+
+  /** As `publish`, in the background, a few at a time. */
+  resume(id: PackageId): void {
+    this.#parts.store.waits.later(
+      `upload ${formatPackageName(id)} to the bucket`,
+      this.#resumed.run(() => this.publish(id)),
+    )
+  }
+
+  async #upload(id: PackageId): Promise<void> {
+    const { store, catalogue, leases, releaseBlob, rememberVersions } = this.#parts
+    const platform = formatPlatform(id.platform)
+    const digest = (await catalogue.find(id)).archives.get(platform)?.digest
+    if (digest === undefined) return
+    rememberVersions({ kind: 'provider', address: id.address })
+    using _notEvicted = await leases.lease(digest)
+    const shared = await this.#sync.exchange(id)
+    const state = shared?.archives[platform]?.state
+    if (shared?.release?.platforms[platform]?.digest !== digest || state === 'purged') return
+    const count = (bytes: number) => this.#uploaded.set(digest, bytes + (this.#uploaded.get(digest) ?? 0))
+    const result = await store.blobs
+      .secure(digest, { onBytes: count, renew: state !== 'stored' })
+      .finally(() => this.#uploaded.delete(digest))
+    if (result === 'lost' || (result === 'present' && state === 'stored')) return
+    if (!(await this.#sync.markStored(id, digest))) releaseBlob(digest)
+  }
+}

@@ -1,0 +1,149 @@
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { recordKey } from '../mirror/repositories/frozen-tags.ts'
+import type { ObjectBody, ObjectStat } from '../store/bucket/bucket.ts'
+import { blobName } from '../store/bucket/bucket-blobs.ts'
+import { sha256 } from '../store/digest.ts'
+import type { Bundle, IncomingBundle, UpdateOptions } from '../upstream/repository-copies.ts'
+import type { BundleRemoval } from './bundle-removal.ts'
+import { type FleetSourceParts, SharedRepository, type SharedTags, UNKNOWN } from './shared-tags.ts'
+
+/** Bundles that are made and uploaded at the same time. */
+const MAX_UPLOADS = 2
+
+type Contents = Pick<NonNullable<SharedRepository['bundle']>, 'refs' | 'releases'>
+
+/** How to publish a copy. */
+export interface PublishOptions {
+  /** The record that the update of the copy began with. */
+  readonly seen: SharedRepository
+  /** From this age on, a bundle is replaced if any ref differs. Before, only if it lacks a release. */
+  readonly maxAgeMs: number
+  readonly signal: AbortSignal
+}
+
+/** One bundle of each repository in the bucket, for replicas that are new, sealed, or cut off from the origin. */
+export class SharedBundles {
+  readonly #parts: FleetSourceParts
+  readonly #shared: SharedTags
+  readonly #removal: BundleRemoval
+  /** The digest of the last bundle that has nothing new for a copy. */
+  readonly #known = new LRUCache<string, string>({ max: 10_000 })
+  readonly #serial = new SerialByKey()
+  readonly #uploads = new ConcurrencyLimit(MAX_UPLOADS)
+
+  constructor(parts: FleetSourceParts, shared: SharedTags, removal: BundleRemoval) {
+    this.#parts = parts
+    this.#shared = shared
+    this.#removal = removal
+  }
+
+  /**
+   * Adds the bundle of a record to the copy, or creates the copy from it. False if that changed nothing. A damaged bundle is
+   * reported and deleted.
+   * @throws MirrorError `BUCKET_*`, `STORAGE_*`; the reason of the signal
+   */
+  async take(address: RepositoryAddress, { bundle }: SharedRepository, options: UpdateOptions): Promise<boolean> {
+    const { copies, store, log } = this.#parts
+    const repository = formatRepositoryAddress(address)
+    if (bundle === undefined) return false
+    if (this.#known.get(repository) === bundle.digest && (await copies.has(address))) return false
+    let object: Pick<ObjectStat, 'name' | 'etag'> | undefined
+    const incoming = this.#open(bundle, options.signal, (opened) => {
+      object = opened
+    })
+    try {
+      const { isChanged } = await copies.import(address, incoming, options)
+      this.#known.set(repository, bundle.digest)
+      return isChanged
+    } catch (err) {
+      if (!isMirrorError(err)) throw err
+      const { code } = err
+      if (code === 'NOT_CACHED') return false
+      if (!err.is('CHECKSUM_MISMATCH', 'MODULE_INVALID', 'UPSTREAM_TOO_LARGE')) throw err
+      log.error({ repository, err }, 'rejected a git bundle in the bucket')
+      if (code === 'CHECKSUM_MISMATCH' && object !== undefined) await store.blobs.deleteDamaged(object)
+      return false
+    }
+  }
+
+  /** Replaces the bundle if it is missing or outdated; true if it did. @throws MirrorError `BUCKET_*`, `STORAGE_*` */
+  async publish(address: RepositoryAddress, options: PublishOptions): Promise<boolean> {
+    const publish = () => this.#serial.run(formatRepositoryAddress(address), () => this.#publish(address, options))
+    return await this.#parts.space.use(address, publish)
+  }
+
+  async #publish(address: RepositoryAddress, { seen, maxAgeMs, signal }: PublishOptions): Promise<boolean> {
+    const { copies, store } = this.#parts
+    const record = await this.#shared.read(address)
+    if (record.purged !== seen.purged || !(await copies.has(address))) return false
+    const own = contentsOf(await copies.commits(address, signal), record)
+    const { bundle } = record
+    if (bundle !== undefined && (await store.blobs.has(bundle.digest))) {
+      if (bundle.refs === own.refs) this.#known.set(formatRepositoryAddress(address), bundle.digest)
+      // The bundle may have the last copy of a release that the origin has lost.
+      if (own.releases < bundle.releases) return false
+      const isRecent = own.releases === bundle.releases && Math.abs(store.bucket.now() - bundle.at) < maxAgeMs
+      if ((bundle.refs === own.refs || isRecent) && (await store.blobs.isSecure(bundle.digest))) return false
+    }
+    return await this.#uploads.run(() => this.#replace(address, { before: record, own, signal }))
+  }
+
+  async #replace(
+    address: RepositoryAddress,
+    { before, own, signal }: { before: SharedRepository; own: Contents; signal: AbortSignal },
+  ): Promise<boolean> {
+    const { copies, store } = this.#parts
+    if (!(await copies.isIntact(address, { signal }))) return false
+    await using created = await copies.export(address, signal)
+    if (created === undefined) return false
+    const { digest, size, head } = created
+    await store.blobs.upload(digest, { source: created, renew: true })
+    this.#known.set(formatRepositoryAddress(address), digest)
+    const unneeded = new Set<string>([digest])
+    const after = await store.records.update(recordKey(address), SharedRepository, (current = UNKNOWN) => {
+      const { purged, bundle, releases } = current
+      const isOvertaken = bundle?.digest !== before.bundle?.digest && (bundle?.releases ?? 0) > own.releases
+      const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])
+      if (purged !== before.purged || isOvertaken || isOverruled) return undefined
+      if (bundle !== undefined) unneeded.add(bundle.digest)
+      return { ...current, bundle: { digest, size, head, ...own, at: store.bucket.now() } }
+    })
+    const isRecorded = after?.bundle?.digest === digest
+    const isLate = isRecorded && (await store.blobs.secure(digest, { source: created })) === 'uploaded'
+    // The record may have been purged during a late upload.
+    if (!isLate) unneeded.delete(after?.bundle?.digest ?? '')
+    await this.#removal.delete(unneeded)
+    return isRecorded
+  }
+
+  #open(
+    bundle: Bundle,
+    signal: AbortSignal,
+    onOpen: (object: Pick<ObjectStat, 'name' | 'etag'>) => void,
+  ): IncomingBundle {
+    const { blobs, waits } = this.#parts.store
+    const item = blobName(bundle.digest)
+    return {
+      ...bundle,
+      async receive(save) {
+        const take = async ({ size, bytes, etag }: ObjectBody, name: string): Promise<true> => {
+          onOpen({ name, etag })
+          // An object of another size is not read, so it fails the check of the digest without filling the disk.
+          await save(size === bundle.size ? bytes : [])
+          return true
+        }
+        if (await waits.patiently(() => blobs.read(bundle.digest, take, signal), signal)) return
+        throw new MirrorError('NOT_CACHED', `the bucket no longer has ${item}`, { item })
+      },
+    }
+  }
+}
+
+function contentsOf(commits: ReadonlyMap<string, string>, { releases }: SharedRepository): Contents {
+  const matching = Object.entries(releases).filter(([tag, commit]) => commits.get(`refs/tags/${tag}`) === commit)
+  return { refs: sha256(Buffer.from(JSON.stringify([...commits]))), releases: matching.length }
+}

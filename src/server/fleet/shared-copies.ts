@@ -1,0 +1,74 @@
+import { z } from 'zod'
+import type { Removal } from '../../admin-api/publish.ts'
+import {
+  forAddress,
+  formatItemAddress,
+  type ItemVersion,
+  parseFullAddress,
+} from '../../terraform/protocol/item-address.ts'
+import { assertSha256, type Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { blobName } from '../store/bucket/bucket-blobs.ts'
+import type { BucketCleanup } from './bucket-cleanup.ts'
+import type { FleetParts, SharedKinds } from './fleet-parts.ts'
+import { blobsIn } from './record-summary.ts'
+
+const Forgotten = z.union([z.object({ record: z.null() }), z.object({ release: z.null() })])
+
+export interface SharedCopiesParts extends Pick<FleetParts, 'store'> {
+  readonly kinds: SharedKinds
+  readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
+}
+
+/** Everything that the fleet's cache in the bucket has of a version, in any spelling, pinned or not. Methods throw MirrorError `BUCKET_*`. */
+export class SharedCopies {
+  readonly #parts: SharedCopiesParts
+
+  constructor(parts: SharedCopiesParts) {
+    this.#parts = parts
+  }
+
+  /** The digests of its archives. */
+  async findDigests(item: ItemVersion): Promise<Sha256[]> {
+    return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => assertSha256(digest)))
+  }
+
+  /** Purges it as `purge --forget` does, which replicas of every version follow, and deletes the archives. */
+  async remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal> {
+    const { store, kinds, cleanup } = this.#parts
+    const { version } = item
+    const stored = new Set<string>()
+    for (const { address, digests: recorded } of await this.#findRecords(item)) {
+      for (const digest of recorded) stored.add(digest)
+      await forAddress(kinds, parseFullAddress(address)).purge(version, { forget: true, claim: () => true })
+      await store.changes.announce(kinds[item.kind].topic, [`${address} ${version}`])
+    }
+    for (const digest of digests) if (await store.blobs.has(digest)) stored.add(digest)
+    const result: Removal = { removed: [], remaining: [] }
+    if (stored.size === 0) return result
+    const { deleted, index } = await cleanup.deleteBlobs(stored)
+    for (const digest of stored) {
+      const place = `${blobName(digest)} in the bucket`
+      const owners = index.items.ownersOf(assertSha256(digest)).map(({ name }) => name)
+      const reason = `it is also the content of ${owners.join(', ') || 'another version'}; unpublish or purge that too`
+      if (deleted.has(digest)) result.removed.push(place)
+      else result.remaining.push({ place, reason })
+    }
+    return result
+  }
+
+  async #findRecords(item: ItemVersion): Promise<{ address: string; digests: string[] }[]> {
+    const { store, kinds } = this.#parts
+    const kind = kinds[item.kind]
+    const wanted = formatItemAddress(item).toLowerCase()
+    const found = []
+    for await (const { key } of store.records.scan([kind.root, item.address.hostname])) {
+      const address = key.slice(1, -1).join('/')
+      if (key.at(-1) !== item.version || address.toLowerCase() !== wanted) continue
+      const state = await store.records.inspect(key)
+      if (state === undefined || Forgotten.safeParse(state.content).success) continue
+      const summary = kind.summarize(state.content, { key, writtenAt: state.generation })
+      found.push({ address, digests: summary === undefined ? [] : blobsIn(summary) })
+    }
+    return found
+  }
+}

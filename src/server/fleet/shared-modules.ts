@@ -1,0 +1,109 @@
+import { hash } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { formatModuleName, type ModuleId } from '../cache/item-name.ts'
+import { chooseFailure } from '../mirror/fleet-failure.ts'
+import type { FleetModules, OriginFetch } from '../mirror/modules/module-fleet.ts'
+import type { ModuleRecord } from '../mirror/modules/module-record.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
+import type { FleetParts } from './fleet-parts.ts'
+import type { ModuleSync } from './module-sync.ts'
+import { assertRequestedSincePurge } from './purged-at.ts'
+
+/** How long the bucket may take for a record after the origin has failed. Clients wait 10 seconds in all. */
+const LAST_CHANCE_MS = 5_000
+
+/** Decides when a module comes from the bucket and when from its origin, and how long a client waits for the bucket. */
+export class SharedModules implements FleetModules {
+  readonly #parts: FleetParts
+  readonly #sync: ModuleSync
+  readonly #compared: LRUCache<string, true>
+  readonly #flights = new SingleFlight<unknown>()
+
+  constructor(parts: FleetParts, sync: ModuleSync) {
+    this.#parts = parts
+    this.#sync = sync
+    this.#compared = new LRUCache({
+      max: 5_000,
+      ttl: Math.ceil(Math.max(parts.freshForMs, parts.store.timing.syncEvery)),
+    })
+  }
+
+  async fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord> {
+    const { locate, abandoned, onLocated, onDelayed, requestedAt } = origin
+    const { store, shutdown } = this.#parts
+    const signal = AbortSignal.any([shutdown, abandoned])
+    const read = () => this.#sync.read(id)
+    const take = async (shared: ModuleRecord | null | undefined): Promise<ModuleRecord | undefined> => {
+      if (!shared) return undefined
+      onLocated?.(shared.state.subfolder)
+      return await store.waits.patiently(() => this.#sync.pull(id), signal)
+    }
+    this.#compared.set(formatModuleName(id), true)
+    const looked = await store.waits.briefly(read)
+    const taken = await take(looked?.value?.record)
+    if (taken !== undefined) return taken
+    try {
+      // Before the lease: while a replica waits for another one, it can already give its clients a location.
+      const fetchFiles = await locate()
+      if (looked === undefined) onDelayed?.()
+      // Not awaited here, so that `catch` handles only the failure to locate it.
+      return this.#fetchOnce(id, fetchFiles, { signal, requestedAt })
+    } catch (error) {
+      if (looked !== undefined) throw error
+      const shared = await store.waits.within(LAST_CHANCE_MS, read).catch((failure: unknown) => {
+        throw chooseFailure(error, failure)
+      })
+      return (await take(shared?.record)) ?? Promise.reject(error)
+    }
+  }
+
+  keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord> {
+    const requestedAt = performance.now()
+    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, record, { before, requestedAt }))
+  }
+
+  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
+    return (await this.#parts.store.waits.patiently(() => this.#sync.read(id)))?.record ?? undefined
+  }
+
+  async obtain(id: ModuleId, digest: Sha256): Promise<void> {
+    const pull = () => this.#parts.store.waits.patiently(() => this.#sync.pull(id, digest))
+    await this.#flights.run(`${formatModuleName(id)} ${digest}`, pull).done
+  }
+
+  publish(id: ModuleId): Promise<void> {
+    return this.#parts.store.waits.patiently(() => this.#sync.exchange(id))
+  }
+
+  used(id: ModuleId): void {
+    const name = formatModuleName(id)
+    if (this.#compared.has(name)) return
+    this.#compared.set(name, true)
+    this.#parts.store.waits.later(
+      `compare ${name} with the bucket`,
+      this.#flights.run(name, () => this.#sync.exchange(id)).done,
+    )
+  }
+
+  async #fetchOnce(
+    id: ModuleId,
+    fetchFiles: Awaited<ReturnType<OriginFetch['locate']>>,
+    { signal, requestedAt }: Pick<OriginFetch, 'requestedAt'> & { signal: AbortSignal },
+  ): Promise<ModuleRecord> {
+    const { bucket, waits, leases } = this.#parts.store
+    let taken: ModuleRecord | undefined
+    const isDone = async (): Promise<boolean> => {
+      taken = await this.#sync.pull(id)
+      return taken !== undefined
+    }
+    using _lease = await waits.patiently(
+      () => leases.acquire(hash('sha256', formatModuleName(id)), { isDone, signal }),
+      signal,
+    )
+    if (taken !== undefined) return taken
+    const { record, purgedAt } = (await waits.patiently(() => this.#sync.read(id))) ?? {}
+    assertRequestedSincePurge(formatModuleName(id), { purgedAt, requestedAt: requestedAt() }, bucket)
+    return await fetchFiles(record ?? undefined)
+  }
+}

@@ -1,0 +1,93 @@
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { createPinnedSet, type PinnedSet, type PinnedSets } from '../cache/pins/pinned-sets.ts'
+import type { ChangeFollower } from '../store/bucket/change-feed.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+
+/** Null after an operator deleted the set. */
+const SharedSet: z.ZodType<PinnedSet | null> = z
+  .object({ name: z.string(), updatedAt: z.string(), items: z.array(z.string()) })
+  .nullable()
+
+/** The sets of pins of all replicas. They are written to the bucket first. Every method throws MirrorError `BUCKET_*`, `STORAGE_*`. */
+export class SharedPins implements ChangeFollower {
+  readonly #store: SharedStore
+  readonly #sets: PinnedSets
+  readonly #serial = new SerialByKey()
+  #etags = new Map<string, string>()
+
+  /** Keeps `sets` up to date. */
+  constructor(store: SharedStore, sets: PinnedSets) {
+    this.#store = store
+    this.#sets = sets
+    store.changes.follow('pins', this)
+  }
+
+  /** As `PinnedSets.put`. */
+  async put(name: string, items: Iterable<string>): Promise<PinnedSet> {
+    const set = createPinnedSet(name, items, this.#store.bucket.now())
+    await this.#replace(name, set)
+    return set
+  }
+
+  /** As `PinnedSets.delete`. */
+  async delete(name: string): Promise<boolean> {
+    await this.changed(name).catch(skipInvalid)
+    if (this.#sets.get(name) === undefined) return false
+    await this.#replace(name, null)
+    return true
+  }
+
+  /** Takes the latest changes if the bucket answers soon, so that operators see at any replica what they just did at another. */
+  async catchUp(): Promise<void> {
+    await this.#store.waits.briefly(() => this.#store.changes.poll())
+  }
+
+  /** If the record is missing or invalid, the copy of this replica restores it. */
+  async changed(name: string): Promise<void> {
+    let isRestored = false
+    const restore = (shared: PinnedSet | null | undefined) => {
+      isRestored = shared === undefined && this.#sets.get(name) !== undefined
+      return isRestored ? this.#sets.get(name) : undefined
+    }
+    await this.#update(name, restore, { repair: this.#sets.get(name) !== undefined })
+    if (isRestored) await this.#store.changes.announce('pins', [name])
+  }
+
+  /** Reads the records that have changed or vanished since the last call. */
+  async changedAll(): Promise<void> {
+    const etags = await this.#list()
+    for (const name of new Set([...etags.keys(), ...this.#sets.list().map(({ name }) => name)])) {
+      if (!etags.has(name) || etags.get(name) !== this.#etags.get(name)) await this.changed(name).catch(skipInvalid)
+    }
+    this.#etags = etags
+  }
+
+  /** Reads every set, before something is removed. An invalid one is an error, because it may protect anything. */
+  async readAll(): Promise<void> {
+    for (const name of (await this.#list()).keys()) await this.changed(name)
+  }
+
+  async #list(): Promise<Map<string, string>> {
+    return new Map((await this.#store.records.list(['pins'])).map(({ key, etag }) => [key[1] ?? '', etag]))
+  }
+
+  async #replace(name: string, set: PinnedSet | null): Promise<void> {
+    await this.#update(name, () => set, { repair: true })
+    await this.#store.changes.announce('pins', [name])
+  }
+
+  #update(
+    name: string,
+    change: (shared: PinnedSet | null | undefined) => typeof shared,
+    options: { repair: boolean },
+  ): Promise<void> {
+    return this.#serial.run(name, async () => {
+      const set = await this.#store.records.update(['pins', name], SharedSet, change, options)
+      if (set === null) await this.#sets.delete(name)
+      else if (set !== undefined && !isDeepStrictEqual(set, this.#sets.get(name))) await this.#sets.save(set)
+    })
+  }
+}

@@ -1,0 +1,85 @@
+import type { PurgeResult } from '../../admin-api/changes.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import { forAddress, formatItemAddress, type ItemScope, SYNTAX } from '../../terraform/protocol/item-address.ts'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
+import type { Purge } from '../operations/maintenance/purge.ts'
+import type { BucketCleanup } from './bucket-cleanup.ts'
+import type { FleetParts, SharedKinds, VersionPurge } from './fleet-parts.ts'
+
+export interface SharedPurgeParts extends Pick<FleetParts, 'store'> {
+  readonly kinds: SharedKinds
+  readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
+  readonly sharedPins: { readAll(): Promise<void> }
+  readonly pins: Pick<PinnedSets, 'isPinned'>
+}
+
+/** Purges in the bucket and at all replicas, whether this one has the items or not. */
+export class SharedPurge {
+  readonly #parts: SharedPurgeParts
+  readonly #local: Pick<Purge, 'purge'>
+
+  constructor(parts: SharedPurgeParts, local: Pick<Purge, 'purge'>) {
+    this.#parts = parts
+    this.#local = local
+  }
+
+  /** As `Purge.purge`. @throws MirrorError `BUCKET_*` too */
+  async purge(scope: ItemScope, { forget }: { forget: boolean }): Promise<PurgeResult> {
+    const { store, pins, kinds } = this.#parts
+    const { platform } = scope
+    // `Purge` explains why this cannot be done.
+    if (forget && platform !== undefined) return await this.#local.purge(scope, { forget })
+    // Another replica may just have pinned something.
+    await store.changes.poll()
+    await this.#parts.sharedPins.readAll()
+    const [removed, pinned, sizes] = [new Set<string>(), new Set<string>(), new Map<string, number>()]
+    const claim: VersionPurge['claim'] = ({ name, digest, size }) => {
+      if (platform !== undefined && !name.endsWith(` ${formatPlatform(platform)}`)) return false
+      const isPinned = pins.isPinned(name)
+      ;(isPinned ? pinned : removed).add(name)
+      if (!isPinned) sizes.set(digest, size)
+      return !isPinned
+    }
+    const isKnown = await this.#purgeVersions(scope, { forget, claim })
+    const isWhole = forget && scope.version === undefined && pinned.size === 0
+    const wasTrusted = isWhole && (await forAddress(kinds, scope).forget?.())
+    const isFound = removed.size + pinned.size > 0 || (forget && isKnown) || wasTrusted
+    const local = await this.#local
+      .purge(scope, { forget: forget && pinned.size === 0 })
+      .catch((error: unknown): PurgeResult => {
+        if (!isFound || !isMirrorError(error) || !error.is('ITEM_NOT_FOUND')) throw error
+        return { removed: [], pinned: [], bytes: 0 }
+      })
+    return {
+      removed: [...new Set([...removed, ...local.removed])],
+      pinned: [...new Set([...pinned, ...local.pinned])],
+      bytes: local.bytes + (await this.#deleteBlobs(sizes)),
+    }
+  }
+
+  /** False if the fleet knows no version in the scope. */
+  async #purgeVersions(scope: ItemScope, purge: VersionPurge): Promise<boolean> {
+    const { store, kinds } = this.#parts
+    const shared = forAddress(kinds, scope)
+    const listVersions = async () =>
+      (await store.records.list(shared.key)).flatMap(
+        ({ key }) => SYNTAX[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
+      )
+    const names: string[] = []
+    try {
+      for (const version of scope.version === undefined ? await listVersions() : [scope.version]) {
+        if (await shared.purge(version, purge)) names.push(`${formatItemAddress(scope)} ${version}`)
+      }
+    } finally {
+      await store.changes.announce(kinds[scope.kind].topic, names)
+    }
+    return names.length > 0
+  }
+
+  /** Returns the freed bytes. */
+  async #deleteBlobs(sizes: ReadonlyMap<string, number>): Promise<number> {
+    const { deleted } = await this.#parts.cleanup.deleteBlobs(sizes.keys())
+    return [...deleted].reduce((sum, digest) => sum + (sizes.get(digest) ?? 0), 0)
+  }
+}

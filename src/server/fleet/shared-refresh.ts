@@ -1,0 +1,73 @@
+import type { RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import {
+  assertItemVersion,
+  forAddress,
+  type ItemKind,
+  parseFullAddress,
+  parseItemAddress,
+} from '../../terraform/protocol/item-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { Refresh } from '../operations/maintenance/refresh.ts'
+import type { ChangeFollower } from '../store/bucket/change-feed.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import type { BucketCleanup } from './bucket-cleanup.ts'
+import type { FleetParts, SharedKinds } from './fleet-parts.ts'
+import { blobsIn } from './record-summary.ts'
+
+export interface SharedRefreshParts extends Pick<FleetParts, 'store' | 'sources'> {
+  readonly kinds: SharedKinds
+  readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
+  readonly defaultHost: Hostname
+}
+
+/** Refreshes for all replicas. Lists are not shared, so each replica asks the origin for its own. */
+export class SharedRefresh implements ChangeFollower {
+  readonly #parts: SharedRefreshParts
+  readonly #local: Pick<Refresh, 'refresh'>
+
+  constructor(parts: SharedRefreshParts, local: Pick<Refresh, 'refresh'>) {
+    this.#parts = parts
+    this.#local = local
+    parts.store.changes.follow('list', this)
+  }
+
+  /** As `Refresh.refresh`. @throws MirrorError `BUCKET_*` too */
+  async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
+    const { store, sources, kinds, cleanup, defaultHost } = this.#parts
+    const item = parseItemAddress(request.address, defaultHost)
+    const refreshHere = () => this.#local.refresh(request, { accept })
+    const refreshVersion = async (version: Version): Promise<RefreshResult> => {
+      const shared = forAddress(kinds, item)
+      if (!accept) await shared.pull(version)
+      const findBlobs = async () => (accept ? await this.#blobsOf(item.kind, [...shared.key, version]) : [])
+      const replaced = new Set(await findBlobs())
+      const result = await (accept ? shared.accept(version, refreshHere) : refreshHere())
+      await shared.exchange(version)
+      await store.changes.announce(kinds[item.kind].topic, [`${result.address} ${result.version}`])
+      for (const digest of await findBlobs()) replaced.delete(digest)
+      if (replaced.size > 0) store.waits.later('delete replaced archives', cleanup.deleteBlobs(replaced))
+      return result
+    }
+    const result = await (request.version === undefined || sources.isSealed(item.address.hostname)
+      ? refreshHere()
+      : refreshVersion(assertItemVersion(item.kind, request.version)))
+    await store.changes.announce('list', [result.address])
+    return result
+  }
+
+  /** In the background, so that a slow origin delays no other change. */
+  async changed(address: string): Promise<void> {
+    if (this.#parts.sources.isSealed(parseFullAddress(address).address.hostname)) return
+    this.#parts.store.waits.later(`refresh ${address}`, this.#local.refresh({ address }, { accept: false }))
+  }
+
+  /** Lists expire by themselves. */
+  async changedAll(): Promise<void> {}
+
+  async #blobsOf(kind: ItemKind, key: RecordKey): Promise<string[]> {
+    const state = await this.#parts.store.records.inspect(key)
+    const summary = state && this.#parts.kinds[kind].summarize(state.content, { key, writtenAt: state.generation })
+    return summary === undefined ? [] : blobsIn(summary)
+  }
+}

@@ -1,0 +1,133 @@
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { PackageId, ReleaseId } from '../cache/item-name.ts'
+import type { CachedVersion } from '../mirror/providers/provider-records.ts'
+import { type ChangedFile, lastGeneration, MAX_OUTDATED } from '../mirror/providers/release-growth.ts'
+import { allChecksums, evidenceOf, Release, type ReleasePackage } from '../mirror/providers/release-record.ts'
+import type { Adoption } from '../mirror/providers/release-recorder.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import { PurgedAt } from './purged-at.ts'
+
+/** A frozen release in the bucket. It only grows, unless an operator replaces it. */
+export const SharedRelease = z.object({
+  /** Null after an operator had the version forgotten. */
+  release: Release.nullable(),
+  /** SHA256SUMS, signatures and keys in base64, by digest. */
+  evidence: z.record(z.string(), z.string()),
+  /** By `OS_ARCH`. `fetched`: a replica has it. `stored`: the bucket has it too. `purged`: replicas must remove it. */
+  archives: z.record(
+    z.string(),
+    z.object({
+      state: z.enum(['fetched', 'stored', 'purged']),
+      size: z.number(),
+      /** Milliseconds since 1970. Replicas of the first release with fleets neither write nor keep it. */
+      storedAt: z.number().optional(),
+    }),
+  ),
+  /** True once an operator has decided about this version: replicas then give up other copies of it. */
+  overrules: z.boolean(),
+  purgedAt: PurgedAt,
+})
+export type SharedRelease = z.infer<typeof SharedRelease>
+
+/** The record of a version that an operator had forgotten. */
+export const FORGOTTEN_RELEASE: SharedRelease = { release: null, evidence: {}, archives: {}, overrules: true }
+
+/** Where the releases of a provider are in the bucket. */
+export function releasesKey({ hostname, namespace, type }: ProviderAddress): RecordKey {
+  return ['releases', hostname, namespace, type]
+}
+
+/** Where one release is in the bucket. */
+export function sharedReleaseKey({ address, version }: ReleaseId): RecordKey {
+  return [...releasesKey(address), version]
+}
+
+/** The platforms whose archive is in the bucket, as `OS_ARCH`. */
+export function storedPlatforms({ archives }: SharedRelease): string[] {
+  return Object.keys(archives).filter((name) => archives[name]?.state === 'stored')
+}
+
+/** True if an operator has purged a package, and no replica has fetched it since. */
+export function isPurged(shared: SharedRelease | undefined, { platform }: PackageId): boolean {
+  return shared?.release === null || shared?.archives[formatPlatform(platform)]?.state === 'purged'
+}
+
+/** A file for which this replica knows another digest than the fleet. */
+export function findConflict(cached: CachedVersion, { release }: SharedRelease): ChangedFile | undefined {
+  const files = new Map(release?.files.map(({ filename, digest }) => [filename, digest]))
+  const packages = [...Object.entries(cached.release?.platforms ?? {}), ...cached.archives]
+  return [
+    ...packages.map(([name, { filename, digest }]) => ({
+      filename,
+      held: digest,
+      offered: release?.platforms[name]?.digest,
+    })),
+    ...(cached.release?.files ?? []).map(({ filename, digest }) => ({
+      filename,
+      held: digest,
+      offered: files.get(filename),
+    })),
+  ].find(({ held, offered }) => offered !== undefined && offered !== held)
+}
+
+/** True if an operator replaced or removed what this replica has frozen. Each generation has a `firstSeenAt` of its own. */
+export function isOverruled(cached: CachedVersion, shared: SharedRelease): boolean {
+  if (cached.frozen === undefined || !shared.overrules) return false
+  return (
+    shared.release === null ||
+    cached.release?.firstSeenAt !== shared.release.firstSeenAt ||
+    findConflict(cached, shared) !== undefined
+  )
+}
+
+/** The record in the bucket with what this replica (`own`) adds to it; undefined if that is nothing. They must not conflict. */
+export function growShared(shared: SharedRelease, own: SharedRelease): SharedRelease | undefined {
+  const release = shared.release && own.release ? joinReleases(shared.release, own.release) : own.release
+  const named: ReadonlySet<string> = release === null ? new Set() : evidenceOf(release)
+  const evidence = Object.entries({ ...own.evidence, ...shared.evidence }).filter(([digest]) => named.has(digest))
+  const grown = {
+    ...shared,
+    release,
+    evidence: Object.fromEntries(evidence),
+    archives: { ...own.archives, ...shared.archives },
+  }
+  return isDeepStrictEqual(grown, shared) ? undefined : grown
+}
+
+/** What this replica records for the fleet's release; undefined if its own frozen copy contradicts it and stays. */
+export function planAdoption(cached: CachedVersion, shared: SharedRelease): Adoption | undefined {
+  if (shared.release === null) return undefined
+  const overruled = isOverruled(cached, shared)
+  const replaces = overruled || findConflict(cached, shared) !== undefined
+  if (replaces && !overruled && cached.frozen !== undefined) return undefined
+  const content =
+    replaces || cached.release === undefined ? shared.release : joinReleases(cached.release, shared.release)
+  const generation = replaces ? lastGeneration(cached) + 1 : Math.max(1, lastGeneration(cached))
+  const release = { ...content, generation, firstSeenAt: shared.release.firstSeenAt }
+  const evidence = [...evidenceOf(release)].flatMap((digest) => {
+    const text = shared.evidence[digest]
+    return text === undefined ? [] : [[digest, Buffer.from(text, 'base64')] as const]
+  })
+  return { release, evidence: new Map(evidence), replaces }
+}
+
+/** `base` with what only `other` has. The checksum files of both stay known, because clients may have a document of either. */
+function joinReleases(base: Release, other: Release): Release {
+  const platforms = { ...base.platforms }
+  for (const [name, published] of Object.entries(other.platforms)) {
+    if (strengthOf(published) > strengthOf(platforms[name])) platforms[name] = published
+  }
+  const files = new Map([...base.files, ...other.files].map((file) => [file.filename, file]))
+  const joined = { ...base, platforms, files: [...files.values()], complete: base.complete || other.complete }
+  const known = new Set([base, other].flatMap((each) => [...(each.outdatedChecksums ?? []), ...allChecksums(each)]))
+  for (const current of allChecksums(joined)) known.delete(current)
+  const outdatedChecksums = [...known].slice(-MAX_OUTDATED)
+  return outdatedChecksums.length === 0 ? joined : { ...joined, outdatedChecksums }
+}
+
+function strengthOf(published: ReleasePackage | undefined): number {
+  return ['stated-checksum', 'unsigned-checksums', 'signed-checksums'].indexOf(published?.authentication.rule ?? '')
+}

@@ -1,0 +1,104 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError } from '../../base/errors.ts'
+import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
+import { type Answer, type Call, currentUntil } from '../mirror/call.ts'
+import { chooseFailure } from '../mirror/fleet-failure.ts'
+import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
+import { isBucketFailure } from '../store/bucket/bucket.ts'
+import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
+
+/** Decides when a document needs the bucket, and how long it waits for it. A frozen release needs it only if sealed. */
+export class SharedReleases implements FleetReleases {
+  readonly #parts: ReleaseSyncParts
+  readonly #sync: ReleaseSync
+  readonly #pulls = new SingleFlight<boolean>()
+  readonly #recent: LRUCache<string, true>
+  readonly #doubted = new LRUCache<string, true>({ max: 1_000 })
+  /** Releases whose last read failed. */
+  readonly #unread = new LRUCache<string, true>({ max: 5_000 })
+  /** How many exchanges run or wait, by release. */
+  readonly #exchanges = new Map<string, number>()
+
+  constructor(parts: ReleaseSyncParts, sync: ReleaseSync) {
+    this.#parts = parts
+    this.#sync = sync
+    this.#recent = new LRUCache({ max: 1_000, ttl: Math.ceil(parts.store.timing.syncEvery) })
+  }
+
+  async consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>> {
+    const { catalogue, store, sources } = this.#parts
+    const name = formatReleaseName(id)
+    const { release, frozen } = await catalogue.find(id)
+    const isFrozen = release !== undefined && frozen !== undefined
+    const isDoubted = this.#doubted.delete(name)
+    // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has named.
+    const needsBucket = isDoubted || sources.isSealed(id.address.hostname)
+    if (isFrozen && release.complete && !needsBucket) return await answer()
+    const until = performance.now() + store.timing.syncEvery
+    const isRecent = release !== undefined && !isDoubted && this.#recent.has(name)
+    const wasRead = isRecent || (await this.#pullBriefly(id, { isFrozen }))
+    let first: Answer<T>
+    try {
+      first = await answer()
+    } catch (error) {
+      if (wasRead || !isMirrorError(error)) throw error
+      // The bucket is the last chance now, so it gets the rest of the time.
+      const isShared = await store.waits
+        .within(call.deadline.remainingMs(), () => this.#pull(id))
+        .catch((failure: unknown) => Promise.reject(chooseFailure(error, failure)))
+      if (!isShared) throw error
+      return currentUntil(until, await answer())
+    }
+    if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
+    // Also, the origin may have other bytes by now than the fleet serves.
+    const late = await store.waits
+      .firmly(() => this.#pull(id), call.deadline.remainingMs())
+      .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
+    if (!isBucketFailure(late)) return currentUntil(until, late ? await answer() : first)
+    this.#unread.set(name, true)
+    return { value: first.value, outcome: 'stale', reason: late }
+  }
+
+  doubt(id: ReleaseId): void {
+    this.#doubted.set(formatReleaseName(id), true)
+  }
+
+  checked(id: ReleaseId): void {
+    this.#parts.store.waits.later(`compare ${formatReleaseName(id)} with the bucket`, this.#exchange(id))
+  }
+
+  hasArchive(id: ReleaseId, platform: string): boolean {
+    return this.#unread.has(formatReleaseName(id)) || this.#sync.storedPlatforms(id).includes(platform)
+  }
+
+  /** False if the bucket was not read. */
+  async #pullBriefly(id: ReleaseId, cached: { isFrozen: boolean }): Promise<boolean> {
+    const pulling = this.#parts.store.waits.briefly(() => this.#pull(id))
+    return (await pulling.catch((error: unknown) => skipUnusable(error, cached))) !== undefined
+  }
+
+  async #pull(id: ReleaseId): Promise<boolean> {
+    const name = formatReleaseName(id)
+    const isShared = await this.#pulls.run(name, () => this.#sync.pull(id)).done
+    this.#recent.set(name, true)
+    this.#unread.delete(name)
+    return isShared
+  }
+
+  /** An exchange that still waits for its turn will see what is new, so two at a time are enough. */
+  async #exchange(id: ReleaseId): Promise<void> {
+    const name = formatReleaseName(id)
+    const count = (): number => this.#exchanges.get(name) ?? 0
+    if ((await this.#parts.catalogue.find(id)).frozen === undefined || count() >= 2) return
+    this.#exchanges.set(name, count() + 1)
+    await this.#sync
+      .repair(id)
+      .finally(() => (count() > 1 ? this.#exchanges.set(name, 1) : this.#exchanges.delete(name)))
+  }
+}
+
+/** A full disk stops no document, and an invalid record only one that is not frozen here. */
+function skipUnusable(error: unknown, { isFrozen }: { isFrozen: boolean }): undefined {
+  if (!isMirrorError(error) || (error.is('BUCKET_RECORD_INVALID') && !isFrozen)) throw error
+}

@@ -1,0 +1,139 @@
+import { randomUUID } from 'node:crypto'
+import { z } from 'zod'
+import type { Log } from '../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { readStoredRecord, sha256 } from '../cache/stored-record.ts'
+import { recordKey } from '../mirror/repositories/frozen-tags.ts'
+import { NewAddress } from '../mirror/repositories/renames.ts'
+import type { RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { RecordStore } from '../store/record-store.ts'
+import type { ReleaseTags } from '../upstream/repository-copies.ts'
+
+/** Random ids of the last purge, and of the last one that also forgot the tags. */
+const Purges = z.object({ purged: z.string().optional(), forgotten: z.string().optional() })
+/** Where a replica records the purges that it has carried out. */
+const PURGES = 'git-purges'
+
+/** The topic of repositories in the change feed. */
+export const GIT_TOPIC = 'git'
+
+/** What the bucket says about a repository. */
+export const SharedRepository = Purges.extend({
+  format: z.literal(1),
+  releases: z.record(z.string(), z.string()),
+  /** Tags whose commits an operator chose. Only these overrule what a replica has frozen. */
+  accepted: z.array(z.string()),
+  renamedTo: NewAddress.optional(),
+  bundle: z
+    .object({
+      digest: sha256,
+      size: z.number(),
+      head: z.string().optional(),
+      /** A digest of its refs. Two bundles with the same refs may have different bytes. */
+      refs: z.string(),
+      /** How many of the release tags it has. */
+      releases: z.number(),
+      /** Milliseconds since 1970, by the clock of the bucket. */
+      at: z.number(),
+    })
+    .optional(),
+})
+export type SharedRepository = z.infer<typeof SharedRepository>
+
+/** A repository that the bucket does not know. */
+export const UNKNOWN: SharedRepository = { format: 1, releases: {}, accepted: [] }
+
+export interface FleetSourceParts extends RepositorySourceParts {
+  readonly store: SharedStore
+  /** The records of this replica. */
+  readonly records: RecordStore
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/**
+ * The frozen tags of a fleet: the first replica that has fetched the commit of a tag decides. Every method makes one try, and
+ * throws MirrorError `BUCKET_*` or `STORAGE_*`.
+ */
+export class SharedTags {
+  readonly #parts: FleetSourceParts
+
+  constructor(parts: FleetSourceParts) {
+    this.#parts = parts
+  }
+
+  async read(address: RepositoryAddress): Promise<SharedRepository> {
+    return (await this.#parts.store.records.read(recordKey(address), SharedRepository)) ?? UNKNOWN
+  }
+
+  /** The paths of the repositories of a host that have records. */
+  async list(host: string): Promise<string[]> {
+    return (await this.#parts.store.records.list(['git', host])).map(({ key }) => key.slice(2).join('/'))
+  }
+
+  /** Records where the origin redirects to, for replicas that cannot ask it. */
+  async rename(address: RepositoryAddress, renamedTo: RepositoryAddress | undefined): Promise<void> {
+    const change = (current = UNKNOWN): SharedRepository => ({ ...current, renamedTo })
+    await this.#parts.store.records.update(recordKey(address), SharedRepository, change)
+  }
+
+  /** Adds the tags that the bucket lacks, and replaces `accepted`. `seen` is the record that the update began with. */
+  async add(
+    address: RepositoryAddress,
+    proposed: ReleaseTags,
+    { seen, accepted }: { seen: SharedRepository; accepted: string | undefined },
+  ): Promise<SharedRepository> {
+    const chosen = Object.fromEntries([...proposed].filter(([tag]) => tag === accepted))
+    const change = (current = UNKNOWN): SharedRepository | undefined => {
+      // Tags that an operator has just forgotten must not come back.
+      if (current !== UNKNOWN && current.forgotten !== seen.forgotten) return undefined
+      if (accepted === undefined && hasAll(current, proposed)) return undefined
+      const releases = { ...Object.fromEntries(proposed), ...current.releases, ...chosen }
+      return { ...current, releases, accepted: [...new Set([...current.accepted, ...Object.keys(chosen)])] }
+    }
+    const options = { repair: accepted !== undefined }
+    return (await this.#parts.store.records.update(recordKey(address), SharedRepository, change, options)) ?? UNKNOWN
+  }
+
+  /** The tags that count at this replica. Its own win, so that deleting a record from the bucket changes nothing here. */
+  async merge(address: RepositoryAddress, { releases, accepted }: SharedRepository): Promise<ReleaseTags> {
+    const own = [...(await this.#parts.tags.read(address))].filter(([tag]) => !accepted.includes(tag))
+    return new Map([...Object.entries(releases), ...own])
+  }
+
+  /** Carries out the last purge, unless this replica has done so. Returns the freed bytes. */
+  async applyPurge(address: RepositoryAddress, { purged, forgotten }: SharedRepository): Promise<number> {
+    const { records, space, tags } = this.#parts
+    if (purged === undefined) return 0
+    const key = recordKey(address, PURGES)
+    const done = await readStoredRecord(this.#parts, key, Purges)
+    if (done?.purged === purged) return 0
+    const bytes = await space.delete(address)
+    if (forgotten !== undefined && forgotten !== done?.forgotten) await tags.forget(address)
+    await records.put(key, { purged, forgotten })
+    return bytes
+  }
+}
+
+/** Orders all replicas to delete their copies. The caller deletes the `bundles`, which are digests. @throws MirrorError `BUCKET_*` */
+export async function purgeSharedRepository(
+  { records, changes }: SharedStore,
+  address: RepositoryAddress,
+  forget: boolean,
+): Promise<{ record: SharedRepository; bundles: ReadonlySet<string> }> {
+  const purged = randomUUID()
+  const bundles = new Set<string>()
+  const change = ({ bundle, ...rest } = UNKNOWN): SharedRepository => {
+    if (bundle !== undefined) bundles.add(bundle.digest)
+    return forget ? { ...UNKNOWN, purged, forgotten: purged } : { ...rest, purged }
+  }
+  const record = await records.update(recordKey(address), SharedRepository, change, { repair: forget })
+  await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
+  return { record: record ?? UNKNOWN, bundles }
+}
+
+/** True if the record has a commit for each of the tags. */
+export function hasAll({ releases }: SharedRepository, tags: ReleaseTags): boolean {
+  return [...tags.keys()].every((tag) => Object.hasOwn(releases, tag))
+}

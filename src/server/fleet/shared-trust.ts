@@ -1,0 +1,86 @@
+import { MirrorError } from '../../base/errors.ts'
+import {
+  formatProviderAddress,
+  type ProviderAddress,
+  parseProviderAddressText,
+} from '../../terraform/protocol/provider-address.ts'
+import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import { type Release, TrustRecord } from '../mirror/providers/release-record.ts'
+import type { ChangeFollower } from '../store/bucket/change-feed.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+import type { RecordKey } from '../store/record-store.ts'
+
+/** Null after an operator had the provider forgotten. */
+const SharedTrustRecord = TrustRecord.nullable()
+
+/**
+ * Which providers any replica has cached with a signature: no replica accepts an unsigned release of those. Every method throws
+ * MirrorError `BUCKET_*` and `STORAGE_*`.
+ */
+export class SharedTrust implements ChangeFollower {
+  readonly #store: SharedStore
+  readonly #catalogue: ProviderCatalogue
+
+  constructor(store: SharedStore, catalogue: ProviderCatalogue) {
+    this.#store = store
+    this.#catalogue = catalogue
+    store.changes.follow('trust', this)
+  }
+
+  /** Takes the fleet's record, if this replica has none. */
+  async pull(address: ProviderAddress): Promise<void> {
+    if ((await this.#catalogue.findTrust(address)) !== undefined) return
+    const shared = await this.#store.records.read(keyOf(address), SharedTrustRecord)
+    if (shared) await this.#catalogue.saveTrust(address, shared)
+  }
+
+  /** Call it before a release enters the bucket. This record can only make replicas stricter, so an invalid one is replaced. */
+  async push(address: ProviderAddress, release: Release): Promise<void> {
+    if (isUnsigned(release)) return
+    const own = await this.#catalogue.findTrust(address)
+    await this.#store.records.update(keyOf(address), SharedTrustRecord, (shared) => (shared ? undefined : own), {
+      repair: true,
+    })
+  }
+
+  /** For a release that may have been accepted while the bucket was down. @throws MirrorError `SIGNATURE_REQUIRED` */
+  async assertAcceptable(address: ProviderAddress, release: Release): Promise<void> {
+    if (!isUnsigned(release) || !(await this.#store.records.read(keyOf(address), SharedTrustRecord))) return
+    const reason = 'it is not signed, but a replica has cached a signed version of this provider'
+    throw new MirrorError('SIGNATURE_REQUIRED', `${release.address} ${release.version}: ${reason}; rejected`, {
+      reason,
+    })
+  }
+
+  /** Lets all replicas accept unsigned releases again. False if the bucket has no record. */
+  async forget(address: ProviderAddress): Promise<boolean> {
+    const { records, changes } = this.#store
+    if ((await records.etag(keyOf(address))) === undefined) return false
+    await records.update(keyOf(address), SharedTrustRecord, () => null, { repair: true })
+    await changes.announce('trust', [formatProviderAddress(address)])
+    return true
+  }
+
+  async changed(name: string): Promise<void> {
+    const address = parseProviderAddressText(name)
+    if ((await this.#store.records.read(keyOf(address), SharedTrustRecord)) === null)
+      await this.#catalogue.deleteTrust(address)
+  }
+
+  async changedAll(): Promise<void> {
+    for await (const address of this.#catalogue.records.providers())
+      await this.changed(formatProviderAddress(address)).catch(skipInvalid)
+  }
+}
+
+/** Packages that an operator imported with a lock file need no signature. */
+function isUnsigned({ platforms }: Release): boolean {
+  return Object.values(platforms).every(
+    ({ authentication }) => authentication.rule !== 'signed-checksums' && !('lockFile' in authentication),
+  )
+}
+
+function keyOf({ hostname, namespace, type }: ProviderAddress): RecordKey {
+  return ['trust', hostname, namespace, type]
+}

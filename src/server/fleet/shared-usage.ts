@@ -1,0 +1,158 @@
+import { randomUUID } from 'node:crypto'
+import { crc32 } from 'node:zlib'
+import { z } from 'zod'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import type { Usage, Use } from '../cache/inventory/usage.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import { skipInvalid } from '../store/bucket/signed-records.ts'
+
+/** The number of records, however many replicas come and go. It is part of the layout of the bucket. */
+const SHARDS = 16
+/** Beyond this, a record forgets its least recently used items. */
+const MAX_USES = 20_000
+const MAX_BATCH_IDS = 64
+
+const Shard = z.object({
+  /** When the record was created. Nothing is known about earlier uses. */
+  since: z.number(),
+  /** The latest batches that were added, so that a repeated write does not count one twice. */
+  batches: z.array(z.string()),
+  /** Name, time of the last use, hits. The most recently used item comes first. */
+  uses: z.array(z.tuple([z.string(), z.number(), z.number()])),
+})
+type Shard = z.infer<typeof Shard>
+type Uses = Map<string, { lastUsedAt: number; hits: number }>
+
+/** How all replicas together have used each item. Each replica adds its new uses in batches. Times are the bucket's. */
+export class SharedUsage {
+  readonly #store: SharedStore
+  readonly #local: Pick<Usage, 'of' | 'top'>
+  readonly #serial = new SerialByKey()
+  /** These three are by shard. A batch is being written, or its write has failed. */
+  readonly #unsent = new Map<string, Uses>()
+  readonly #batches = new Map<string, { id: string; uses: Uses }>()
+  #loaded: Map<string, { etag?: string; since: number; uses: Uses }> | undefined
+
+  constructor(store: SharedStore, local: Pick<Usage, 'of' | 'top' | 'useListeners'>) {
+    this.#store = store
+    this.#local = local
+    local.useListeners.add((name, hits) => {
+      const shard = shardOf(name)
+      const uses = this.#unsent.get(shard) ?? new Map()
+      this.#unsent.set(shard, uses)
+      add(uses, name, { lastUsedAt: store.bucket.now(), hits })
+    })
+  }
+
+  /** As of `load`, with this replica's newer uses. Never less than this replica's own count, which may be older than the records. */
+  of(name: string): Use {
+    const shard = shardOf(name)
+    const merged: Uses = new Map()
+    for (const uses of [this.#loaded?.get(shard)?.uses, this.#batches.get(shard)?.uses, this.#unsent.get(shard)]) {
+      const use = uses?.get(name)
+      if (use !== undefined) add(merged, name, use)
+    }
+    const [shared, own] = [merged.get(name), this.#local.of(name)]
+    return { lastUsedAt: shared?.lastUsedAt ?? own.lastUsedAt, hits: Math.max(shared?.hits ?? 0, own.hits) }
+  }
+
+  /** From when on the uses of an item are known; undefined before `begin`. */
+  knownSince(name: string): number | undefined {
+    return this.#loaded?.get(shardOf(name))?.since
+  }
+
+  /** The names of the `count` most used items for which `exists` is true, the most used first. */
+  top(count: number, exists: (name: string) => boolean): string[] {
+    let best = this.#local.top(count).flatMap(({ name }) => (exists(name) ? name : []))
+    let least = 0
+    const rank = () => [...new Set(best)].sort((a, b) => this.of(b).hits - this.of(a).hits).slice(0, count)
+    for (const { uses } of this.#loaded?.values() ?? []) {
+      for (const [name, { hits }] of uses) {
+        if (hits <= least || !exists(name) || best.push(name) < 4 * count) continue
+        best = rank()
+        least = this.of(best.at(-1) ?? '').hits
+      }
+    }
+    return rank()
+  }
+
+  /** Adds this replica's new uses to the bucket. Makes no request if there are none. @throws MirrorError `BUCKET_*` */
+  async flush(): Promise<void> {
+    const shards = new Set([...this.#batches.keys(), ...this.#unsent.keys()])
+    await Promise.all(Array.from(shards, (shard) => this.#serial.run(shard, () => this.#send(shard))))
+  }
+
+  /** Creates the records that do not exist yet, so that from now on no use means unused. @throws MirrorError `BUCKET_*` */
+  async begin(): Promise<void> {
+    for (let shard = 0; shard < SHARDS; shard++) {
+      if (this.#loaded?.has(String(shard))) continue
+      await this.#serial.run(String(shard), () => this.#write(String(shard), undefined))
+    }
+  }
+
+  /** Reads the records that have changed. @throws MirrorError `BUCKET_*` */
+  async load(): Promise<void> {
+    const { records } = this.#store
+    this.#loaded ??= new Map()
+    const etags = new Map((await records.list(['usage'])).map(({ key, etag }) => [key[1] ?? '', etag]))
+    for (const shard of this.#loaded.keys()) if (!etags.has(shard)) this.#loaded.delete(shard)
+    for (const [shard, etag] of etags) {
+      if (this.#loaded?.get(shard)?.etag === etag) continue
+      const read = async () => this.#keep(shard, await records.read(['usage', shard], Shard).catch(skipInvalid), etag)
+      await this.#serial.run(shard, read)
+    }
+  }
+
+  /** Frees what `load` has read. */
+  unload(): void {
+    this.#loaded = undefined
+  }
+
+  async #send(shard: string): Promise<void> {
+    const failed = this.#batches.get(shard)
+    if (failed !== undefined) await this.#write(shard, failed)
+    const uses = this.#unsent.get(shard)
+    if (uses === undefined) return
+    const batch = { id: randomUUID(), uses }
+    this.#unsent.delete(shard)
+    this.#batches.set(shard, batch)
+    await this.#write(shard, batch)
+  }
+
+  /** An invalid record starts again, which only delays the age limit. */
+  async #write(shard: string, batch: { id: string; uses: Uses } | undefined): Promise<void> {
+    const { records, bucket } = this.#store
+    const change = (current: Shard | undefined): Shard | undefined => {
+      const base = current ?? { since: bucket.now(), batches: [], uses: [] }
+      if (batch === undefined || base.batches.includes(batch.id)) return current === undefined ? base : undefined
+      const uses = toMap(base)
+      for (const [name, use] of batch.uses) add(uses, name, use)
+      const rows = Array.from(uses, ([name, use]): Shard['uses'][number] => [name, use.lastUsedAt, use.hits])
+      return {
+        since: base.since,
+        batches: [...base.batches, batch.id].slice(-MAX_BATCH_IDS),
+        uses: rows.sort((a, b) => b[1] - a[1]).slice(0, MAX_USES),
+      }
+    }
+    this.#keep(shard, await records.update(['usage', shard], Shard, change, { repair: true }))
+    if (batch !== undefined) this.#batches.delete(shard)
+  }
+
+  #keep(shard: string, content: Shard | undefined, etag = ''): void {
+    if (content === undefined) this.#loaded?.delete(shard)
+    else this.#loaded?.set(shard, { etag, since: content.since, uses: toMap(content) })
+  }
+}
+
+function shardOf(name: string): string {
+  return String(crc32(name) % SHARDS)
+}
+
+function toMap({ uses }: Shard): Uses {
+  return new Map(uses.map(([name, lastUsedAt, hits]) => [name, { lastUsedAt, hits }]))
+}
+
+function add(uses: Uses, name: string, { lastUsedAt, hits }: { lastUsedAt: number; hits: number }): void {
+  const before = uses.get(name)
+  uses.set(name, { lastUsedAt: Math.max(lastUsedAt, before?.lastUsedAt ?? 0), hits: hits + (before?.hits ?? 0) })
+}

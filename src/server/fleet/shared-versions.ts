@@ -1,0 +1,132 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
+import type { z } from 'zod'
+import { each } from '../../base/concurrency/each.ts'
+import type { MirrorError } from '../../base/errors.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { Call } from '../mirror/call.ts'
+import type { FleetVersions } from '../mirror/fleet-versions.ts'
+import { SingleFlight } from '../mirror/single-flight.ts'
+import { asBucketFailure } from '../store/bucket/bucket.ts'
+import { type ListedRecord, skipInvalid } from '../store/bucket/signed-records.ts'
+import type { RecordKey } from '../store/record-store.ts'
+import type { FleetParts } from './fleet-parts.ts'
+
+const READS_AT_ONCE = 16
+
+/** Where the versions of a provider or module are in the bucket. */
+export interface VersionSource<Address, Entry> {
+  keyOf(address: Address): RecordKey
+  /** Reads back an entry that was saved as JSON. */
+  readonly schema: z.ZodType<Entry>
+  /** Reads a record; undefined if nothing of the version can be installed. */
+  describe(key: RecordKey): Promise<Entry | undefined>
+}
+
+/** The versions that any replica has cached, for lists. A name counts only after its record was verified. */
+export class SharedVersions<Address extends { readonly hostname: string }, Entry>
+  implements FleetVersions<Address, Entry>
+{
+  readonly #parts: FleetParts
+  readonly #source: VersionSource<Address, Entry>
+  readonly #lists = new LRUCache<string, { at: number; entries: Entry[] }>({ max: 2_000 })
+  /** By name and ETag. */
+  readonly #entries = new LRUCache<string, { entry: Entry | undefined }>({ max: 10_000 })
+  readonly #names = new LRUCache<string, { at: number; names: ListedRecord[] }>({ max: 2_000 })
+  readonly #listings = new SingleFlight<void>()
+  readonly #loads = new SingleFlight<Entry[]>()
+
+  constructor(parts: FleetParts, source: VersionSource<Address, Entry>) {
+    this.#parts = parts
+    this.#source = source
+  }
+
+  get freshForMs(): number {
+    return this.#parts.store.timing.syncEvery
+  }
+
+  async unlisted(address: Address, listed: readonly { version: Version }[], { deadline }: Call): Promise<Entry[]> {
+    const { records, waits } = this.#parts.store
+    const key = this.#source.keyOf(address)
+    const name = key.join('/')
+    const list = () =>
+      this.#listings.run(
+        name,
+        async () => void this.#names.set(name, { at: performance.now(), names: await records.list(key) }),
+      ).done
+    const skipped = new Set<string | undefined>(listed.map(({ version }) => version))
+    const findOthers = () => this.#names.get(name)?.names.filter(({ key }) => !skipped.has(key.at(-1))) ?? []
+    const isOld = (): boolean => performance.now() - (this.#names.get(name)?.at ?? -Infinity) > this.freshForMs
+    const update = async (): Promise<void> => {
+      if (isOld()) await list()
+      await this.#describe(findOthers())
+    }
+    if (isOld() || findOthers().some((other) => !this.#entries.has(nameOf(other))))
+      await waits.firmly(update, deadline.remainingMs()).catch(asBucketFailure)
+    return findOthers().flatMap((other) => this.#entries.get(nameOf(other))?.entry ?? [])
+  }
+
+  async all(
+    address: Address,
+    { call, hasOwn }: { call: Call; hasOwn: boolean },
+  ): Promise<{ entries: Entry[]; failure?: MirrorError }> {
+    const { store, sources } = this.#parts
+    const key = this.#source.keyOf(address)
+    const recent = this.#lists.get(key.join('/'))
+    if (recent !== undefined && performance.now() - recent.at < this.freshForMs) return { entries: recent.entries }
+    const last = await this.#findLast(key)
+    // What a sealed replica has itself is an arbitrary part of the list, from which a client would choose a wrong version.
+    const isRequired = last === undefined && sources.isSealed(address.hostname)
+    const [load, ms] = [() => this.#load(key), call.deadline.remainingMs()]
+    try {
+      const hasFallback = !isRequired && (hasOwn || Boolean(last?.length))
+      return { entries: await (hasFallback ? store.waits.firmly(load, ms) : store.waits.within(ms, load)) }
+    } catch (error) {
+      if (isRequired) throw error
+      return { entries: last ?? [], failure: asBucketFailure(error) }
+    }
+  }
+
+  /** Makes sure that a sealed replica has a complete list for the next outage. @throws MirrorError `BUCKET_*` */
+  async remember(address: Address): Promise<void> {
+    const key = this.#source.keyOf(address)
+    if (this.#parts.sources.isSealed(address.hostname) && !(await this.#findLast(key))?.length) await this.#load(key)
+  }
+
+  /** The last complete listing, also from before a restart. */
+  async #findLast(key: RecordKey): Promise<Entry[] | undefined> {
+    const known = this.#lists.get(key.join('/'))?.entries
+    return known ?? this.#source.schema.array().safeParse(await this.#parts.metadata.get(savedName(key))).data
+  }
+
+  #load(key: RecordKey): Promise<Entry[]> {
+    const { store, metadata } = this.#parts
+    return this.#loads.run(key.join('/'), async () => {
+      const entries = await this.#describe(await store.records.list(key))
+      const before = await this.#findLast(key)
+      this.#lists.set(key.join('/'), { at: performance.now(), entries })
+      if (!isDeepStrictEqual(entries, before ?? [])) await metadata.set(savedName(key), entries)
+      return entries
+    }).done
+  }
+
+  async #describe(records: readonly ListedRecord[]): Promise<Entry[]> {
+    const found = new Map<ListedRecord, Entry | undefined>()
+    await each(records, { atOnce: READS_AT_ONCE, signal: this.#parts.shutdown }, async (listed) => {
+      const known = this.#entries.get(nameOf(listed)) ?? {
+        entry: await this.#source.describe(listed.key).catch(skipInvalid),
+      }
+      this.#entries.set(nameOf(listed), known)
+      found.set(listed, known.entry)
+    })
+    return records.flatMap((listed) => found.get(listed) ?? [])
+  }
+}
+
+function savedName(key: RecordKey): string {
+  return `fleet-versions ${key.join('/')}`
+}
+
+function nameOf({ key, etag }: ListedRecord): string {
+  return `${key.join('/')} ${etag}`
+}

@@ -1,0 +1,37 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
+import type { View } from '../mirror/view.ts'
+import { acceptsOnlyH1 } from './client-program.ts'
+import { type HotDocuments, keyOf } from './hot-documents.ts'
+import { acceptedBy } from './rendered-document.ts'
+import { nextRequestId } from './request-id.ts'
+
+/** As Node spells the names of headers. */
+const HOPS = HOPS_HEADER.toLowerCase()
+
+/** Answers a request if it can do so at once. False: nothing was done, and the app must answer. */
+export type FrontPath = (
+  incoming: IncomingMessage,
+  outgoing: ServerResponse,
+  view: View,
+  client: string | undefined,
+) => boolean
+
+/**
+ * Answers requests for documents that were just rendered, before they reach the app: look up, write and account, all
+ * synchronous. The answer is always the one that the app would give; see `Answer.isCurrent`.
+ */
+export function createFrontPath(documents: HotDocuments): FrontPath {
+  return (incoming, outgoing, view, client) => {
+    const { method, headers } = incoming
+    // Only the app detects loops between mirrors, and makes sure that there are hashes for old clients.
+    if (method !== 'GET' || headers[HOPS] !== undefined || acceptsOnlyH1(headers['user-agent'])) return false
+    const form = documents.find(keyOf(view, incoming), acceptedBy(incoming))
+    if (form === undefined) return false
+    const id = nextRequestId()
+    outgoing.writeHead(form.status, [...form.headers, id])
+    outgoing.end(form.body, 'latin1')
+    form.tally(id, client)
+    return true
+  }
+}

@@ -1,0 +1,70 @@
+import { Hono } from 'hono'
+import { indexDocument, versionDocument } from '../../terraform/protocol/network-mirror.ts'
+import { formatReleaseName } from '../cache/item-name.ts'
+import { alsoWhile } from '../mirror/call.ts'
+import { signLink, viewOf } from './caller.ts'
+import { callOf } from './client-call.ts'
+import { acceptsOnlyH1, isOpenTofu } from './client-program.ts'
+import { sendDocument } from './document-response.ts'
+import { isAbsence } from './error-response.ts'
+import { accountForRoute, type HttpEnv } from './exchange.ts'
+import { ensureH1 } from './h1-hashes.ts'
+import { giveHeadStart } from './head-start.ts'
+import type { HotDocuments } from './hot-documents.ts'
+import { archiveLink } from './links.ts'
+import { answerPackageArchive } from './package-archive.ts'
+import { type ProviderRouteParts, providerAddressOf, releaseIdOf } from './provider-request.ts'
+
+/** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
+export function createNetworkMirrorRoutes(
+  parts: ProviderRouteParts & { readonly documents: HotDocuments },
+): Hono<HttpEnv> {
+  const { providers, documents, instanceId } = parts
+  const routes = new Hono<HttpEnv>()
+
+  routes.get('/:hostname/:namespace/:type/index.json', async (context) => {
+    accountForRoute(context)
+    const view = viewOf(context)
+    const address = providerAddressOf(context)
+    const call = callOf(context, instanceId)
+    const answer = await providers.listVersions(view, address, call)
+    if (isOpenTofu(context.req.header('user-agent'))) {
+      await giveHeadStart(answer.value, call, (version) => providers.listPackages(view, { address, version }, call))
+    }
+    return sendDocument(context, { ...answer, value: indexDocument(answer.value) }, documents)
+  })
+
+  routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
+    const exchange = accountForRoute(context)
+    const view = viewOf(context)
+    try {
+      const { address, version } = releaseIdOf(context, '.json')
+      const call = callOf(context, instanceId)
+      if (acceptsOnlyH1(context.req.header('user-agent'))) await ensureH1(providers, view, { address, version }, call)
+      const answer = await providers.listPackages(view, { address, version }, call)
+      const signed = signLink(context, formatReleaseName({ address, version }))
+      const packages = answer.value.map((listed) => ({
+        ...listed,
+        url: archiveLink(address, version, listed.platform, signed),
+      }))
+      return sendDocument(
+        context,
+        { ...alsoWhile(answer, signed?.isCurrent), value: versionDocument(packages) },
+        documents,
+      )
+    } catch (error) {
+      // A client with several sources asks all of them for the version that it chose, and takes a 404 here for fatal;
+      // an empty document sends it on to the next source.
+      if (!isAbsence(error)) throw error
+      exchange.error = error
+      return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, documents)
+    }
+  })
+
+  routes.get('/:hostname/:namespace/:type/:version/:platform/:filename', async (context) => {
+    accountForRoute(context)
+    return answerPackageArchive(context, parts)
+  })
+
+  return routes
+}

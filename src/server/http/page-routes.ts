@@ -1,0 +1,211 @@
+import type { IncomingMessage } from 'node:http'
+import { type Context, Hono } from 'hono'
+import { accepts } from 'hono/accepts'
+import type { ContentfulStatusCode } from 'hono/utils/http-status'
+import { MirrorError } from '../../base/errors.ts'
+import type { View } from '../mirror/view.ts'
+import { baseUrlOf } from './base-url.ts'
+import { viewOf } from './caller.ts'
+import { type ErrorDocument, errorAnswer, errorDocument } from './error-response.ts'
+import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
+import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
+
+/** What is wrong with the path that a browser asked for, and the right base URL for clients. */
+export interface WrongPath {
+  /** The path is a base URL, which only clients can use; or nothing is there. */
+  readonly kind: 'base-url' | 'nothing-here'
+  readonly baseUrl: string
+}
+
+/** What the page is about. */
+export interface PageVisit {
+  /** Where clients reach this mirror; ends with `/`. */
+  readonly baseUrl: URL
+  readonly wrongPath?: WrongPath
+  readonly view: View
+  /** Set if the mirror has `auth`. `caller` is undefined for anonymous visitors. */
+  readonly auth: { readonly caller: string | undefined } | undefined
+}
+
+/** A visit of the catalog or the manual. */
+export interface BrowseVisit extends PageVisit {
+  /** As requested, still percent-encoded. Only its path and query count. */
+  readonly url: URL
+  /** Logs an error with the request, and returns what the visitor may know about it. */
+  readonly report: (error: unknown) => ErrorDocument & { readonly status: number }
+}
+
+/** HTML, and a content security policy that allows only the page's own script and style. */
+export interface HtmlPage {
+  readonly html: string
+  readonly contentSecurityPolicy: string
+  /** Default 200. */
+  readonly status?: number
+}
+
+/** The pages for people. `src/server/ui` renders them; this directory does not know what they look like. */
+export interface Pages {
+  setup(visit: PageVisit): HtmlPage
+  catalog(visit: BrowseVisit): Promise<HtmlPage>
+  /** `path` is that of a Markdown file, or `docs/` for the table of contents. Undefined if there is no such page. */
+  manual(path: string, visit: BrowseVisit): Promise<HtmlPage | undefined>
+  signIn(denial: ErrorDocument): HtmlPage
+}
+
+export interface PageParts {
+  /** Loads their code at the first call. */
+  readonly pages: () => Promise<Pages>
+  readonly manual: Manual
+  /** The certificate that clients must trust (PEM), if the mirror made it itself. */
+  readonly authorityPem: () => string | undefined
+  /** The same with the public roots. */
+  readonly readAuthorityBundle: () => Promise<string | undefined>
+  readonly publicUrl: string | undefined
+}
+
+const MEDIA_TYPES: Readonly<Record<string, string>> = { png: 'image/png', svg: 'image/svg+xml' }
+
+/** `/` (the setup page), `/browse/` (the catalog), the certificates to trust, and the documentation by its paths. */
+export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
+  const routes = new Hono<HttpEnv>()
+  routes.get('/', (context) => {
+    accountForRoute(context)
+    return sendPage(context, parts)
+  })
+  // Browsers show their password dialog only after a 401.
+  routes.get('/sign-in', (context) => {
+    const { auth, fields } = accountForRoute(context)
+    if (auth === undefined) return context.notFound()
+    if (fields.caller !== undefined) return sendPage(context, parts)
+    throw new MirrorError('CREDENTIALS_MISSING', 'sign in with any user name, and your token as the password', {})
+  })
+  routes.get('/ca.pem', (context) => {
+    accountForRoute(context)
+    return sendPem(context, 'ca.pem', parts.authorityPem())
+  })
+  routes.get('/ca-bundle.pem', async (context) => {
+    accountForRoute(context)
+    return sendPem(context, 'ca-bundle.pem', await parts.readAuthorityBundle())
+  })
+  routes.get('/browse/*', async (context) => {
+    accountForRoute(context)
+    return sendHtml(context, await (await parts.pages()).catalog(browseVisitOf(context, parts)))
+  })
+  for (const route of ['/docs/*', ...OTHER_FILES.map((path) => `/${path}`)]) {
+    routes.get(route, (context) => {
+      accountForRoute(context)
+      return sendManual(context, parts)
+    })
+  }
+  return routes
+}
+
+/** Browsers get Markdown as a rendered page. Other clients get the file itself. */
+async function sendManual(context: Context<HttpEnv>, parts: PageParts): Promise<Response> {
+  const path = context.req.path.slice(1)
+  const vary = { Vary: 'Accept' }
+  if (isBrowser(context)) {
+    const current = ['docs', 'docs/adr/'].includes(path) ? 'docs/' : currentPath(path)
+    if (current !== path) return redirectBrowser(context, parts, current)
+    const page = await (await parts.pages()).manual(path, browseVisitOf(context, parts))
+    if (page !== undefined) return sendHtml(context, page, vary)
+  }
+  const file = await parts.manual.read(path)
+  if (file === undefined) return await context.notFound()
+  return sendText(context, file, {
+    ...vary,
+    'Content-Type': MEDIA_TYPES[path.slice(-3)] ?? 'text/plain; charset=utf-8',
+  })
+}
+
+/** `path` is below the base URL. */
+export function redirectBrowser(context: Context<HttpEnv>, { publicUrl }: PageParts, path: string): Response {
+  return sendText(context, '', { Location: baseUrlOf(context, publicUrl).href + path, Vary: 'Accept' }, 302)
+}
+
+/** The response for a failed request. With a 401, a browser gets a page that says how to sign in. */
+export async function sendError(context: Context<HttpEnv>, parts: PageParts, error: unknown): Promise<Response> {
+  const exchange = exchangeOf(context.env.incoming)
+  const { status, reasonPhrase, headers, body } = errorAnswer(error, exchange.id, exchange)
+  context.env.outgoing.statusMessage = reasonPhrase
+  if (status !== 401 || !isBrowser(context)) return new Response(body, { status, headers })
+  const page = (await parts.pages()).signIn(errorDocument(error, exchange.id))
+  return sendHtml(
+    context,
+    { ...page, status },
+    { 'WWW-Authenticate': headers['WWW-Authenticate'] ?? '', Vary: 'Accept' },
+  )
+}
+
+/** Answers every request with the error of its exchange. It serves browsers that were denied access. */
+export function createDenialApp(parts: PageParts): Hono<HttpEnv> {
+  return new Hono<HttpEnv>().all('*', (context) => sendError(context, parts, exchangeOf(context.env.incoming).error))
+}
+
+/** True if the client prefers HTML to JSON: a browser. */
+export function isBrowser(context: Context<HttpEnv>): boolean {
+  const supports = ['application/json', 'text/html']
+  return accepts(context, { header: 'Accept', supports, default: 'application/json' }) === 'text/html'
+}
+
+/** Sends the setup page; with `wrongPath` as a 404. HEAD gets the same headers. */
+export async function sendPage(context: Context<HttpEnv>, parts: PageParts, wrongPath?: WrongPath): Promise<Response> {
+  const page = (await parts.pages()).setup({ ...visitOf(context, parts), ...(wrongPath && { wrongPath }) })
+  if (wrongPath === undefined) return sendHtml(context, page)
+  return sendHtml(context, { ...page, status: 404 }, { Vary: 'Accept', 'Terramirror-Cache': 'negative' })
+}
+
+/** Sends a page with the headers that keep other sites and caches away from it. */
+export function sendHtml(
+  context: Pick<Context, 'body'>,
+  page: HtmlPage,
+  headers: Record<string, string> = {},
+): Response {
+  const own = {
+    'Content-Type': 'text/html; charset=utf-8',
+    'Content-Security-Policy': page.contentSecurityPolicy,
+    'X-Frame-Options': 'DENY',
+  }
+  return sendText(context, page.html, { ...own, ...headers }, page.status)
+}
+
+/** Logs an error with its request, and returns what a page may show of it. */
+export function reportError(incoming: IncomingMessage, error: unknown): ReturnType<BrowseVisit['report']> {
+  const exchange = exchangeOf(incoming)
+  exchange.error = error instanceof Error ? error : new Error(String(error))
+  const { status, body } = errorAnswer(error, exchange.id, exchange)
+  return { ...(JSON.parse(body) as ErrorDocument), status }
+}
+
+function visitOf(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
+  const { auth, fields } = exchangeOf(context.env.incoming)
+  return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && { caller: fields.caller } }
+}
+
+function browseVisitOf(context: Context<HttpEnv>, parts: PageParts): BrowseVisit {
+  const report = (error: unknown) => reportError(context.env.incoming, error)
+  return { ...visitOf(context, parts), url: new URL(context.req.url), report }
+}
+
+function sendPem(context: Context<HttpEnv>, name: string, pem: string | undefined): Response | Promise<Response> {
+  if (pem === undefined) return context.notFound()
+  return sendText(context, pem, {
+    'Content-Type': 'application/x-pem-file',
+    'Content-Disposition': `attachment; filename="${name}"`,
+  })
+}
+
+function sendText(
+  context: Pick<Context, 'body'>,
+  body: string | Buffer<ArrayBuffer>,
+  headers: Record<string, string>,
+  status = 200,
+): Response {
+  return context.body(body, status as ContentfulStatusCode, {
+    'Content-Length': String(Buffer.byteLength(body)),
+    'Cache-Control': 'no-store',
+    'X-Content-Type-Options': 'nosniff',
+    'Referrer-Policy': 'no-referrer',
+    ...headers,
+  })
+}

@@ -1,0 +1,108 @@
+import type { IncomingMessage } from 'node:http'
+import { Hono } from 'hono'
+import { getPath } from 'hono/utils/url'
+import { MirrorError } from '../../base/errors.ts'
+import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import type { Modules } from '../mirror/modules/modules.ts'
+import type { Delivery } from '../mirror/providers/archive-download.ts'
+import type { Providers } from '../mirror/providers/providers.ts'
+import type { View } from '../mirror/view.ts'
+import { baseUrlOf } from './base-url.ts'
+import { addDefaultOrigin } from './default-origin.ts'
+import { exchangeOf, type HttpEnv } from './exchange.ts'
+import { createHealthRoutes, type Lifecycle } from './health-routes.ts'
+import type { HotDocuments } from './hot-documents.ts'
+import { MODULE_REGISTRY_BASE, NETWORK_MIRROR_BASE, PROVIDER_REGISTRY_BASE } from './links.ts'
+import { createModuleRegistryRoutes } from './module-registry-routes.ts'
+import { createNetworkMirrorRoutes } from './network-mirror-routes.ts'
+import { createPageRoutes, isBrowser, type PageParts, redirectBrowser, sendError, sendPage } from './page-routes.ts'
+import { createProviderRegistryRoutes } from './provider-registry-routes.ts'
+import { createServiceDiscoveryRoutes, type LoginOffer } from './service-discovery-routes.ts'
+
+export interface PublicAppParts extends PageParts {
+  readonly providers: Providers
+  readonly modules: Modules
+  /** All configured origins. Only for what is the same for every caller; routes ask `viewOf`. */
+  readonly everything: View
+  readonly profileOf: (view: View) => ClientProfile
+  readonly login: () => LoginOffer | undefined
+  readonly instanceId: string
+  readonly delivery: Delivery
+  readonly documents: HotDocuments
+  readonly lifecycle: () => Lifecycle
+  readonly metrics: Metrics
+  /** The origin that is meant where a path names none. */
+  readonly originOf: (incoming: IncomingMessage) => Hostname
+  /** Undefined unless git repositories are served. */
+  readonly git?: { readonly base: string; readonly routes: Hono<HttpEnv> } | undefined
+}
+
+/** Everything that the public listener answers. */
+export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
+  const { everything, originOf } = parts
+  const app = new Hono<HttpEnv>({
+    strict: true,
+    getPath: (request, options) =>
+      addDefaultOrigin(getPath(request), () => {
+        const origin = options?.env && originOf(options.env.incoming)
+        return origin && everything.allowsOrigin(origin) ? origin : undefined
+      }),
+  })
+  app.route(NETWORK_MIRROR_BASE, createNetworkMirrorRoutes(parts))
+  app.route(PROVIDER_REGISTRY_BASE, createProviderRegistryRoutes(parts))
+  app.route(MODULE_REGISTRY_BASE, createModuleRegistryRoutes(parts))
+  if (parts.git !== undefined) app.route(parts.git.base, parts.git.routes)
+  app.route('/', createServiceDiscoveryRoutes(parts))
+  app.route('/', createHealthRoutes(parts))
+  app.route('/', createPageRoutes(parts))
+  app.notFound((context) => {
+    exchangeOf(context.env.incoming).route = 'not found'
+    const base = baseUrlOf(context, parts.publicUrl)
+    // Whatever this request came by: clients accept a network mirror only by https.
+    base.protocol = 'https:'
+    throw routeNotFound(context.req.path, base)
+  })
+  app.onError((error, context) => {
+    const exchange = exchangeOf(context.env.incoming)
+    exchange.error = error
+    const maySeePage = exchange.caller !== undefined && exchange.caller.assertScope === undefined
+    if (error instanceof MirrorError && error.is('ROUTE_NOT_FOUND') && isBrowser(context) && maySeePage) {
+      const [isListed, address] = PROVIDER_PAGE.exec(new URL(context.req.url).pathname) ?? []
+      if (isListed) {
+        delete exchange.error
+        return redirectBrowser(context, parts, `browse/providers${address ?? ''}`)
+      }
+      const kind = BASE_URL.test(context.req.path) ? 'base-url' : 'nothing-here'
+      return sendPage(context, parts, { kind, baseUrl: error.fields.baseUrl })
+    }
+    return sendError(context, parts, error)
+  })
+  return app
+}
+
+/** The network mirror's base URL, and a provider below it. Both lead browsers to the catalog. */
+const PROVIDER_PAGE = /^\/providers((?:\/[^/]+){3})?\/?$/
+
+/** The paths of base URLs, complete and incomplete. */
+const BASE_URL = /^\/(?:providers|v1\/(?:providers|modules)(?:\/[^/]+)?)\/?$/
+
+/** How each protocol's requests end, and the service that a `host` block must name for it. */
+const REGISTRY_QUESTIONS = [
+  { service: 'modules.v1', base: MODULE_REGISTRY_BASE, pattern: /^\/v1\/modules\/|\/download$/ },
+  { service: 'providers.v1', base: PROVIDER_REGISTRY_BASE, pattern: /\/(?:versions|download\/[^/]+\/[^/]+)$/ },
+]
+
+/** Names the right base URL for the protocol that the client seems to speak. */
+function routeNotFound(path: string, root: URL): MirrorError {
+  const registry = REGISTRY_QUESTIONS.find(({ pattern }) => pattern.test(path))
+  const base = registry === undefined ? NETWORK_MIRROR_BASE : `${registry.base}REGISTRY/`
+  const baseUrl = new URL(base.slice(1), root).href
+  const setting =
+    registry === undefined
+      ? `network_mirror { url = "${baseUrl}" }`
+      : `host "REGISTRY" { services = { "${registry.service}" = "${baseUrl}" } }, where REGISTRY is the host of the source addresses`
+  const message = `nothing is served at this path; Terraform and OpenTofu reach this mirror with ${setting} (with the trailing slash)`
+  return new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl })
+}

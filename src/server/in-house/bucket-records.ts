@@ -1,0 +1,82 @@
+import { LRUCache } from 'lru-cache'
+import { z } from 'zod'
+import { inBatches } from '../../base/concurrency/in-batches.ts'
+import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
+import { sha256, version as storedVersion } from '../cache/stored-record.ts'
+import { type SignedRecords, skipInvalid } from '../store/bucket/signed-records.ts'
+import type { RecordKey } from '../store/record-store.ts'
+
+/** Purges and eviction never touch this prefix. */
+export const PREFIX = 'published'
+export const FILES = `${PREFIX}/files/`
+
+const Published = z.object({ format: z.literal(1), version: storedVersion, publishedAt: z.number() })
+
+/** The digest is null once the version is unpublished. */
+export const PublishedModule = Published.extend({ digest: sha256.nullable() })
+
+/** It has no packages once the version is unpublished. */
+export const PublishedProvider = Published.extend({
+  /** When it was really published. Replicas of every release sign as of `publishedAt`, which is therefore backdated. */
+  acceptedAt: z.number().optional(),
+  protocols: z.array(z.string()),
+  packages: z.array(z.object({ platform: z.string(), filename: z.string(), size: z.number(), digest: sha256 })),
+  /** Base64, like `signature`. */
+  sums: z.string().optional(),
+  signature: z.string().optional(),
+})
+
+export const PublishedRecord = z.union([PublishedModule, PublishedProvider])
+export type PublishedRecord = z.infer<typeof PublishedRecord>
+
+/** Lists signed records, and reads only those that have changed. */
+export class RecordLister {
+  readonly #records: SignedRecords
+  /** By name and ETag. */
+  readonly #known = new LRUCache<string, object>({
+    maxSize: 16_000_000,
+    sizeCalculation: (record) => JSON.stringify(record).length,
+  })
+
+  constructor(records: SignedRecords) {
+    this.#records = records
+  }
+
+  /** `record` is undefined for an invalid one, which has been logged. @throws MirrorError `BUCKET_*` */
+  async list<T extends object>(prefix: RecordKey, schema: z.ZodType<T>) {
+    const found = inBatches(await this.#records.list(prefix), async ({ key, etag }) => {
+      const name = [...key, etag].join('/')
+      const known = this.#known.get(name) as T | undefined
+      const record = known ?? (await this.#records.read(key, schema).catch(skipInvalid))
+      if (known === undefined && record !== undefined) this.#known.set(name, record)
+      return { key, record }
+    })
+    return await Array.fromAsync(found)
+  }
+
+  /** As `list`, without keys and invalid records. */
+  async valid<T extends object>(prefix: RecordKey, schema: z.ZodType<T>): Promise<T[]> {
+    return (await this.list(prefix, schema)).map(({ record }) => record).filter((record) => record !== undefined)
+  }
+}
+
+/** Where the records of an address are. */
+export function addressKey(item: ItemAddress): string[] {
+  return [PREFIX, `${item.kind}s`, ...formatItemAddress(item).toLowerCase().split('/')]
+}
+
+/** `ADDRESS VERSION` for the key of a record. */
+export function nameOfKey(key: RecordKey): string {
+  return `${key.slice(2, -1).join('/')} ${key.at(-1)}`
+}
+
+/** When a version was really published, in milliseconds since 1970. */
+export function timeOf(record: PublishedRecord): number {
+  return ('packages' in record ? record.acceptedAt : undefined) ?? record.publishedAt
+}
+
+/** The files that a record needs. */
+export function digestsOf(record: PublishedRecord | undefined) {
+  if (record === undefined) return []
+  return 'packages' in record ? record.packages.map(({ digest }) => digest) : record.digest ? [record.digest] : []
+}

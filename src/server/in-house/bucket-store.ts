@@ -1,0 +1,189 @@
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import type { PrivateKey } from 'openpgp'
+import { z } from 'zod'
+import { MirrorError } from '../../base/errors.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
+import type { PublishedItem } from '../operations/published.ts'
+import type { UploadSource } from '../store/bucket/bucket.ts'
+import { readObject } from '../store/bucket/read-object.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import {
+  addressKey,
+  FILES,
+  nameOfKey,
+  PREFIX,
+  PublishedModule,
+  PublishedProvider,
+  RecordLister,
+  timeOf,
+} from './bucket-records.ts'
+import { BucketRemoval } from './bucket-removal.ts'
+import { digestOf } from './directory.ts'
+import { type ModuleParts, openModuleArchive } from './module-trees.ts'
+import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
+import { CLOCK_SKEW_MS, createKey } from './signing.ts'
+
+const DELETION_WAIT_MS = 30_000
+
+/** What was published to a fleet: files by their digest, and one signed record for each version, which is written last. */
+export class BucketStore implements ReleaseStore {
+  readonly removal: BucketRemoval
+  readonly #store: SharedStore
+  readonly #parts: ModuleParts
+  readonly #lister: RecordLister
+
+  constructor(store: SharedStore, parts: ModuleParts) {
+    this.#store = store
+    this.#parts = parts
+    this.#lister = new RecordLister(store.records)
+    this.removal = new BucketRemoval(store, this.#lister)
+  }
+
+  async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
+    const decode = (text: string | undefined) => (text === undefined ? undefined : Buffer.from(text, 'base64'))
+    const records = await this.#lister.valid(addressKey({ kind: 'provider', address }), PublishedProvider)
+    return records
+      .filter(({ packages }) => packages.length > 0)
+      .map((record) => ({
+        ...record,
+        publishedAt: timeOf(record),
+        signedAt: record.publishedAt,
+        sums: decode(record.sums),
+        signature: decode(record.signature),
+        packages: record.packages.map(({ platform, digest, ...file }) => ({
+          ...file,
+          platform: parsePlatform(platform),
+          digest: async () => digest,
+          read: () => this.#download(digest),
+        })),
+      }))
+  }
+
+  async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
+    const records = await this.#lister.valid(addressKey({ kind: 'module', address }), PublishedModule)
+    return records.flatMap(({ version, publishedAt, digest }) => {
+      if (digest === null) return []
+      const open = (signal: AbortSignal) => openModuleArchive(() => this.#download(digest), this.#parts, signal)
+      return { version, publishedAt, isComplete: true, open }
+    })
+  }
+
+  /** Everything that an origin has in the bucket, with three listings however many addresses there are. */
+  async listItems(hostname: Hostname): Promise<PublishedItem[]> {
+    const [providers, modules, files] = await Promise.all([
+      this.#lister.list([PREFIX, 'providers', hostname], PublishedProvider),
+      this.#lister.list([PREFIX, 'modules', hostname], PublishedModule),
+      Array.fromAsync(this.#store.bucket.list(FILES)),
+    ])
+    const sizes = new Map(files.map(({ name, size }) => [name, size]))
+    const items: PublishedItem[] = []
+    for (const { key, record } of providers) {
+      const { packages = [] } = record ?? {}
+      const publishedAt = record ? timeOf(record) : 0
+      for (const { platform, size } of packages) {
+        items.push({ name: `${nameOfKey(key)} ${platform}`, kind: 'provider', size, publishedAt })
+      }
+    }
+    for (const { key, record } of modules) {
+      if (!record?.digest) continue
+      const size = sizes.get(fileName(record.digest)) ?? 0
+      items.push({ name: nameOfKey(key), kind: 'module', size, publishedAt: record.publishedAt })
+    }
+    return items
+  }
+
+  async addProvider(address: ProviderAddress, release: ProviderRelease): Promise<boolean> {
+    const { version, protocols, sums, signature } = release
+    const packages: z.infer<typeof PublishedProvider>['packages'] = []
+    const files = new Map<string, UploadSource>()
+    for (const { platform, filename, size, read, ...file } of release.packages) {
+      const digest = await file.digest()
+      files.set(fileName(digest), { size, read })
+      packages.push({ platform: formatPlatform(platform), filename, size, digest })
+    }
+    const proof = { sums: sums?.toString('base64'), signature: signature?.toString('base64') }
+    const acceptedAt = Math.floor(this.#store.bucket.now())
+    const times = { acceptedAt, publishedAt: acceptedAt - CLOCK_SKEW_MS }
+    return await this.#create(
+      addressKey({ kind: 'provider', address }),
+      { version, protocols, packages, ...proof, ...times },
+      files,
+    )
+  }
+
+  async addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
+    const read = () => createReadStream(archive)
+    const digest = await digestOf(read())
+    const files = new Map([[fileName(digest), { size: (await stat(archive)).size, read }]])
+    return await this.#create(addressKey({ kind: 'module', address }), { version, digest }, files)
+  }
+
+  async #create<Content extends { version: Version }>(
+    prefix: readonly string[],
+    content: Content,
+    files: ReadonlyMap<string, UploadSource>,
+  ): Promise<boolean> {
+    const { bucket, records, deletions } = this.#store
+    for (const [name, source] of files) await bucket.upload(name, source)
+    const record = { format: 1, publishedAt: Math.floor(bucket.now()), ...content }
+    const stored = await records.update([...prefix, content.version], z.unknown(), (first) =>
+      first === undefined ? record : undefined,
+    )
+    if (stored !== record) return false
+    // A version with the same bytes may have been unpublished before this record named them.
+    await deletions.waitFor([...files.keys()], DELETION_WAIT_MS)
+    for (const [name, source] of files) if ((await bucket.stat(name)) === undefined) await bucket.upload(name, source)
+    return true
+  }
+
+  /** Anyone who can write to the bucket can replace a file, so its digest is checked at the end. */
+  async *#download(digest: string): AsyncGenerator<Buffer> {
+    const { bucket } = this.#store
+    const hash = createHash('sha256')
+    for await (const piece of readObject(bucket, fileName(digest))) {
+      hash.update(piece)
+      yield piece
+    }
+    if (hash.digest('hex') === digest) return
+    const record = fileName(digest)
+    const message = `${record} in the bucket ${bucket.name} is missing or altered; restore it from a backup`
+    throw new MirrorError('BUCKET_RECORD_INVALID', message, { record })
+  }
+}
+
+/**
+ * The signing key of a fleet. The first replica creates it. It is encrypted with the fleet's key, and encrypted again while
+ * that key is rotated.
+ * @throws MirrorError `BUCKET_*`
+ */
+export async function openSharedKey({ records, keys, bucket }: SharedStore): Promise<PrivateKey> {
+  const { openpgp } = await loadOpenPgp()
+  const passphrases = keys.derive('signing key')
+  const key = [PREFIX, 'signing-key']
+  const encrypt = async (privateKey: PrivateKey): Promise<string> =>
+    (await openpgp.encryptKey({ privateKey, passphrase: passphrases[0] })).armor()
+  const decrypt = async (armoredKey: string): Promise<PrivateKey> => {
+    const privateKey = await openpgp.readPrivateKey({ armoredKey })
+    return await openpgp.decryptKey({ privateKey, passphrase: [...passphrases] }).catch((error: unknown) => {
+      const record = `${key.join('/')}.json`
+      const message = `shared.key cannot decrypt ${record} in the bucket ${bucket.name}; add the previous key, or delete the object`
+      throw new MirrorError('BUCKET_RECORD_INVALID', message, { record }, error)
+    })
+  }
+  const stored = await records.update(key, z.string(), async (current) => {
+    if (current === undefined) return await encrypt(await createKey())
+    return keys.isRotating ? await encrypt(await decrypt(current)) : undefined
+  })
+  return await decrypt(stored ?? '')
+}
+
+function fileName(digest: string): string {
+  return FILES + digest
+}

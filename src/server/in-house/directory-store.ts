@@ -1,0 +1,164 @@
+import { hash, randomUUID } from 'node:crypto'
+import { copyFile, link, mkdir, open, readdir, realpath, rename, rm, stat, statfs } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { displayHostname } from '../../terraform/protocol/hostname.ts'
+import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import { DurableFolders, syncFolder } from '../store/disk/durable-folders.ts'
+import type { Directory, Entry } from './directory.ts'
+import { readModuleReleases } from './module-files.ts'
+import type { ModuleParts } from './module-trees.ts'
+import { readProviderReleases } from './provider-files.ts'
+import type { ModuleRelease, ProviderRelease, ReleaseStore } from './releases.ts'
+
+/** Allows `TYPE/1.2.0/dist/…`. */
+export const PROVIDER_DEPTH = 2
+const STAGING = '.publishing'
+/** Another mirror may be publishing to the same directory, so its leftovers are deleted only at this age. */
+const ABANDONED_MS = 3_600_000
+
+/** The staging directories that this process is filling. */
+const inUse = new Set<string>()
+
+export interface DirectoryStoreParts extends ModuleParts {
+  readonly directory: Directory
+  /** As in `ProviderReading`. */
+  readonly needsSignature: boolean
+  /** `archives.minFree`. Bytes. */
+  readonly minFree: number | undefined
+  /** Tells this mirror from others with the same directory, also after a restart. */
+  readonly dataDir: string
+}
+
+/** The releases in an origin's directory: `HOST/NAMESPACE/TYPE/…` and `modules/NAMESPACE/NAME/SYSTEM/VERSION`. */
+export class DirectoryStore implements ReleaseStore {
+  readonly #parts: DirectoryStoreParts
+  /** Begins the names of this mirror's staging directories. */
+  readonly #owner: string
+
+  constructor(parts: DirectoryStoreParts) {
+    this.#parts = parts
+    this.#owner = `${hash('sha256', parts.dataDir).slice(0, 16)}-`
+  }
+
+  async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
+    const { directory, needsSignature } = this.#parts
+    const files = await directory.files(await listProviderEntries(directory, address), PROVIDER_DEPTH)
+    return await readProviderReleases(files, { directory, type: address.type, needsSignature })
+  }
+
+  async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
+    const { directory } = this.#parts
+    return await readModuleReleases(await directory.listAt(moduleNames(address)), directory, this.#parts)
+  }
+
+  addProvider(address: ProviderAddress, { version }: ProviderRelease, files: readonly string[]): Promise<boolean> {
+    const { hostname, namespace, type } = address
+    // A directory is never renamed over one that has files.
+    return this.#add(files, [hostname, namespace, type, version], rename)
+  }
+
+  addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean> {
+    return this.#add([archive], [...moduleNames(address), `${version}.tar.gz`], async (staged, target) => {
+      const file = join(staged, basename(archive))
+      // Unlike a rename, a link never replaces a file. Some network file systems have no links.
+      await link(file, target).catch((error: unknown) =>
+        errnoOf(error) === 'EEXIST' ? Promise.reject(error) : rename(file, target),
+      )
+    })
+  }
+
+  /** Deletes the partial copies that a killed mirror left. @throws MirrorError `STORAGE_FAILED`; system errors */
+  async deleteAbandoned(): Promise<void> {
+    const staging = join(this.#parts.directory.root, STAGING)
+    await this.#assertInside([STAGING])
+    for (const name of await unlessMissing(readdir(staging), [])) {
+      const path = join(staging, name)
+      const stats = await unlessMissing(stat(path), undefined)
+      if (stats === undefined || inUse.has(path)) continue
+      if (!name.startsWith(this.#owner) && Date.now() - stats.mtimeMs <= ABANDONED_MS) continue
+      // Two containers can have the same `dataDir`. If the other one is still copying, it must fail, not publish a part.
+      const trash = join(staging, this.#owner + randomUUID())
+      await unlessMissing(rename(path, trash), undefined)
+      await rm(trash, { recursive: true, force: true })
+    }
+  }
+
+  /** Copies the files to a hidden directory on the same file system, and lets `reveal` give them their name in one step. */
+  #add(
+    files: readonly string[],
+    names: readonly string[],
+    reveal: (staged: string, target: string) => Promise<void>,
+  ): Promise<boolean> {
+    const { root } = this.#parts.directory
+    const staged = join(root, STAGING, this.#owner + randomUUID())
+    const target = join(root, ...names)
+    return withStorageErrors('publish to', root, async () => {
+      await this.deleteAbandoned()
+      await this.#assertInside(names.slice(0, -1))
+      await this.#assertRoomFor(files)
+      inUse.add(staged)
+      try {
+        await mkdir(staged, { recursive: true })
+        for (const file of files) await copyDurably(file, join(staged, basename(file)))
+        await syncFolder(staged)
+        await new DurableFolders(root, { folder: 0o777, file: 0o666 }).ensure(dirname(target))
+        await reveal(staged, target)
+        await syncFolder(dirname(target))
+        return true
+      } catch (error) {
+        if (errnoOf(error) === 'EEXIST' || errnoOf(error) === 'ENOTEMPTY') return false
+        throw error
+      } finally {
+        inUse.delete(staged)
+        await rm(staged, { recursive: true, force: true })
+      }
+    })
+  }
+
+  /** Otherwise a link would make the mirror write and delete files elsewhere. */
+  async #assertInside(names: readonly string[]): Promise<void> {
+    const { directory } = this.#parts
+    let path = directory.root
+    for (const name of names) {
+      path = join(path, name)
+      const target = await unlessMissing(realpath(path), undefined)
+      if (target === undefined || (await directory.contains(target))) continue
+      const message = `${path} is a link to something outside the origin's directory; replace it with a directory`
+      throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
+    }
+  }
+
+  /** A cache on the same disk grows until only `minFree` is left, so publishing may use half of that. */
+  async #assertRoomFor(files: readonly string[]): Promise<void> {
+    const { directory, minFree } = this.#parts
+    if (minFree === undefined) return
+    const { bavail, bsize } = await statfs(directory.root)
+    let free = bavail * bsize
+    for (const file of files) free -= (await stat(file)).size
+    if (free >= minFree / 2) return
+    const message = `publishing would leave less than half of archives.minFree on the disk of ${directory.root}; free up space`
+    throw new MirrorError('STORAGE_FULL', message, { operation: 'publish to' })
+  }
+}
+
+/** What is directly in the directories of a provider. */
+export async function listProviderEntries(directory: Directory, address: ProviderAddress): Promise<Entry[]> {
+  const { hostname, namespace, type } = address
+  const hosts = [...new Set([hostname, displayHostname(hostname)])]
+  return (await Promise.all(hosts.map((host) => directory.listAt([host, namespace, type])))).flat()
+}
+
+/** The path of a module's directory. */
+export function moduleNames({ namespace, name, targetSystem }: ModuleAddress): string[] {
+  return ['modules', namespace.toLowerCase(), name.toLowerCase(), targetSystem]
+}
+
+async function copyDurably(from: string, to: string): Promise<void> {
+  await copyFile(from, to)
+  await using file = await open(to, 'r+')
+  await file.sync()
+}

@@ -1,0 +1,93 @@
+import { hash, randomUUID } from 'node:crypto'
+import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { syncFolder } from '../store/disk/durable-folders.ts'
+import type { ReportProblem } from './releases.ts'
+import { Tombstone, type TombstoneStore } from './tombstones.ts'
+
+export interface DirectoryTombstonesParts {
+  readonly hostname: Hostname
+  /** The origin's directory. */
+  readonly root: string
+  readonly stateDir: string
+  readonly report: ReportProblem
+}
+
+/**
+ * One file for each tombstone in `.unpublished/` of the origin's directory, where backups and other mirrors find it. If that
+ * directory cannot be written, the file is in `stateDir/unpublished/`.
+ */
+export class DirectoryTombstones implements TombstoneStore {
+  readonly #parts: DirectoryTombstonesParts
+  readonly #places: readonly [string, string]
+  /** By path. The directories are listed every few seconds, and their files are read only once. */
+  #read = new Map<string, Tombstone | undefined>()
+
+  constructor(parts: DirectoryTombstonesParts) {
+    this.#parts = parts
+    this.#places = [join(parts.root, '.unpublished'), join(parts.stateDir, 'unpublished')]
+  }
+
+  async list(): Promise<Tombstone[]> {
+    const read = new Map<string, Tombstone | undefined>()
+    for (const place of this.#places) {
+      const names = await unlessMissing(readdir(place), []).catch((error: unknown) => {
+        // `doctor` may run as a user who cannot read the mirror's private state.
+        if (place === this.#places[1] && errnoOf(error) === 'EACCES') return []
+        throw error
+      })
+      for (const name of names) {
+        const path = join(place, name)
+        if (name.endsWith('.json')) read.set(path, this.#read.get(path) ?? (await this.#parse(path)))
+      }
+    }
+    this.#read = read
+    return [...read.values()].flatMap((each) => (each?.item.startsWith(`${this.#parts.hostname}/`) ? each : []))
+  }
+
+  async put(tombstone: Tombstone): Promise<void> {
+    const [shared, own] = this.#places
+    await write(shared, tombstone).catch(() => withStorageErrors('write to', own, () => write(own, tombstone)))
+    this.#read.clear()
+  }
+
+  async delete(tombstone: Tombstone): Promise<void> {
+    for (const path of this.#places.map((place) => fileOf(place, tombstone))) {
+      // A read-only file system also refuses to delete what does not exist.
+      if (await unlessMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
+    }
+  }
+
+  async #parse(path: string): Promise<Tombstone | undefined> {
+    const text = await unlessMissing(readFile(path, 'utf8'), undefined)
+    try {
+      return text === undefined ? undefined : Tombstone.parse(JSON.parse(text))
+    } catch {
+      const remedy = 'Restore it from a backup, or delete it and unpublish the version again.'
+      this.#parts.report({ path, level: 'rejected', text: 'is not the record of an unpublished version', remedy })
+      return undefined
+    }
+  }
+}
+
+/** The name of a version can be longer than that of a file. */
+function fileOf(place: string, { item }: Tombstone): string {
+  return join(place, `${hash('sha256', item)}.json`)
+}
+
+async function write(place: string, tombstone: Tombstone): Promise<void> {
+  // Not recursive: a directory that is not mounted must stay missing.
+  await mkdir(place).catch((error: unknown) => (errnoOf(error) === 'EEXIST' ? undefined : Promise.reject(error)))
+  if (!(await lstat(place)).isDirectory()) throw new Error('it is not a directory')
+  const temporary = join(place, randomUUID())
+  try {
+    await writeFile(temporary, `${JSON.stringify(tombstone)}\n`, { flush: true })
+    await rename(temporary, fileOf(place, tombstone))
+  } finally {
+    await rm(temporary, { force: true })
+  }
+  await syncFolder(place)
+  await syncFolder(dirname(place))
+}

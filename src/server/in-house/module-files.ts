@@ -1,0 +1,139 @@
+import { createReadStream } from 'node:fs'
+import { pipeline } from 'node:stream/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { createGunzip } from 'node:zlib'
+import { openPromise } from 'yauzl'
+import { inBatches } from '../../base/concurrency/in-batches.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import { invalidModule } from '../../terraform/module-archive/tree-layout.ts'
+import { parseModuleVersion, type Version } from '../../terraform/protocol/version.ts'
+import type { ModuleLimits } from '../upstream/module-upstream.ts'
+import { type Directory, type Entry, inspectOnce } from './directory.ts'
+import {
+  isConfigurationFile,
+  listModuleDirectory,
+  type ModuleListing,
+  type ModuleParts,
+  openModuleArchive,
+  openModuleDirectory,
+} from './module-trees.ts'
+import type { ModuleRelease } from './releases.ts'
+
+/** Nothing marks the end of a directory's copy, so it counts as complete after this long without a change. */
+const SETTLE_MS = 2_000
+const ARCHIVE = /\.(?:zip|tar\.gz|tgz)$/i
+
+/** Turns the entries of `modules/NAMESPACE/NAME/SYSTEM` into releases. Reports every entry that cannot be served. */
+export async function readModuleReleases(
+  entries: readonly Entry[],
+  directory: Directory,
+  parts: ModuleParts,
+): Promise<ModuleRelease[]> {
+  const releases = inBatches(
+    [...chooseEntries(entries, directory)],
+    async ([version, entry]): Promise<ModuleRelease> => {
+      const { absolutePath, stats } = entry
+      const size = await measureComplete(entry, directory, parts.limits)
+      return {
+        version,
+        publishedAt: Math.floor(stats.mtimeMs),
+        isComplete: size !== undefined,
+        size,
+        open: async (signal) =>
+          stats.isDirectory()
+            ? await openModuleDirectory(await listSettled(absolutePath, parts.limits), parts.limits)
+            : await openModuleArchive(() => createReadStream(absolutePath), parts, signal),
+      }
+    },
+  )
+  return await Array.fromAsync(releases)
+}
+
+/** One entry for each version. The canonical spelling wins, then a directory, then a `.tar.gz`. */
+function chooseEntries(entries: readonly Entry[], { report }: Directory): Map<Version, Entry> {
+  const isCanonical = (entry: Entry): boolean => parseModuleVersion(spellingOf(entry)) === spellingOf(entry)
+  const chosen = new Map<Version, Entry>()
+  for (const entry of entries.toSorted((a, b) => Number(isCanonical(b)) - Number(isCanonical(a)))) {
+    const { path, name } = entry
+    const version = moduleVersionOf(entry)
+    const first = version && chosen.get(version)
+    if (first !== undefined) {
+      const text = `has the same version as ${first.name}, which is served instead`
+      report({ path, level: 'rejected', text, remedy: 'Delete one of the two.' })
+    } else if (version !== undefined) {
+      chosen.set(version, entry)
+    } else if (isCandidate(entry) || isConfigurationFile(name) || /^v?\d/.test(name)) {
+      const remedy = 'Put each version into a directory such as 1.2.0, or into 1.2.0.zip or 1.2.0.tar.gz.'
+      report({ path, level: 'rejected', text: 'is not a version of the module', remedy })
+    }
+  }
+  return chosen
+}
+
+/** The version that an entry of `modules/NAMESPACE/NAME/SYSTEM` is named after. */
+export function moduleVersionOf(entry: Entry): Version | undefined {
+  return isCandidate(entry) ? parseModuleVersion(spellingOf(entry).replace(/^V/, 'v')) : undefined
+}
+
+function isCandidate({ name, stats }: Entry): boolean {
+  return stats.isDirectory() || (stats.isFile() && ARCHIVE.test(name))
+}
+
+function spellingOf({ name, stats }: Entry): string {
+  return stats.isDirectory() ? name : name.replace(ARCHIVE, '')
+}
+
+/** The size of a version in bytes; undefined if it is incomplete. */
+async function measureComplete(entry: Entry, directory: Directory, limits: ModuleLimits): Promise<number | undefined> {
+  const { path, absolutePath, stats } = entry
+  const check = async (): Promise<number> => {
+    if (!stats.isDirectory()) return await assertWholeArchive(entry, limits).then(() => stats.size)
+    const { entries } = await listSettled(absolutePath, limits)
+    return entries.reduce((sum, each) => sum + (each.kind === 'file' ? each.size : 0), 0)
+  }
+  try {
+    return await directory.unlessUnreadable(path, inspectOnce('module', entry, check))
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is('MODULE_INVALID')) throw error
+    const remedy = 'Wait until the copy has finished, or copy it again.'
+    directory.report({ path, level: 'rejected', text: `is incomplete: ${error.fields.reason}`, remedy })
+    return undefined
+  }
+}
+
+/** Waits if the last change is recent. @throws MirrorError `MODULE_INVALID` if the directory is still changing */
+async function listSettled(path: string, limits: ModuleLimits): Promise<ModuleListing> {
+  // Listing can be slow, and says nothing about the time after it began.
+  const listedAt = Date.now()
+  const listing = await listModuleDirectory(path, limits)
+  if (!listing.entries.some((entry) => isConfigurationFile(entry.path))) {
+    throw invalidModule('it has no .tf or .tofu file')
+  }
+  // The clock of a file server may be ahead.
+  const waitMs = Math.min(SETTLE_MS, listing.changedAt + SETTLE_MS - listedAt)
+  if (waitMs <= 0) return listing
+  await sleep(waitMs)
+  const again = await listModuleDirectory(path, limits)
+  if (again.changedAt !== listing.changedAt || again.entries.length !== listing.entries.length) {
+    throw invalidModule('its files are still changing')
+  }
+  return again
+}
+
+/** Both formats have a recognizable end. @throws MirrorError `MODULE_INVALID` */
+async function assertWholeArchive({ name, absolutePath, stats }: Entry, limits: ModuleLimits): Promise<void> {
+  if (stats.size === 0) throw invalidModule('it is empty')
+  try {
+    if (/\.zip$/i.test(name)) return (await openPromise(absolutePath)).close()
+    await pipeline(createReadStream(absolutePath), createGunzip(), async (pieces: AsyncIterable<Buffer>) => {
+      let size = 0
+      for await (const { length } of pieces) {
+        size += length
+        if (size > limits.unpackedBytes) throw new Error(`it has more than ${limits.unpackedBytes} bytes`)
+      }
+    })
+  } catch (error) {
+    if (!(error instanceof Error) || 'syscall' in error) throw error
+    throw invalidModule(`it cannot be unpacked (${error.message})`, error)
+  }
+}

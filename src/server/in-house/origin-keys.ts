@@ -1,0 +1,78 @@
+import type { PrivateKey } from 'openpgp'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { OriginConfig } from '../../config/schema.ts'
+import { formatKeyPath } from '../../config/schema-path.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import type { KeyState } from '../upstream/origin-states.ts'
+import { readPublisherKeys, readSigningKeyFile, signsUntil } from './signing.ts'
+
+const WARN_AHEAD_MS = 30 * 86_400_000
+
+/** What the file in an in-house origin's `keys` or `signingKeyFile` contained when it was read. */
+export interface OriginKeys {
+  /** The publishers' keys; undefined if the mirror signs. Empty if their file is unusable. */
+  readonly publishers: readonly SigningKey[] | undefined
+  /** Undefined without a usable `signingKeyFile`. */
+  readonly signingKey: PrivateKey | undefined
+  /** Undefined if the origin has no key file. */
+  describe(): KeyState | undefined
+  /** @throws MirrorError `ORIGIN_KEY_UNUSABLE` unless the keys can sign or verify a provider that was published at this time */
+  assertUsable(publishedAt: number): void
+}
+
+/**
+ * Reads the key file of an origin. A key that has expired or is revoked affects only this origin's providers. So does any other
+ * fault of a file that `hasWorked`. In a file that has never worked, such a fault is a mistake in the configuration.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function readOriginKeys(
+  host: Hostname,
+  { keys, signingKeyFile }: Pick<OriginConfig, 'keys' | 'signingKeyFile'>,
+  hasWorked: (file: string) => Promise<boolean>,
+): Promise<OriginKeys> {
+  const file = keys ?? signingKeyFile
+  if (file === undefined) {
+    return { publishers: undefined, signingKey: undefined, describe: () => undefined, assertUsable: () => undefined }
+  }
+  const setting = formatKeyPath(['origins', host, keys === undefined ? 'signingKeyFile' : 'keys'])
+  const { publishers, signingKey, until, fault } = await readContent(file, setting, keys !== undefined).catch(
+    async (error: unknown): Promise<Content> => {
+      if (!isMirrorError(error) || !(await hasWorked(file))) throw error
+      return { ...(keys !== undefined && { publishers: [] }), until: 0, fault: error.message }
+    },
+  )
+  const expiresAt = until > 0 && Number.isFinite(until) ? new Date(until).toISOString() : null
+  const trouble = (): string => {
+    if (expiresAt === null) return fault === undefined ? 'is revoked' : 'cannot be read'
+    return `${Date.now() < until ? 'expires' : 'expired'} on ${expiresAt.slice(0, 10)} at ${expiresAt.slice(11, 16)} UTC`
+  }
+  return {
+    publishers,
+    signingKey,
+    describe() {
+      const warning = Date.now() < until - WARN_AHEAD_MS ? null : (fault ?? `the key in ${setting} ${trouble()}`)
+      return { isUsable: Date.now() < until, expiresAt, warning }
+    },
+    assertUsable(publishedAt) {
+      if (Math.min(publishedAt, Date.now()) < until) return
+      // Clients read this message, so it names no file.
+      const message = `the key in ${setting} ${trouble()}; the mirror's operator must renew or replace it, and reload the mirror`
+      throw new MirrorError('ORIGIN_KEY_UNUSABLE', message, { host })
+    },
+  }
+}
+
+interface Content {
+  readonly publishers?: readonly SigningKey[]
+  readonly signingKey?: PrivateKey
+  /** As `signsUntil`. */
+  readonly until: number
+  readonly fault?: string
+}
+
+async function readContent(file: string, setting: string, isOfPublishers: boolean): Promise<Content> {
+  if (isOfPublishers) return { publishers: await readPublisherKeys(file, setting), until: Number.POSITIVE_INFINITY }
+  const signingKey = await readSigningKeyFile(file, setting)
+  return { signingKey, until: await signsUntil(signingKey) }
+}

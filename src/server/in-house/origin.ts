@@ -1,0 +1,212 @@
+import { mkdir } from 'node:fs/promises'
+import type { PrivateKey } from 'openpgp'
+import type { PublishResult } from '../../admin-api/publish.ts'
+import { unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { PublishedItem } from '../operations/published.ts'
+import type { ModuleUpstream } from '../upstream/module-upstream.ts'
+import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
+import type { BucketStore } from './bucket-store.ts'
+import { Directory } from './directory.ts'
+import { DirectoryRemoval } from './directory-removal.ts'
+import { DirectoryStore } from './directory-store.ts'
+import { DirectoryTombstones } from './directory-tombstones.ts'
+import type { ModuleParts } from './module-trees.ts'
+import { type OriginKeys, readOriginKeys } from './origin-keys.ts'
+import { listItems, PublishedIndex } from './published-index.ts'
+import { publish, type Upload } from './publisher.ts'
+import {
+  type FileProblem,
+  formatProblem,
+  type ReleaseRemover,
+  type ReleaseStore,
+  type ReportProblem,
+} from './releases.ts'
+import { CLOCK_SKEW_MS } from './signing.ts'
+import { surveyDirectory } from './survey.ts'
+import { hideUnpublished, type TombstoneStore, Tombstones } from './tombstones.ts'
+import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
+
+/** Requests for unknown addresses cause at most one survey in this time. */
+const SURVEY_PAUSE_MS = 60_000
+const MAX_LOGGED_PROBLEMS = 10_000
+
+export interface InHouseParts extends ModuleParts {
+  readonly config: Config
+  /** In a fleet, what is published goes here instead of the directory. */
+  readonly bucket: BucketStore | undefined
+  /** The key for origins that configure none. */
+  readonly ownKey: () => Promise<PrivateKey>
+  /** As in `readOriginKeys`. */
+  readonly hasWorked: (keyFile: string) => Promise<boolean>
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** An origin with the setting `filesystem`. */
+export interface InHouseOrigin {
+  readonly providers: ProviderUpstream
+  readonly modules: ModuleUpstream
+  /** The origins that serve a module that is published to this one. */
+  readonly moduleHosts: readonly Hostname[]
+  /** The origins that serve a module that is copied into this one's directory. */
+  readonly directoryHosts: readonly Hostname[]
+  readonly index: PublishedIndex
+  readonly tombstones: Tombstones
+  /** For the directory, then for the bucket of a fleet. */
+  readonly removers: readonly ReleaseRemover[]
+  readonly keys: Pick<OriginKeys, 'describe'>
+  /** @throws MirrorError as `publish`; `ORIGIN_KEY_UNUSABLE` */
+  publish(upload: Upload): Promise<PublishResult>
+  /** Opens the signing key, deletes partial copies, and logs what is wrong in the directory. Never rejects. */
+  start(): Promise<void>
+}
+
+/** Reads the keys of an origin, and opens its directory for reading. @throws MirrorError `CONFIGURATION` */
+export async function openOriginDirectory(
+  hostname: Hostname,
+  {
+    config,
+    report,
+    hasWorked,
+    ...parts
+  }: ModuleParts &
+    Pick<InHouseParts, 'config' | 'hasWorked'> & { report: ReportProblem; tombstones?: TombstoneStore | undefined },
+) {
+  const { origins, archives, dataDir, stateDir } = config
+  const settings = origins[hostname]
+  if (settings?.filesystem === undefined) throw new Error(`${hostname} has no directory`)
+  const { filesystem, verification } = settings
+  const originKeys = await readOriginKeys(hostname, settings, hasWorked)
+  const keys = originKeys.publishers
+  const directory = new Directory(filesystem, report)
+  const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
+  const { minFree } = archives
+  const store = new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree, dataDir })
+  const tombstones = new Tombstones(
+    parts.tombstones ?? new DirectoryTombstones({ hostname, root: filesystem, stateDir, report }),
+  )
+  return {
+    root: filesystem,
+    hosts,
+    rules: { keys, expiredKeys: verification.expiredKeys },
+    originKeys,
+    store: hideUnpublished(store, tombstones, report),
+    tombstones,
+    deleteAbandoned: () => store.deleteAbandoned(),
+    survey: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
+  }
+}
+
+/** Opens an in-house origin. Nothing runs until `start`. @throws MirrorError `CONFIGURATION` */
+export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts): Promise<InHouseOrigin> {
+  const { bucket, ownKey, limits, shutdown, log } = parts
+  const directory = await openOriginDirectory(hostname, {
+    ...parts,
+    report: logOnce(hostname, log),
+    tombstones: bucket?.removal.tombstonesOf(hostname),
+  })
+  const { root, rules, originKeys, tombstones } = directory
+  const store = bucket === undefined ? directory.store : combine(hideUnpublished(bucket, tombstones), directory.store)
+  const signingKey = async (): Promise<PrivateKey> => originKeys.signingKey ?? (await ownKey())
+  const warn = (what: string) => (err: unknown) => {
+    if (!shutdown.aborted) log.warn({ origin: hostname, err }, `could not ${what} of an in-house origin`)
+  }
+  let nextSurveyAt = 0
+  const survey = async (): Promise<void> => {
+    if (performance.now() < nextSurveyAt) return
+    nextSurveyAt = performance.now() + SURVEY_PAUSE_MS
+    const items = await unlessMissing(directory.survey(shutdown), undefined)
+    if (items === undefined && bucket === undefined) {
+      const message =
+        'the directory of an in-house origin does not exist; create or mount it, or publish a first version'
+      log.warn({ origin: hostname, directory: root }, message)
+    }
+    for (const item of items ?? []) {
+      shutdown.throwIfAborted()
+      await (item.kind === 'provider' ? directory.store.providers(item.address) : directory.store.modules(item.address))
+    }
+  }
+  const index = new PublishedIndex(async () => {
+    const copied = await listItems(directory.store, await unlessMissing(directory.survey(shutdown), []))
+    if (bucket === undefined) return copied
+    const [published, unpublished] = [await bucket.listItems(hostname), await tombstones.recent()]
+    const versionOf = ({ name }: PublishedItem): string => name.split(' ', 2).join(' ')
+    const versions = new Set(published.map(versionOf))
+    return [
+      ...published.filter((item) => !unpublished.has(versionOf(item))),
+      ...copied.filter((item) => !versions.has(versionOf(item))),
+    ]
+  })
+  const upstreamParts = {
+    hostname,
+    source: store,
+    keys: rules.keys,
+    signingKey,
+    assertKeysUsable: originKeys.assertUsable,
+    // Replicas of every release must sign alike, so in a fleet only the bucket's record backdates a signature.
+    backdateMs: bucket === undefined ? CLOCK_SKEW_MS : 0,
+    maxArchiveBytes: limits.downloadBytes,
+    onNotFound: () => void survey().catch(warn('read the directory')),
+  }
+  return {
+    providers: createProviderUpstream(upstreamParts),
+    modules: createModuleUpstream(upstreamParts),
+    moduleHosts: bucket === undefined ? directory.hosts : [hostname],
+    keys: originKeys,
+    directoryHosts: directory.hosts,
+    index,
+    tombstones,
+    removers: [new DirectoryRemoval(root), ...(bucket === undefined ? [] : [bucket.removal])],
+    async publish(upload) {
+      if (upload.item.kind === 'provider') {
+        // Otherwise a version would be published that no client can install.
+        originKeys.assertUsable(Date.now())
+        if (rules.keys === undefined) await signingKey()
+      }
+      if (bucket === undefined) await withStorageErrors('create', root, () => mkdir(root, { recursive: true }))
+      return await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
+    },
+    async start() {
+      const logKey = async (): Promise<void> => {
+        const keyId = (await signingKey()).getKeyID().toHex().toUpperCase()
+        log.info({ origin: hostname, keyId }, 'the mirror signs the providers of this origin')
+      }
+      const { warning, isUsable = true } = originKeys.describe() ?? {}
+      if (warning) log.warn({ origin: hostname, problem: warning }, 'the key of an in-house origin needs attention')
+      await Promise.all([
+        isUsable && (rules.keys ?? logKey().catch(warn('open the signing key'))),
+        survey().catch(warn('read the directory')),
+        directory.deleteAbandoned().catch(warn('delete the partial copies')),
+      ])
+    },
+  }
+}
+
+/** Reads from both, and writes to the bucket. A fleet that only publishes needs no directory. */
+function combine(bucket: ReleaseStore, directory: ReleaseStore): ReleaseStore {
+  const merge = async <T extends { version: string }>(published: Promise<T[]>, copied: Promise<T[]>): Promise<T[]> => {
+    const all = await Promise.all([unlessMissing(copied, []), published])
+    return [...new Map(all.flat().map((release) => [release.version, release])).values()]
+  }
+  return {
+    providers: (address) => merge(bucket.providers(address), directory.providers(address)),
+    modules: (address) => merge(bucket.modules(address), directory.modules(address)),
+    addProvider: (...release) => bucket.addProvider(...release),
+    addModule: (...release) => bucket.addModule(...release),
+  }
+}
+
+/** The directory is read every few seconds, and would repeat its problems each time. */
+function logOnce(origin: Hostname, log: Log): ReportProblem {
+  const logged = new Set<string>()
+  return (problem: FileProblem) => {
+    const line = formatProblem(problem)
+    if (logged.has(line)) return
+    if (logged.size === MAX_LOGGED_PROBLEMS) logged.clear()
+    logged.add(line)
+    log.warn({ origin, problem: line }, 'a file of an in-house origin needs attention')
+  }
+}

@@ -1,0 +1,247 @@
+import { createReadStream } from 'node:fs'
+import { readFile } from 'node:fs/promises'
+import { posix } from 'node:path'
+import { crc32 } from 'node:zlib'
+import { openPromise } from 'yauzl'
+import { z } from 'zod'
+import { isMirrorError } from '../../base/errors.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
+import { PACKAGE_NAME, parseReleaseFile, type ReleaseFile } from '../../terraform/protocol/release-files.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import { findUnsafety } from '../../terraform/verify/package-safety.ts'
+import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
+import { type Directory, digestOf, type Entry, inspectOnce } from './directory.ts'
+import type { FileProblem, ProviderPackage, ProviderRelease } from './releases.ts'
+
+/** The limit for SHA256SUMS, a signature or a manifest. */
+export const MAX_METADATA_BYTES = 1_000_000
+/** What the public registry assumes without a manifest. Clients negotiate the real version when they start a provider. */
+const DEFAULT_PROTOCOLS = ['5.0']
+/** `VERSION/OS_ARCH/terraform-provider-…`, as in a plugin cache. */
+const UNPACKED = /\/\d[^/]*\/[a-z0-9]+_[a-z0-9]+\/terraform-provider-[^/]+$/
+
+const Manifest = z.object({
+  metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
+})
+
+/** What the files are read for. */
+export interface ProviderReading {
+  readonly directory: Directory
+  readonly type: string
+  /** True if the origin has `keys`. A release is then incomplete without SHA256SUMS and a signature. */
+  readonly needsSignature: boolean
+}
+
+type NamedFile = Entry & ReleaseFile
+
+/** Groups the files of one provider into releases. Reports every file that cannot be served. */
+export async function readProviderReleases(
+  entries: readonly Entry[],
+  reading: ProviderReading,
+): Promise<ProviderRelease[]> {
+  const files = entries.flatMap((entry) => nameFile(entry, reading) ?? [])
+  const unversioned = files.filter(({ release }) => release === undefined)
+  const releases: ProviderRelease[] = []
+  for (const [version, all] of Map.groupBy(files, ({ release }) => release?.version)) {
+    if (version === undefined) continue
+    const own = withOneSpelling(version, all, reading)
+    const directories = new Set(own.map(({ path }) => posix.dirname(path)))
+    const beside = unversioned.filter(({ path }) => directories.has(posix.dirname(path)))
+    releases.push(await readRelease(version, [...own, ...beside], reading))
+  }
+  return releases
+}
+
+/** The lines of a SHA256SUMS that belong to one version. @throws MirrorError `CHECKSUMS_INVALID` */
+export function digestsOfVersion(sums: Buffer, version: Version): Map<string, Sha256> {
+  return new Map(
+    [...parseSha256Sums(sums).entries].filter(([name]) => parseReleaseFile(name)?.release?.version === version),
+  )
+}
+
+/** Undefined for other files, of which GoReleaser and `providers mirror` leave many. */
+function nameFile(entry: Entry, { directory: { report }, type }: ProviderReading): NamedFile | undefined {
+  const { path, name } = entry
+  const file = parseReleaseFile(name)
+  if (file !== undefined && (file.release?.type ?? type) === type) return { ...entry, ...file }
+  if (file !== undefined) {
+    const text = `belongs to the provider ${file.release?.type}, not to ${type}`
+    report({ path, level: 'rejected', text, remedy: 'Use the address or directory that ends in its type.' })
+  } else if (/\.(?:zip|tar\.gz|tgz)$/i.test(name) || UNPACKED.test(path)) {
+    const remedy = `Pack the provider as ${PACKAGE_NAME}.`
+    report({ path, level: 'rejected', text: 'does not have the name of a provider package', remedy })
+  }
+  return undefined
+}
+
+/** The canonical spelling wins: `1.2.0` over `v1.2.0`. */
+function withOneSpelling(version: Version, files: NamedFile[], { directory }: ProviderReading): NamedFile[] {
+  const packages = files.filter(({ role }) => role === 'package')
+  const spellings = packages.map(({ release }) => release?.spelling)
+  const spelling = spellings.includes(version) ? version : spellings[0]
+  const isChosen = ({ release }: NamedFile): boolean =>
+    release?.spelling === spelling || !spellings.includes(release?.spelling)
+  for (const { path } of packages.filter((file) => !isChosen(file))) {
+    const text = `has the same version as the files named ${spelling}, which are served instead`
+    directory.report({ path, level: 'rejected', text, remedy: 'Delete one of the two.' })
+  }
+  return files.filter(isChosen)
+}
+
+async function readRelease(version: Version, files: NamedFile[], reading: ProviderReading): Promise<ProviderRelease> {
+  const { directory, needsSignature } = reading
+  const [sumsFile, signatureFile, manifestFile] = ['sums', 'signature', 'manifest'].map((role) =>
+    files.find((file) => file.role === role),
+  )
+  const [sums, signature, manifest] = await Promise.all(
+    [sumsFile, signatureFile, manifestFile].map((file) => file && readMetadata(file, directory)),
+  )
+  const zips = files.filter(({ role }) => role === 'package')
+  const release = {
+    version,
+    publishedAt: Math.floor(Math.max(0, ...zips.map(({ stats }) => stats.mtimeMs))),
+    protocols: (manifestFile && readProtocols(manifestFile, manifest, directory)) ?? DEFAULT_PROTOCOLS,
+    packages: [],
+    sums,
+    signature,
+  }
+  if (needsSignature && (sums === undefined || !signature?.length)) {
+    directory.report({
+      path: files[0]?.path ?? '',
+      level: 'rejected',
+      text: `has no ${sums === undefined ? 'SHA256SUMS' : 'SHA256SUMS.sig'}, which an origin with "keys" requires`,
+      remedy: 'Add the checksums and their signature (gpg --detach-sign).',
+    })
+    return release
+  }
+  const digests = sumsFile && sums && readDigests(sumsFile, { sums, version, zips }, directory)
+  if (sumsFile !== undefined && digests === undefined) return release
+  const packages = new Map<string, ProviderPackage>()
+  for (const zip of zips) {
+    const { platform, path, name, absolutePath, stats } = zip
+    if (platform === undefined) continue
+    const problems = await directory.unlessUnreadable(
+      path,
+      findProblems(zip, { type: reading.type, platform, digests, first: packages.get(formatPlatform(platform)) }),
+    )
+    for (const problem of problems ?? []) directory.report({ ...problem, path })
+    if (problems === undefined || problems.some(({ level }) => level === 'rejected')) continue
+    const read = () => createReadStream(absolutePath)
+    const digest = async () => digests?.get(name) ?? (await inspectOnce('digest', zip, () => digestOf(read())))
+    const unlisted = digests ? {} : { findDamage: () => inspectOnce('damage', zip, () => findDamage(absolutePath)) }
+    packages.set(formatPlatform(platform), { platform, filename: name, size: stats.size, digest, read, ...unlisted })
+  }
+  return { ...release, packages: [...packages.values()] }
+}
+
+async function readMetadata(file: Entry, directory: Directory): Promise<Buffer | undefined> {
+  const { path, absolutePath, stats } = file
+  if (stats.size <= MAX_METADATA_BYTES) {
+    return await directory.unlessUnreadable(
+      path,
+      inspectOnce('content', file, () => readFile(absolutePath), stats.size),
+    )
+  }
+  directory.report({ path, level: 'rejected', text: 'is larger than 1 MB', remedy: 'Replace it with the right file.' })
+  return undefined
+}
+
+function readProtocols({ path }: Entry, manifest: Buffer | undefined, { report }: Directory): string[] | undefined {
+  try {
+    return Manifest.parse(JSON.parse(new TextDecoder().decode(manifest))).metadata.protocol_versions
+  } catch {
+    const remedy = 'Write { "version": 1, "metadata": { "protocol_versions": ["6.0"] } }, or delete the file.'
+    report({ path, level: 'advice', text: 'names no protocol versions, so 5.0 is assumed', remedy })
+    return undefined
+  }
+}
+
+/** Undefined if the file is unusable. */
+function readDigests(
+  { path }: Entry,
+  { sums, version, zips }: { sums: Buffer; version: Version; zips: readonly Entry[] },
+  { report }: Directory,
+): Map<string, Sha256> | undefined {
+  try {
+    const digests = digestsOfVersion(sums, version)
+    const missing = [...digests.keys()].filter(
+      (name) => parseReleaseFile(name)?.role === 'package' && !zips.some((zip) => zip.name === name),
+    )
+    if (missing.length > 0) {
+      const text = `lists packages that are missing: ${missing.join(', ')}`
+      report({ path, level: 'partial', text, remedy: 'Add them, so that clients on these platforms can install it.' })
+    }
+    return digests
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is('CHECKSUMS_INVALID')) throw error
+    const remedy = 'Wait until the copy has finished, or create it again with sha256sum.'
+    report({ path, level: 'rejected', text: `is not usable: ${error.fields.reason}`, remedy })
+    return undefined
+  }
+}
+
+type ZipProblem = Omit<FileProblem, 'path'>
+
+interface ZipContext {
+  readonly type: string
+  readonly platform: Platform
+  readonly digests: ReadonlyMap<string, Sha256> | undefined
+  /** The package that the release already has for this platform. */
+  readonly first: ProviderPackage | undefined
+}
+
+async function findProblems(zip: Entry, context: ZipContext): Promise<ZipProblem[]> {
+  const { first, digests } = context
+  if (first !== undefined) {
+    return [{ level: 'rejected', text: `is a second copy of ${first.filename}`, remedy: 'Delete one of the two.' }]
+  }
+  if (digests?.has(zip.name) === false) {
+    const remedy = 'Create SHA256SUMS again with all packages, under their current names.'
+    return [{ level: 'rejected', text: 'is not listed in SHA256SUMS', remedy }]
+  }
+  return await inspectOnce('package', zip, () => inspectZip(zip.absolutePath, context))
+}
+
+/** The cache does not check signed archives for safety, and the mirror must not sign an unsafe one. */
+async function inspectZip(path: string, { type, platform }: ZipContext): Promise<ZipProblem[]> {
+  const unsafety = await findUnsafety(path)
+  if (unsafety !== undefined) {
+    const remedy = 'Wait until the copy has finished, or pack it again with plain files only.'
+    return [{ level: 'rejected', text: `is incomplete or unsafe: ${unsafety}`, remedy }]
+  }
+  const program = `terraform-provider-${type}`
+  const isProgram = (name: string): boolean =>
+    name.startsWith(program) && /^(?:[._][^/]*)?$/.test(name.slice(program.length))
+  const zip = await openPromise(path, { decodeStrings: false })
+  try {
+    for await (const { fileNameRaw, externalFileAttributes } of zip.eachEntry()) {
+      if (!isProgram(fileNameRaw.toString().replace(/^\.\//, ''))) continue
+      if (platform.os === 'windows' || ((externalFileAttributes >>> 16) & 0o111) !== 0) return []
+      const remedy = 'Run chmod +x on the program before you pack it.'
+      return [{ level: 'advice', text: 'has a program that is not marked as executable', remedy }]
+    }
+  } finally {
+    zip.close()
+  }
+  const remedy = `Pack the program without a directory around it (zip -j), and name it ${program}_vVERSION in lower case.`
+  return [{ level: 'rejected', text: `has no ${program} at its top level, where clients look for it`, remedy }]
+}
+
+/** Tools that copy parts in parallel may write the end of a zip before its middle. */
+async function findDamage(path: string): Promise<string | undefined> {
+  const zip = await openPromise(path, { decodeStrings: false })
+  try {
+    for await (const entry of zip.eachEntry()) {
+      let crc = 0
+      for await (const piece of await zip.openReadStreamPromise(entry)) crc = crc32(piece, crc)
+      if (crc !== entry.crc32) return 'a checksum is wrong'
+    }
+    return undefined
+  } catch (error) {
+    if (!(error instanceof Error) || 'syscall' in error) throw error
+    return error.message
+  } finally {
+    zip.close()
+  }
+}

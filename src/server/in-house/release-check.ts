@@ -1,0 +1,48 @@
+import { isMirrorError } from '../../base/errors.ts'
+import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import { verifySignature } from '../../terraform/verify/signature.ts'
+import type { ModuleTree } from '../upstream/module-upstream.ts'
+import { digestOf } from './directory.ts'
+import type { FileProblem, ProviderRelease } from './releases.ts'
+
+/** What a provider release must meet. */
+export interface ReleaseRules {
+  /** The publishers' keys; undefined if the mirror signs. */
+  readonly keys: readonly SigningKey[] | undefined
+  readonly expiredKeys: 'accept' | 'refuse'
+}
+
+/** Verifies the signature and the digests of a release now. Otherwise the cache does that when a client requests it. */
+export async function checkProviderRelease(
+  { packages, sums, signature }: ProviderRelease,
+  { keys, expiredKeys }: ReleaseRules,
+): Promise<FileProblem[]> {
+  const [first] = packages
+  const problems: FileProblem[] = []
+  for (const { filename: path, findDamage } of packages) {
+    const damage = await findDamage?.()
+    if (damage === undefined) continue
+    problems.push({ path, level: 'rejected', text: `is damaged: ${damage}`, remedy: 'Copy or pack it again.' })
+  }
+  if (first === undefined || sums === undefined) return problems
+  try {
+    if (keys && signature) await verifySignature(sums, signature, keys, { now: new Date(), expiredKeys })
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
+    const text = `has an invalid signature: ${error.fields.reason}`
+    const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
+    problems.push({ path: first.filename, level: 'rejected', text, remedy })
+  }
+  for (const { filename: path, digest, read } of packages) {
+    if ((await digestOf(read())) === (await digest())) continue
+    const remedy = 'Copy the original file again, or release a new version.'
+    problems.push({ path, level: 'rejected', text: 'does not have the digest that SHA256SUMS lists', remedy })
+  }
+  return problems
+}
+
+/** The links of a module that lead nowhere, or out of it. */
+export function checkModuleTree(path: string, { notes }: ModuleTree): FileProblem[] {
+  const remedy = 'Replace the link with a copy.'
+  return notes.map((note) => ({ path, level: 'partial', text: `is incomplete: ${note}`, remedy }))
+}

@@ -1,0 +1,96 @@
+import type { Removal } from '../../admin-api/publish.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import type { Platform } from '../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { ModuleTree } from '../upstream/module-upstream.ts'
+
+/** The zip of one platform. */
+export interface ProviderPackage {
+  readonly platform: Platform
+  readonly filename: string
+  readonly size: number
+  /** As the release's SHA256SUMS states it, or computed if there is none. */
+  digest(): Promise<Sha256>
+  read(): AsyncIterable<Buffer>
+  /** Why the zip cannot be unpacked. Slow. Only for a file that no SHA256SUMS lists. */
+  findDamage?(): Promise<string | undefined>
+}
+
+/** One version of an in-house provider. Its signature and digests are not verified. */
+export interface ProviderRelease {
+  readonly version: Version
+  /** Milliseconds since 1970. */
+  readonly publishedAt: number
+  /** The time in the mirror's signature, if the store has fixed it for all replicas. */
+  readonly signedAt?: number
+  readonly protocols: readonly string[]
+  /** Empty if the version has files, but none that can be served. */
+  readonly packages: readonly ProviderPackage[]
+  readonly sums: Buffer | undefined
+  readonly signature: Buffer | undefined
+}
+
+/** One version of an in-house module. */
+export interface ModuleRelease {
+  readonly version: Version
+  /** Milliseconds since 1970. */
+  readonly publishedAt: number
+  /** False while it is being copied, or if it is damaged. */
+  readonly isComplete: boolean
+  /** Of its files or its archive, in bytes. Missing if only another request could tell. */
+  readonly size?: number | undefined
+  /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
+  open(signal: AbortSignal): Promise<ModuleTree>
+}
+
+/** The releases of one origin, each version once. Methods throw `MirrorError` or system errors. */
+export interface ReleaseSource {
+  providers(address: ProviderAddress): Promise<ProviderRelease[]>
+  modules(address: ModuleAddress): Promise<ModuleRelease[]>
+}
+
+/** A source that can be published to. Adding is atomic and durable, and returns false if someone else was first. */
+export interface ReleaseStore extends ReleaseSource {
+  /** `files` are the paths of all files of the release. */
+  addProvider(address: ProviderAddress, release: ProviderRelease, files: readonly string[]): Promise<boolean>
+  /** `archive` is the path of a `.tar.gz`. */
+  addModule(address: ModuleAddress, version: Version, archive: string): Promise<boolean>
+}
+
+/** Which files of a version to delete. */
+export interface RemovalScope {
+  /** Files that were added later stay. Milliseconds since 1970; infinite for an operator's command. */
+  readonly before: number
+  /** Of its archives, including those that `find` returned before an interrupted removal. */
+  readonly digests: readonly Sha256[]
+}
+
+/** Deletes the files of versions from a store. Removing can be repeated. Methods throw `MirrorError` or system errors. */
+export interface ReleaseRemover {
+  /** `places` are descriptions for people. */
+  find(item: ItemVersion): Promise<{ places: string[]; digests: Sha256[] }>
+  remove(item: ItemVersion, scope: RemovalScope): Promise<Removal>
+}
+
+/** Something wrong with a file of an origin. */
+export interface FileProblem {
+  /** Relative to the origin's directory. */
+  readonly path: string
+  /** `rejected`: the file is not served. `partial`: its version is served without some part. `advice`: all is served. */
+  readonly level: 'rejected' | 'partial' | 'advice'
+  /** Continues a sentence that begins with the path. */
+  readonly text: string
+  /** A complete sentence. */
+  readonly remedy: string
+}
+
+/** Receives a problem each time it is found. */
+export type ReportProblem = (problem: FileProblem) => void
+
+/** The problem with its remedy, as one line. */
+export function formatProblem({ path, text, remedy }: FileProblem): string {
+  return `${path} ${text}. ${remedy}`
+}

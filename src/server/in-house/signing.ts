@@ -1,0 +1,145 @@
+import { readFile } from 'node:fs/promises'
+import type { Key, PrivateKey } from 'openpgp'
+import { MirrorError } from '../../base/errors.ts'
+import { AtomicFolder } from '../../base/files/atomic-folder.ts'
+import { errnoOf } from '../../base/files/storage-error.ts'
+import { decodeText } from '../../base/files/text-file.ts'
+import type { SignedChecksums, SigningKey } from '../../terraform/protocol/release-claim.ts'
+import { loadOpenPgp } from '../../terraform/verify/openpgp-config.ts'
+import { expiryOf } from '../../terraform/verify/signature.ts'
+import { readSigningKeys } from '../../terraform/verify/signing-keys.ts'
+
+const KEY_FILE = 'signing-key.asc'
+/** A new key is backdated, because clients whose clock is behind would reject it. */
+const BACKDATE_MS = 86_400_000
+/** How far the signature of a release is backdated, for the same reason. */
+export const CLOCK_SKEW_MS = 3_600_000
+
+/** Reads the publishers' public keys. `key` names the setting. @throws MirrorError `CONFIGURATION` */
+export async function readPublisherKeys(file: string, key: string): Promise<SigningKey[]> {
+  const asciiArmor = await readKeyFile(file, key)
+  const { readable, unreadable } = await readSigningKeys([{ asciiArmor, document: {} }])
+  if (unreadable.length === 0) return readable.map(listKey)
+  const message = `${key}: ${file} is not a file of OpenPGP public keys (${unreadable[0]}); create it with gpg --armor --export`
+  throw new MirrorError('CONFIGURATION', message, { key })
+}
+
+/**
+ * Reads a private key that can sign, or could until it expired or was revoked. `key` names the setting.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function readSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
+  const armoredKey = await readKeyFile(file, key)
+  const { openpgp } = await loadOpenPgp()
+  try {
+    const privateKey = await openpgp.readPrivateKey({ armoredKey })
+    if ((await signsUntil(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
+    return privateKey
+  } catch (error) {
+    const advice = 'export a key without a passphrase with gpg --armor --export-secret-keys'
+    const message = `${key}: ${file} cannot sign (${error instanceof Error ? error.message : error}); ${advice}`
+    throw new MirrorError('CONFIGURATION', message, { key }, error)
+  }
+}
+
+/**
+ * When the last part of a key that can sign expires, in milliseconds since 1970. Infinity for never, and 0 if it is revoked.
+ * @throws Error if the key was never able to sign
+ */
+export async function signsUntil(key: PrivateKey): Promise<number> {
+  const ends: number[] = []
+  let failure: unknown
+  for (const part of key.getKeys()) {
+    try {
+      // Without a date, expiry is not checked, and every revocation counts.
+      const { keyPacket } = await key.getSigningKey(part.getKeyID(), null)
+      // An offline primary key is exported without its secret.
+      if (!('isDummy' in keyPacket && keyPacket.isDummy())) ends.push(await expiryOf(key, part))
+    } catch (error) {
+      if (part.revocationSignatures.length > 0) ends.push(0)
+      failure = error
+    }
+  }
+  if (ends.length === 0) throw failure
+  return Math.max(...ends)
+}
+
+/** The mirror's own key in `stateDir`. It is created if it is missing. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
+export async function openOwnKey(stateDir: string): Promise<PrivateKey> {
+  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key that signs in-house providers is' })
+  const armored = (await folder.read(KEY_FILE)) ?? (await createKey()).armor()
+  await folder.write(KEY_FILE, armored, 0o600)
+  return await readSigningKeyFile(folder.file(KEY_FILE), 'stateDir')
+}
+
+/** Creates an RSA key that never expires. Older versions of Terraform read no other type. */
+export async function createKey(): Promise<PrivateKey> {
+  const { openpgp } = await loadOpenPgp()
+  const { privateKey } = await openpgp.generateKey({
+    type: 'rsa',
+    rsaBits: 3072,
+    userIDs: { name: 'Terramirror' },
+    subkeys: [],
+    date: new Date(Date.now() - BACKDATE_MS),
+    format: 'object',
+  })
+  return privateKey
+}
+
+/**
+ * Writes a SHA256SUMS from digests by file name, and signs it as close to `atMs` as the key allows. Equal input gives equal
+ * bytes, so that restarts and other replicas do not change a release.
+ */
+export async function signChecksums(
+  digests: ReadonlyMap<string, string>,
+  key: PrivateKey,
+  atMs = 0,
+): Promise<SignedChecksums> {
+  const lines = [...digests.keys()].sort().map((name) => `${digests.get(name)}  ${name}\n`)
+  const sums = Buffer.from(lines.join(''))
+  return { keys: [listKey(key)], sums, signature: await sign(sums, key, atMs) }
+}
+
+async function sign(data: Uint8Array, key: PrivateKey, atMs: number): Promise<Uint8Array> {
+  const { openpgp } = await loadOpenPgp()
+  const signAt = async (ms: number): Promise<Uint8Array> =>
+    await openpgp.sign({
+      message: await openpgp.createMessage({ binary: data }),
+      signingKeys: key,
+      detached: true,
+      format: 'binary',
+      date: new Date(ms),
+      config: { nonDeterministicSignaturesViaNotation: false },
+    })
+  const latest = Math.min(Date.now(), (await signsUntil(key)) - 1_000)
+  const part = await key.getSigningKey(undefined, new Date(latest))
+  const from = (ms: number): number => Math.min(latest, Math.max(atMs, ms))
+  // A renewed key is valid only from its renewal on.
+  const selfSignatures = [
+    key.users.map((user) => user.selfCertifications),
+    key.subkeys.map((each) => each.bindingSignatures),
+  ]
+  const renewedAt = Math.max(...selfSignatures.flat(2).map(({ created }) => Number(created)))
+  return await signAt(from(part.getCreationTime().getTime()))
+    .catch(() => signAt(from(renewedAt)))
+    .catch(() => signAt(latest))
+}
+
+/** The public part of a key, as the provider registry protocol lists it. */
+function listKey(key: Key): SigningKey {
+  const asciiArmor = key.toPublic().armor()
+  return { asciiArmor, document: { key_id: key.getKeyID().toHex().toUpperCase(), ascii_armor: asciiArmor } }
+}
+
+async function readKeyFile(file: string, key: string): Promise<string> {
+  const bytes = await readFile(file).catch((error: unknown) => {
+    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${errnoOf(error)})`, { key }, error)
+  })
+  const decoded = decodeText(bytes)
+  if ('text' in decoded && decoded.text.includes('-----BEGIN PGP')) return decoded.text
+  if ('problem' in decoded && !decoded.problem.includes('binary')) {
+    throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })
+  }
+  // Latin-1 keeps the bytes of a binary key.
+  return bytes.toString('latin1')
+}

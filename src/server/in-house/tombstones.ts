@@ -1,0 +1,118 @@
+import { z } from 'zod'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { MirrorError } from '../../base/errors.ts'
+import {
+  assertItemVersion,
+  formatItemAddress,
+  type ItemAddress,
+  type ItemVersion,
+  parseFullAddress,
+} from '../../terraform/protocol/item-address.ts'
+import { comparePrecedence, type Version } from '../../terraform/protocol/version.ts'
+import { sha256 } from '../cache/stored-record.ts'
+import type { ReleaseStore, ReportProblem } from './releases.ts'
+
+/** The record of an unpublished version. It is written before anything is deleted, so that a crash cannot bring the version back. */
+export const Tombstone = z.object({
+  /** As `tombstoneName` writes it. */
+  item: z.string().refine((name) => findItem(name) !== undefined),
+  /** Milliseconds since 1970. */
+  unpublishedAt: z.number(),
+  /** Of the version's archives, which must still be found after their records are gone. */
+  digests: z.array(sha256),
+})
+export type Tombstone = z.infer<typeof Tombstone>
+
+/** Where the tombstones of one origin are kept. Writing is atomic and durable. Methods throw `MirrorError` or system errors. */
+export interface TombstoneStore {
+  list(): Promise<Tombstone[]>
+  put(tombstone: Tombstone): Promise<void>
+  delete(tombstone: Tombstone): Promise<void>
+}
+
+/** The unpublished versions of one origin, in memory. Methods throw as their store. */
+export class Tombstones {
+  readonly #store: TombstoneStore
+  /** So that an older list never replaces a newer one. */
+  readonly #serial = new SerialByKey()
+  #known: ReadonlyMap<string, Tombstone> | undefined
+
+  constructor(store: TombstoneStore) {
+    this.#store = store
+  }
+
+  /** By `Tombstone.item`, as of the last `load`. */
+  async recent(): Promise<ReadonlyMap<string, Tombstone>> {
+    return this.#known ?? (await this.load())
+  }
+
+  /** Also finds what other mirrors have written. */
+  load(): Promise<ReadonlyMap<string, Tombstone>> {
+    return this.#serial.run('', async () => {
+      this.#known = new Map((await this.#store.list()).map((each) => [each.item, each]))
+      return this.#known
+    })
+  }
+
+  async put(tombstone: Tombstone): Promise<void> {
+    await this.#store.put(tombstone)
+    await this.load()
+  }
+
+  async delete(tombstone: Tombstone): Promise<void> {
+    await this.#store.delete(tombstone)
+    await this.load()
+  }
+
+  /** Constraints treat `1.2.0` and `1.2.0+2` alike, so neither may follow the other. @throws MirrorError `VERSION_EXISTS` */
+  async assertUnused(item: ItemVersion): Promise<void> {
+    const address = formatItemAddress(item)
+    for (const { item: name, unpublishedAt } of (await this.load()).values()) {
+      const [other, version] = name.split(' ') as [string, Version]
+      if (other !== address.toLowerCase() || comparePrecedence(version, item.version) !== 0) continue
+      const day = new Date(unpublishedAt).toISOString().slice(0, 10)
+      const message = `${address} ${version} was unpublished on ${day}, and its number cannot be used again; publish a new version instead`
+      throw new MirrorError('VERSION_EXISTS', message, { address, version })
+    }
+  }
+}
+
+/** A store without its unpublished versions, whose files may be read-only, or may have been copied in again. */
+export function hideUnpublished(store: ReleaseStore, tombstones: Tombstones, report?: ReportProblem): ReleaseStore {
+  const hide = async <T extends { version: Version }>(item: ItemAddress, releases: readonly T[]): Promise<T[]> => {
+    const known = await tombstones.recent()
+    return releases.filter(({ version }) => {
+      const path = tombstoneName({ ...item, version })
+      if (!known.has(path)) return true
+      const remedy = 'Delete its files, or give them a new version number.'
+      report?.({ path, level: 'rejected', text: 'was unpublished', remedy })
+      return false
+    })
+  }
+  return {
+    providers: async (address) => hide({ kind: 'provider', address }, await store.providers(address)),
+    modules: async (address) => hide({ kind: 'module', address }, await store.modules(address)),
+    addProvider: (...release) => store.addProvider(...release),
+    addModule: (...release) => store.addModule(...release),
+  }
+}
+
+/** `ADDRESS VERSION`. The address is in lowercase, because an in-house origin serves a module in every spelling. */
+export function tombstoneName(item: ItemVersion): string {
+  return `${formatItemAddress(item).toLowerCase()} ${item.version}`
+}
+
+/** The inverse of `tombstoneName`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+export function parseTombstoneName(name: string): ItemVersion {
+  const [address = '', version = ''] = name.split(' ')
+  const item = parseFullAddress(address)
+  return { ...item, version: assertItemVersion(item.kind, version) }
+}
+
+function findItem(name: string): ItemVersion | undefined {
+  try {
+    return parseTombstoneName(name)
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,206 @@
+import type { Removal, UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
+import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
+import { MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import type { CachedCopies } from '../operations/maintenance/cached-copies.ts'
+import type { InHouseOrigin } from './origin.ts'
+import { parseTombstoneName, type Tombstone, tombstoneName } from './tombstones.ts'
+
+/** The other replicas, and their cache in the bucket. */
+export interface FleetCopies {
+  findDigests(item: ItemVersion): Promise<Sha256[]>
+  remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal>
+  /** Makes all replicas read the tombstones again. */
+  announce(name: string): Promise<void>
+}
+
+export interface UnpublisherParts {
+  /** A reload replaces them. */
+  readonly origins: () => ReadonlyMap<Hostname, InHouseOrigin>
+  readonly cache: CachedCopies
+  readonly fleet: FleetCopies | undefined
+  readonly pinsOf: (name: string) => readonly string[]
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** A version under one of the hosts that serve it. */
+interface Target {
+  readonly item: ItemVersion
+  readonly origin: InHouseOrigin
+}
+
+/**
+ * Unpublishes versions. The tombstone comes first, and every later step can be repeated. So the same steps finish the work
+ * after a crash, on the other replicas, and on another mirror with the same directory.
+ * Methods throw MirrorError `STORAGE_*` and `BUCKET_*`, and system errors of an origin's directory.
+ */
+export class Unpublisher {
+  readonly #parts: UnpublisherParts
+  readonly #serial = new SerialByKey()
+  /** The time of each tombstone that this process has carried out, by its name. */
+  readonly #done = new Map<string, number>()
+  /** The archives whose records `#stopServing` has deleted. A tombstone names only those that its writer knew. */
+  readonly #released = new Map<string, Sha256[]>()
+
+  constructor(parts: UnpublisherParts) {
+    this.#parts = parts
+  }
+
+  /** What `unpublish` would delete. @throws MirrorError `ITEM_NOT_FOUND`, `REQUEST_INVALID` too */
+  async preview(item: ItemVersion): Promise<Omit<UnpublishPreview, 'fetches' | 'recording'>> {
+    const found = await this.#findAll(item)
+    const cached = found.flatMap(({ cached }) => cached)
+    const unpublishedAt = found.find(({ tombstone }) => tombstone)?.tombstone?.unpublishedAt
+    return {
+      address: formatItemAddress(item),
+      version: item.version,
+      unpublishedAt: unpublishedAt === undefined ? null : new Date(unpublishedAt).toISOString(),
+      copies: [...new Set(found.flatMap(({ places }) => places)), ...cached.map((name) => `${name} in the cache`)],
+      pins: [...new Set([...found.map(({ item }) => tombstoneName(item)), ...cached].flatMap(this.#parts.pinsOf))],
+    }
+  }
+
+  /** With `forget`, the version number is free again if nothing remains. @throws MirrorError as `preview` */
+  unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
+    const { fleet, now } = this.#parts
+    return this.#serial.run('', async () => {
+      const marked: [Target, Tombstone][] = []
+      for (const { tombstone: earlier, digests, ...target } of await this.#findAll(item)) {
+        const unpublishedAt = earlier?.unpublishedAt ?? now()
+        const tombstone = { item: tombstoneName(target.item), unpublishedAt, digests }
+        await target.origin.tombstones.put(tombstone)
+        await fleet?.announce(tombstone.item)
+        marked.push([target, tombstone])
+      }
+      // Origins with one directory share their archives, so none can go before all records are gone.
+      const steps: Removal[] = []
+      for (const [target] of marked) steps.push(await this.#stopServing(target))
+      for (const [target, tombstone] of marked) steps.push(await this.#carryOut(target, tombstone, Infinity))
+      const { removed, remaining } = combine(steps)
+      const isForgotten = forget && remaining.length === 0
+      for (const [{ origin }, tombstone] of isForgotten ? marked : []) {
+        await origin.tombstones.delete(tombstone)
+        await fleet?.announce(tombstone.item)
+      }
+      return { address: formatItemAddress(item), version: item.version, removed, remaining, forgotten: isForgotten }
+    })
+  }
+
+  /** Reads the tombstones of an origin, and takes their versions out of this mirror's cache. `finish` deletes the files. */
+  async follow(hostname: Hostname): Promise<void> {
+    const origin = this.#parts.origins().get(hostname)
+    if (origin === undefined) return
+    for (const tombstone of (await origin.tombstones.load()).values()) {
+      if (!this.#isDone(tombstone)) await this.#stopServing({ item: parseTombstoneName(tombstone.item), origin })
+    }
+  }
+
+  /** Carries out new tombstones, and those whose version got into the cache again, as by a download that was already running. */
+  async finish(hostname: Hostname): Promise<void> {
+    const { origins, cache, log } = this.#parts
+    const origin = origins().get(hostname)
+    const known = await origin?.tombstones.recent()
+    if (origin === undefined || !known?.size) return
+    const cached = new Set(cache.namesAt(hostname).map(versionName))
+    const isDue = (tombstone: Tombstone): boolean => !this.#isDone(tombstone) || cached.has(tombstone.item)
+    if (![...known.values()].some(isDue)) return
+    // An operator may have freed a number meanwhile.
+    for (const name of (await origin.tombstones.load()).keys()) {
+      await this.#serial.run('', async () => {
+        const tombstone = (await origin.tombstones.recent()).get(name)
+        if (tombstone === undefined || !isDue(tombstone)) return
+        const target = { item: parseTombstoneName(name), origin }
+        // Files that someone has copied in since are not served, but deleting them is for the operator to decide.
+        const { removed, remaining } = await this.#carryOut(target, tombstone, tombstone.unpublishedAt)
+        if (removed.length > 0) log.info({ item: name, removed }, 'deleted copies of an unpublished version')
+        if (remaining.length > 0) log.warn({ item: name, remaining }, 'copies of an unpublished version remain')
+      })
+    }
+  }
+
+  #isDone({ item, unpublishedAt }: Tombstone): boolean {
+    return this.#done.get(item) === unpublishedAt
+  }
+
+  async #stopServing({ item, origin }: Target): Promise<Removal> {
+    const { cache } = this.#parts
+    const [name, digests] = [tombstoneName(item), await cache.findDigests(item)]
+    this.#released.set(name, [...new Set([...(this.#released.get(name) ?? []), ...digests])])
+    const names = await cache.forget(item)
+    origin.index.forget()
+    return { removed: names.map((each) => `${each} in the cache`), remaining: [] }
+  }
+
+  async #carryOut(target: Target, tombstone: Tombstone, before: number): Promise<Removal> {
+    const { cache, fleet } = this.#parts
+    const { item, origin } = target
+    const steps = [await this.#stopServing(target)]
+    const digests = [...new Set([...tombstone.digests, ...(this.#released.get(tombstone.item) ?? [])])]
+    for (const remover of origin.removers) steps.push(await remover.remove(item, { before, digests }))
+    if (fleet !== undefined) steps.push(await fleet.remove(item, digests))
+    await cache.refreshList(item)
+    steps.push(await cache.deleteArchives(digests))
+    this.#released.delete(tombstone.item)
+    this.#done.set(tombstone.item, tombstone.unpublishedAt)
+    return combine(steps)
+  }
+
+  async #findAll(item: ItemVersion) {
+    const { origins } = this.#parts
+    const { hostname } = item.address
+    const origin = origins().get(hostname)
+    if (origin === undefined) {
+      const problem = `${hostname} is not an in-house origin; "terramirror purge" removes its items from the cache`
+      throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+    }
+    const found = []
+    for (const host of item.kind === 'module' ? origin.directoryHosts : [hostname]) {
+      const alias = parseTombstoneName(tombstoneName(item).replace(hostname, host))
+      const each = await this.#find({ item: alias, origin: origins().get(host) ?? origin })
+      // In a fleet, other origins share the modules in the directory, but not those in the bucket.
+      if (origin.moduleHosts.includes(host) || each.isInDirectory) found.push(each)
+    }
+    if (found.some(({ tombstone, places, digests }) => tombstone || places.length + digests.length > 0)) return found
+    const name = `${formatItemAddress(item)} ${item.version}`
+    const message = `${name} is not published; "terramirror show ${formatItemAddress(item)}" lists the versions`
+    throw new MirrorError('ITEM_NOT_FOUND', message, { item: name })
+  }
+
+  async #find({ item, origin }: Target) {
+    const { cache, fleet } = this.#parts
+    const name = tombstoneName(item)
+    const tombstone = (await origin.tombstones.load()).get(name)
+    const files = await Promise.all(origin.removers.map((remover) => remover.find(item)))
+    const digests = [
+      ...(tombstone?.digests ?? []),
+      ...files.flatMap(({ digests }) => digests),
+      ...(await cache.findDigests(item)),
+      ...((await fleet?.findDigests(item)) ?? []),
+    ]
+    return {
+      item,
+      origin,
+      tombstone,
+      places: files.flatMap(({ places }) => places),
+      isInDirectory: Boolean(files[0]?.places.length),
+      cached: cache.namesAt(item.address.hostname).filter((each) => versionName(each) === name),
+      digests: [...new Set(digests)],
+    }
+  }
+}
+
+/** `tombstoneName` for the name of a cached item. */
+function versionName(name: string): string {
+  const [address = '', version] = name.split(' ')
+  return `${address.toLowerCase()} ${version}`
+}
+
+function combine(steps: readonly Removal[]): Removal {
+  const removed = new Set(steps.flatMap((step) => step.removed))
+  const remaining = steps.flatMap((step) => step.remaining).filter(({ place }) => !removed.has(place))
+  return { removed: [...removed], remaining: [...new Map(remaining.map((each) => [each.place, each])).values()] }
+}

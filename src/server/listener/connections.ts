@@ -1,0 +1,77 @@
+import { readFileSync } from 'node:fs'
+import type { Server } from 'node:http'
+import type { Socket } from 'node:net'
+import type { Log } from '../../base/log.ts'
+
+/** File descriptors for everything but clients: the program, origins, git, the admin API. At most half of all. */
+const RESERVED_FILES = 1_024
+/** Each has a socket, and half of them may read an archive. */
+const FILES_PER_CONNECTION = 1.5
+
+/**
+ * The connections of a server. Node regards a connection without a request as busy, and does not know one that never finished
+ * its TLS handshake. Either would delay a stop for minutes.
+ */
+export class Connections {
+  /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
+  readonly #open = new Map<string | Socket, { readonly socket: Socket; answers: number }>()
+
+  /** Beyond `max`, each new connection closes the oldest one without a running answer, which may be the new one itself. */
+  constructor(server: Server, max: number) {
+    server.on('connection', (socket: Socket) => {
+      const ends = endsOf(socket)
+      const connection = { socket, answers: 0 }
+      this.#open.set(ends, connection)
+      // A client that reconnects may use the same addresses before the old connection is reported as closed.
+      socket.once('close', () => this.#open.get(ends) === connection && this.#open.delete(ends))
+      if (this.#open.size > max) this.closeIdle(1)
+    })
+    server.on('request', ({ socket }, outgoing) => {
+      const connection = this.#open.get(endsOf(socket))
+      if (connection === undefined) return
+      connection.answers++
+      outgoing.once('close', () => {
+        connection.answers--
+      })
+    })
+  }
+
+  /** Closes connections without a running answer, the oldest first. */
+  closeIdle(count = Number.POSITIVE_INFINITY): void {
+    let closed = 0
+    for (const [ends, { socket, answers }] of this.#open) {
+      if (answers > 0) continue
+      this.#open.delete(ends)
+      socket.destroy()
+      if (++closed === count) return
+    }
+  }
+
+  /** Closes all connections, including those that the HTTP server does not have yet. */
+  closeAll(): void {
+    for (const { socket } of this.#open.values()) socket.destroy()
+  }
+}
+
+/** Includes our own address, because one client port may be connected to two of them. */
+function endsOf(socket: Socket): string | Socket {
+  const { remoteAddress, remotePort, localAddress, localPort } = socket
+  return remoteAddress === undefined ? socket : `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`
+}
+
+/** Lowers a number of client connections, with a warning, until they cannot use up the process's file descriptors. */
+export function fitOpenFiles(wanted: number, log: Log, openFiles = readOpenFilesLimit()): number {
+  const maxConnections = Math.floor(Math.max(openFiles - RESERVED_FILES, openFiles / 2) / FILES_PER_CONNECTION)
+  if (maxConnections >= wanted) return wanted
+  const needed = Math.ceil(wanted * FILES_PER_CONNECTION) + RESERVED_FILES
+  log.warn({ openFiles, maxConnections }, `listen.maxConnections is lowered; raise ulimit -n to ${needed}`)
+  return maxConnections
+}
+
+function readOpenFilesLimit(): number {
+  try {
+    return Number(/^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1] ?? 'Infinity')
+  } catch {
+    return Number.POSITIVE_INFINITY
+  }
+}

@@ -1,0 +1,147 @@
+import { createServer as createHttpServer, type RequestListener, type Server } from 'node:http'
+import { createServer as createHttpsServer, type Server as HttpsServer } from 'node:https'
+import type { ListenOptions, Socket } from 'node:net'
+import { MirrorError } from '../../base/errors.ts'
+import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import { bindAddress } from '../../config/address-kinds.ts'
+import { Connections } from './connections.ts'
+import { type HeaderLimitOptions, rejectMalformedRequests } from './malformed-requests.ts'
+import { oneAtATime } from './pipelining.ts'
+import { claimSocket } from './unix-socket.ts'
+
+/** A connection without any traffic is closed after this time. */
+const SOCKET_SILENCE_MS = 300_000
+/** A connection without a running request is closed after this time. */
+export const KEEP_ALIVE_MS = 65_000
+
+/** Time limits for the request headers and for the whole request. */
+const HEADERS_MS = 60_000
+const REQUEST_MS = 300_000
+
+/** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
+export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
+
+/** How to listen. */
+export interface ListenerOptions extends HeaderLimitOptions {
+  readonly address: ListenAddress
+  /** The configuration key of the address, for messages. */
+  readonly key: 'listen' | 'admin.listen'
+  /** Undefined for plain HTTP, for example behind a proxy that ends TLS. */
+  readonly identity: Pick<TlsIdentity, 'secureContext' | 'onChange'> | undefined
+  readonly handle: RequestListener
+  /** Gets every connection first; `handOver` passes it on to the HTTP server. Default: the HTTP server gets it directly. */
+  readonly accept?: (socket: Socket, handOver: () => void) => void
+  /** As in `Connections`. Default: 256. */
+  readonly maxConnections?: number
+  /** Requests may take any time, as long as bytes keep arriving. Default: five minutes at most. */
+  readonly takesUploads?: boolean
+  /** Called when a TLS handshake fails, usually because the client does not trust our certificate or speaks plain http. */
+  readonly onHandshakeFailure: (error: Error) => void
+}
+
+/** An open port or socket. */
+export interface Listener {
+  /** The port, chosen by the system if 0 was configured; 0 for a socket. */
+  readonly port: number
+  /** Accepts nothing new, gives running answers up to `graceMs`, then closes all connections. */
+  close(graceMs: number): Promise<void>
+}
+
+/**
+ * Opens the port or socket. When the identity gets a new certificate, it is used without dropping connections.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function openListener(options: ListenerOptions): Promise<Listener> {
+  const { address, key, identity, accept, takesUploads = false, onHandshakeFailure } = options
+  const handle = oneAtATime(options.handle)
+  const http = {
+    keepAliveTimeout: KEEP_ALIVE_MS,
+    optimizeEmptyRequests: true,
+    headersTimeout: HEADERS_MS,
+    requestTimeout: takesUploads ? 0 : REQUEST_MS,
+  }
+  let server: Server | HttpsServer
+  if (identity === undefined) server = createHttpServer(http, handle)
+  else {
+    const secure = createHttpsServer({ ...http, ...identity.secureContext() }, handle)
+    identity.onChange(() => secure.setSecureContext(identity.secureContext()))
+    secure.on('tlsClientError', onHandshakeFailure)
+    server = secure
+  }
+  rejectMalformedRequests(server, options)
+  server.setTimeout(SOCKET_SILENCE_MS)
+  if (accept !== undefined) acceptFirst(server, identity === undefined ? 'connection' : 'secureConnection', accept)
+  const connections = new Connections(server, options.maxConnections ?? 256)
+  const release = await bind(server, address, key)
+  const bound = server.address()
+  return {
+    port: typeof bound === 'object' && bound !== null ? bound.port : 0,
+    async close(graceMs) {
+      await release()
+      await closeServer(server, connections, graceMs)
+    },
+  }
+}
+
+/** Resolves to a function that must be called before the server is closed. */
+async function bind(server: Server, address: ListenAddress, key: ListenerOptions['key']): Promise<() => Promise<void>> {
+  if ('socket' in address) return claimSocket(address.socket, (path) => listen(server, { path }))
+  const { host, port } = address
+  await listen(server, { host: bindAddress(host), port }).catch((error: NodeJS.ErrnoException) => {
+    // Without a code it is not an error of the system, but a bug.
+    throw error.code === undefined ? error : listenError(error, { host, port, key })
+  })
+  return async () => undefined
+}
+
+function listen(server: Server, options: ListenOptions): Promise<void> {
+  return new Promise((resolve, reject) => {
+    server.once('error', reject)
+    server.listen(options, resolve)
+  })
+}
+
+/** The URL of a listener on this machine; ends with `/`. `unix:PATH` for a socket. */
+export function urlOf(address: ListenAddress, { port, secure }: { port: number; secure: boolean }): string {
+  if ('socket' in address) return `unix:${address.socket}`
+  const { host } = address
+  const everywhere = host === '0.0.0.0' || host === '::' || host === '127.0.0.1' || host === '::1'
+  const name = everywhere ? 'localhost' : host.includes(':') ? `[${host}]` : host
+  return `${secure ? 'https' : 'http'}://${name}:${port}/`
+}
+
+/** The HTTP server gets connections by listening to this event. `accept` takes its place and may call it. */
+function acceptFirst(server: Server, event: string, accept: NonNullable<ListenerOptions['accept']>): void {
+  const listeners = server.listeners(event)
+  server.removeAllListeners(event)
+  server.on(event, (socket: Socket) => {
+    accept(socket, () => {
+      for (const listener of listeners) listener.call(server, socket)
+    })
+  })
+}
+
+async function closeServer(server: Server, connections: Connections, graceMs: number): Promise<void> {
+  const closed = new Promise<void>((resolve) => server.close(() => resolve()))
+  connections.closeIdle()
+  // Busy connections become idle one by one. Node would keep them open for the whole keep-alive time.
+  const sweep = setInterval(() => server.closeIdleConnections(), 100)
+  const limit = setTimeout(() => connections.closeAll(), graceMs)
+  await closed
+  clearInterval(sweep)
+  clearTimeout(limit)
+}
+
+function listenError(
+  error: NodeJS.ErrnoException,
+  { host, port, key }: { host: string; port: number; key: string },
+): MirrorError {
+  const without = key === 'admin.listen' ? ' (admin: off disables the admin API)' : ''
+  const reasons: Record<string, string> = {
+    EADDRINUSE: `another process listens there; stop it or set ${key}.port${without}. A second mirror on one machine needs its own listen.port and admin.listen.port`,
+    EACCES: 'this user may not listen there; use a port from 1024 up',
+    EADDRNOTAVAIL: `this machine has no such address; set ${key}.host`,
+  }
+  const reason = reasons[error.code ?? ''] ?? error.message
+  return new MirrorError('CONFIGURATION', `cannot listen on ${host} port ${port}: ${reason}`, { key }, error)
+}

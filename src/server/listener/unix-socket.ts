@@ -1,0 +1,91 @@
+import { chmod, lstat, mkdir, mkdtemp, rename, rm, stat } from 'node:fs/promises'
+import { connect } from 'node:net'
+import { dirname, join } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+
+const KEY = 'admin.listen.socket'
+/** The longest path in `sockaddr_un`, without the name of the folder in which a socket is prepared. */
+const MAX_BYTES = 107 - '/.tXXXXXX'.length
+const GROUP_AND_OTHERS_WRITE = 0o022
+/** On the same machine, a process that listens accepts a connection at once. */
+const CONNECT_MS = 2_000
+
+/**
+ * Listens on a Unix socket that only this user can use (mode 0600). The socket is prepared in a private folder beside its
+ * final place and then renamed, so that no other user can connect before its mode is set. The socket of a killed process is
+ * replaced. Resolves to a function that removes the socket; call it before the server is closed.
+ * @throws MirrorError `CONFIGURATION` if a process listens there, if the path is something else, or if other users can write
+ *   the folder
+ */
+export async function claimSocket(path: string, listen: (path: string) => Promise<void>): Promise<() => Promise<void>> {
+  if (Buffer.byteLength(path) > MAX_BYTES) throw unusable(path, `its path is longer than ${MAX_BYTES} bytes`)
+  try {
+    await prepareFolder(path)
+    await assertFree(path)
+    const folder = await mkdtemp(join(dirname(path), '.t'))
+    try {
+      const prepared = join(folder, 's')
+      await listen(prepared)
+      await chmod(prepared, 0o600)
+      await rename(prepared, path)
+    } finally {
+      await rm(folder, { recursive: true, force: true })
+    }
+    const { ino } = await lstat(path)
+    return () => removeSocket(path, ino)
+  } catch (error) {
+    if (error instanceof MirrorError) throw error
+    throw unusable(path, (error as NodeJS.ErrnoException).code ?? String(error), error)
+  }
+}
+
+/** Another user who can write the folder could replace the socket, and would then receive the token. */
+async function prepareFolder(path: string): Promise<void> {
+  const folder = dirname(path)
+  await mkdir(folder, { recursive: true, mode: 0o700 })
+  const { mode, uid } = await stat(folder)
+  const own = process.geteuid?.()
+  if (uid !== 0 && uid !== own) throw unusable(path, `its directory belongs to another user (uid ${uid})`)
+  if ((mode & GROUP_AND_OTHERS_WRITE) === 0) return
+  const advice = `use a directory below it, such as ${join(folder, 'terramirror', 'admin.sock')}, which is created with the right mode`
+  throw unusable(path, `other users can write to its directory; ${advice}`)
+}
+
+async function assertFree(path: string): Promise<void> {
+  const found = await lstat(path).catch(ignoreMissing)
+  if (found === undefined) return
+  if (!found.isSocket())
+    throw unusable(path, 'a file that is not a socket exists there; remove it or choose another path')
+  if (await isAnswered(path)) throw unusable(path, 'another process listens there; stop it or choose another path')
+}
+
+/** Only a refused connection proves that no process listens: one that is too busy to answer still exists. */
+function isAnswered(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path)
+    const end = (answered: boolean): void => {
+      socket.destroy()
+      resolve(answered)
+    }
+    socket.setTimeout(CONNECT_MS, () => end(true))
+    socket.once('connect', () => end(true))
+    socket.once('error', (error: NodeJS.ErrnoException) =>
+      end(error.code !== 'ECONNREFUSED' && error.code !== 'ENOENT'),
+    )
+  })
+}
+
+/** By now the path may belong to another process. */
+async function removeSocket(path: string, ino: number): Promise<void> {
+  const found = await lstat(path).catch(ignoreMissing)
+  if (found?.ino === ino) await rm(path, { force: true })
+}
+
+function ignoreMissing(error: NodeJS.ErrnoException): undefined {
+  if (error.code === 'ENOENT') return undefined
+  throw error
+}
+
+function unusable(path: string, reason: string, cause?: unknown): MirrorError {
+  return new MirrorError('CONFIGURATION', `cannot listen on the socket ${path}: ${reason}`, { key: KEY }, cause)
+}

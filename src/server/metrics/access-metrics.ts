@@ -1,0 +1,47 @@
+import { Counter, Gauge, type Registry } from 'prom-client'
+import type { ErrorCode } from '../../base/errors.ts'
+import type { PolicyObserver } from '../cache/observer.ts'
+import type { Objection } from '../policy/policy.ts'
+
+/** Metrics of credentials, policies and the configuration that has them. */
+export class AccessMetrics implements PolicyObserver {
+  readonly #refusals: Counter<'code'>
+  readonly #objections: Counter<'policy' | 'rule' | 'enforced'>
+  readonly #reloaded: Gauge
+
+  constructor(registry: Registry) {
+    const registers = [registry]
+    this.#refusals = new Counter({
+      name: 'terramirror_auth_refusals_total',
+      help: 'Client requests that were denied because of their credentials or their link, by error code.',
+      labelNames: ['code'],
+      registers,
+    })
+    this.#objections = new Counter({
+      name: 'terramirror_policy_hidden_total',
+      help: 'Requests for items that a policy rule hides, or would hide if it were enforced.',
+      labelNames: ['policy', 'rule', 'enforced'],
+      registers,
+    })
+    this.#reloaded = new Gauge({
+      name: 'terramirror_config_last_reload_successful',
+      help: '0 if the last reload of the configuration failed, so the previous one is still in use; otherwise 1.',
+      registers,
+    })
+    this.#reloaded.set(1)
+  }
+
+  /** A client was not let in. */
+  refused(code: ErrorCode): void {
+    this.#refusals.inc({ code })
+  }
+
+  objected({ policy, rule, enforced }: Objection): void {
+    this.#objections.inc({ policy, rule, enforced: String(enforced) })
+  }
+
+  /** The configuration was read again. */
+  reloaded(successful: boolean): void {
+    this.#reloaded.set(Number(successful))
+  }
+}

@@ -1,0 +1,136 @@
+import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
+import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import type { RetryReason } from '../upstream/failure.ts'
+import type { UpstreamObserver } from '../upstream/observer.ts'
+import type { OriginState } from '../upstream/origin-states.ts'
+import { sum } from './sum.ts'
+
+const MAX_HOSTS = 100
+
+/** Metrics of requests to origins, and to hosts that their answers link to. */
+export class UpstreamMetrics implements UpstreamObserver {
+  readonly #requests: Counter<'host' | 'status'>
+  readonly #seconds: Histogram<'host'>
+  readonly #bytes: Counter<'host'>
+  readonly #retries: Counter<'host' | 'reason'>
+  readonly #inFlight: Gauge<'host'>
+  readonly #failing: Gauge<'origin'>
+  readonly #lastAnswer: Gauge<'origin'>
+  readonly #lastError: Gauge<'origin'>
+  readonly #keyExpiry: Gauge<'origin'>
+  #origins: readonly string[]
+  readonly #hosts = new Set<string>()
+
+  /** `origins` are the keys of the configured origins: hosts, and patterns such as `*.corp.example`. */
+  constructor(registry: Registry, origins: Iterable<string>) {
+    const registers = [registry]
+    this.#origins = [...origins]
+    this.#keyExpiry = new Gauge({
+      name: 'terramirror_origin_key_expiry_timestamp_seconds',
+      help: "When the signing key of an in-house origin expires, in seconds since 1970. 0 if the origin's key file is revoked or unreadable. Missing if the key never expires.",
+      labelNames: ['origin'],
+      registers,
+    })
+    this.#requests = new Counter({
+      name: 'terramirror_upstream_requests_total',
+      help: 'Requests sent to origins, by host and HTTP status ("error" if there was no response). Git requests are not counted.',
+      labelNames: ['host', 'status'],
+      registers,
+    })
+    this.#seconds = new Histogram({
+      name: 'terramirror_upstream_request_duration_seconds',
+      help: 'Time from a request to the response headers of an origin, by host.',
+      labelNames: ['host'],
+      buckets: [0.02, 0.1, 0.5, 1, 2, 4, 8],
+      registers,
+    })
+    this.#bytes = new Counter({
+      name: 'terramirror_upstream_received_bytes_total',
+      help: 'Bytes received from origins, by host.',
+      labelNames: ['host'],
+      registers,
+    })
+    this.#retries = new Counter({
+      name: 'terramirror_upstream_retries_total',
+      help: 'Requests to origins that were retried or resumed, by host and reason.',
+      labelNames: ['host', 'reason'],
+      registers,
+    })
+    this.#inFlight = new Gauge({
+      name: 'terramirror_upstream_requests_in_flight',
+      help: 'Requests to origins that are in progress, by host.',
+      labelNames: ['host'],
+      registers,
+    })
+    this.#failing = new Gauge({
+      name: 'terramirror_origin_failing',
+      help: '1 if the last request to a configured origin failed or hit its rate limit; 0 if it is healthy or has had no request yet.',
+      labelNames: ['origin'],
+      registers,
+    })
+    this.#lastAnswer = new Gauge({
+      name: 'terramirror_origin_last_answer_timestamp_seconds',
+      help: 'When a configured origin last responded, in seconds since 1970; missing before its first response.',
+      labelNames: ['origin'],
+      registers,
+    })
+    this.#lastError = new Gauge({
+      name: 'terramirror_origin_last_error_timestamp_seconds',
+      help: 'When a request to a configured origin last failed, in seconds since 1970; missing before the first failure.',
+      labelNames: ['origin'],
+      registers,
+    })
+  }
+
+  /** Replaces the keys of the configured origins. One that is gone must not keep an alert firing. */
+  configure(origins: readonly string[]): void {
+    this.#origins = origins
+    for (const gauge of [this.#failing, this.#lastAnswer, this.#lastError]) gauge.reset()
+  }
+
+  sending(name: string, change: 1 | -1): void {
+    this.#inFlight.inc({ host: this.hostLabel(name) }, change)
+  }
+
+  answered(name: string, status: number | 'error', durationMs: number): void {
+    const host = this.hostLabel(name)
+    this.#requests.inc({ host, status: String(status) })
+    this.#seconds.observe({ host }, durationMs / 1_000)
+  }
+
+  received(name: string, bytes: number): void {
+    this.#bytes.inc({ host: this.hostLabel(name) }, bytes)
+  }
+
+  retried(name: string, reason: RetryReason): void {
+    this.#retries.inc({ host: this.hostLabel(name), reason })
+  }
+
+  /** Bytes received since the start. */
+  async receivedBytes(): Promise<number> {
+    return sum(await this.#bytes.get())
+  }
+
+  /** Sets the current health of each configured origin. */
+  showOrigins(states: readonly OriginState[]): void {
+    this.#keyExpiry.reset()
+    for (const { host: origin, health, lastAnswerAt, lastError, key } of states) {
+      if (key?.expiresAt) this.#keyExpiry.set({ origin }, Date.parse(key.expiresAt) / 1_000)
+      else if (key?.isUsable === false) this.#keyExpiry.set({ origin }, 0)
+      this.#failing.set({ origin }, health === 'failing' || health === 'backingOff' ? 1 : 0)
+      if (lastAnswerAt !== null) this.#lastAnswer.set({ origin }, Date.parse(lastAnswerAt) / 1_000)
+      if (lastError !== null) this.#lastError.set({ origin }, Date.parse(lastError.at) / 1_000)
+    }
+  }
+
+  /**
+   * The `host` label for a host. Clients can invent hosts that match a pattern, so the label is the pattern itself. Origins can
+   * link to any number of other hosts; those beyond the first hundred count as `other`.
+   */
+  hostLabel(host: string): string {
+    const origin = findOriginKey(this.#origins, host)
+    if (origin !== undefined) return origin
+    if (this.#hosts.size < MAX_HOSTS) this.#hosts.add(host)
+    return this.#hosts.has(host) ? host : 'other'
+  }
+}

@@ -1,0 +1,48 @@
+import { Counter, Gauge, type Registry } from 'prom-client'
+import { REFUSALS } from '../../base/errors.ts'
+import type { MirrorObserver } from '../cache/observer.ts'
+
+/** Metrics of verification and downloads. */
+export class VerificationMetrics implements MirrorObserver {
+  readonly #verdicts: Counter<'verdict'>
+  readonly #releaseChanges: Counter
+  readonly #downloads: Gauge
+
+  constructor(registry: Registry) {
+    const registers = [registry]
+    this.#verdicts = new Counter({
+      name: 'terramirror_verification_verdicts_total',
+      help: 'Verification results of provider packages. For an accepted package, the verdict is signed-checksums, unsigned-checksums or stated-checksum. For a rejected package, it is the error code.',
+      labelNames: ['verdict'],
+      registers,
+    })
+    // Prometheus cannot compute the increase of a series that appears later, so these start at zero.
+    for (const verdict of REFUSALS) this.#verdicts.inc({ verdict }, 0)
+    this.#releaseChanges = new Counter({
+      name: 'terramirror_release_changes_total',
+      help: 'How often an origin offered different files for a known version.',
+      registers,
+    })
+    this.#downloads = new Gauge({
+      name: 'terramirror_downloads_in_flight',
+      help: 'Provider archives and modules that are being downloaded from origins.',
+      registers,
+    })
+  }
+
+  judged(verdict: Parameters<MirrorObserver['judged']>[0]): void {
+    this.#verdicts.inc({ verdict })
+  }
+
+  /** Called with the name of each changed release whose first copy is kept. */
+  onReleaseChanged: ((name: string) => void) | undefined
+
+  releaseChanged(kept?: string): void {
+    if (kept !== undefined) this.onReleaseChanged?.(kept)
+    this.#releaseChanges.inc()
+  }
+
+  downloading(change: 1 | -1): void {
+    this.#downloads.inc(change)
+  }
+}

@@ -1,0 +1,71 @@
+import { posix } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip } from 'node:zlib'
+import { extract as createExtract } from 'tar-stream'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { blobBytes } from '../../store/blob-bytes.ts'
+import type { BlobReader } from '../../store/blob-store.ts'
+
+/** No configuration file that people write is larger. Bytes. */
+export const MAX_FILE_BYTES = 1_000_000
+/** All configuration files together. Bytes. */
+export const MAX_TOTAL_BYTES = 32_000_000
+export const MAX_FILES = 5_000
+/** Everything in the archive, which must be unpacked to be read. Bytes. */
+const MAX_UNPACKED_BYTES = 1_000_000_000
+const HEADER_BYTES = 512
+
+/** The files of an archive cannot be read; `message` says why. */
+export class UnreadableArchive extends Error {}
+
+/**
+ * The configuration files of a module's `.tar.gz`, or those that `isWanted` selects, by path, as text. The text of a file
+ * that is too large is undefined.
+ * @throws UnreadableArchive if it is damaged, or larger than any module; MirrorError `STORAGE_FAILED`
+ */
+export async function readConfigurationFiles(
+  blob: BlobReader,
+  signal: AbortSignal,
+  isWanted = (path: string): boolean => kindOfFile(posix.basename(path)) !== undefined,
+): Promise<Map<string, string | undefined>> {
+  const files = new Map<string, string | undefined>()
+  const extract = createExtract()
+  const feeding = pipeline(blobBytes(blob), createGunzip(), extract, { signal })
+  feeding.catch(() => undefined)
+  let unpacked = 0
+  let total = 0
+  try {
+    for await (const entry of extract) {
+      const { name, type, size = 0 } = entry.header
+      unpacked += size + HEADER_BYTES
+      if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
+      const isConfiguration = type === 'file' && isWanted(name)
+      if (!isConfiguration || size > MAX_FILE_BYTES) {
+        if (isConfiguration) files.set(name, undefined)
+        entry.resume()
+        continue
+      }
+      total += size
+      if (files.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
+      files.set(name, await textOf(entry as unknown as AsyncIterable<Uint8Array>))
+    }
+    await feeding
+    return files
+  } catch (error) {
+    extract.destroy()
+    signal.throwIfAborted()
+    // Every error of a decoder means damage. A failing disk is something else.
+    if (error instanceof UnreadableArchive || isStorageError(error)) throw error
+    throw new UnreadableArchive('its archive is damaged', { cause: error })
+  }
+}
+
+async function textOf(entry: AsyncIterable<Uint8Array>): Promise<string> {
+  const pieces: Uint8Array[] = []
+  for await (const piece of entry) pieces.push(piece)
+  return Buffer.concat(pieces).toString('utf8')
+}
+
+function isStorageError(error: unknown): boolean {
+  return error instanceof Error && 'code' in error && error.code === 'STORAGE_FAILED'
+}

@@ -1,0 +1,284 @@
+import { LRUCache } from 'lru-cache'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
+import type { Answer, CacheOutcome, Call } from '../call.ts'
+import { SingleFlight } from '../single-flight.ts'
+import { notCached } from '../upstreams.ts'
+import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { FetchRequest } from './module-fetch.ts'
+import type { FleetModules, OriginFetch } from './module-fleet.ts'
+import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
+import { SourceChecks, type SourceChecksParts } from './source-checks.ts'
+
+/** How long clients that were told to come back get the failure of the fetch. After that, the next one starts a new fetch. */
+const FAILURE_MS = 10_000
+/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+const MAX_OPENINGS = 3
+
+export interface ModuleArchivesParts extends SourceChecksParts {
+  readonly catalogue: ModuleCatalogue
+  readonly blobs: BlobStore
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetModules | undefined
+}
+
+/** Where clients get a module version. */
+export interface ModulePointer {
+  /** Folder in the archive; empty for the root. */
+  readonly subfolder: string
+  /** Of the archive; undefined while it is being fetched. */
+  readonly digest: Sha256 | undefined
+}
+
+/** What is known of a module while it is being fetched. */
+interface FetchProgress {
+  subfolder?: string
+  /** As `OriginFetch.requestedAt`. */
+  requestedAt: number
+  /** Resolves if the fetch has to wait for the bucket of a fleet. */
+  readonly delayed: PromiseWithResolvers<void>
+}
+
+/** A fetch that takes longer than the caller can wait. */
+interface PendingFetch {
+  readonly progress: FetchProgress
+  readonly outcome: CacheOutcome
+}
+
+/** What is known of an archive without opening it. */
+export interface ModuleArchiveFacts {
+  readonly digest: string
+  /** In bytes; undefined while it is not cached. */
+  readonly size: number | undefined
+}
+
+/** What is kept in memory of a module version beside its record. Times in milliseconds since 1970. */
+export interface RememberedModule {
+  /** When its source was last asked whether it moved, successfully or not. */
+  readonly checkedAt: number | undefined
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+  readonly movedTag: { readonly at: number; readonly offered: string } | undefined
+}
+
+/** The archives of module versions: from the cache, or fetched once for all callers. */
+export class ModuleArchives {
+  readonly #parts: ModuleArchivesParts
+  readonly #fetches: SingleFlight<ModuleRecord, FetchProgress>
+  readonly #checks: SourceChecks
+  /** Failures that clients have not been told yet. */
+  readonly #untold = new LRUCache<string, { at: number; error: unknown }>({ max: 1_000 })
+  /** Why the last fetch failed, for `remembered`. */
+  readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ModuleArchivesParts) {
+    this.#parts = parts
+    this.#fetches = new SingleFlight({
+      createProgress: () => ({ delayed: Promise.withResolvers(), requestedAt: 0 }),
+      clientWork: parts.clientWork,
+    })
+    this.#checks = new SourceChecks(parts)
+  }
+
+  /**
+   * The current state of a module version, whose archive is cached when this returns. A fetch that takes longer than the
+   * caller can wait continues.
+   * @throws MirrorError `MODULE_PENDING` in that case; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
+   *   `UPSTREAM_*`, `STORAGE_*`
+   */
+  async get(id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+    const found = await this.#getOrJoin(id, call)
+    if ('value' in found) return found
+    throw pending(id)
+  }
+
+  /** As `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
+  async getShared(id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+    const { fleet } = this.#parts
+    if (fleet !== undefined) await untilAborted(fleet.publish(id), call.leaving)
+    return await this.get(id, call)
+  }
+
+  /**
+   * Where clients get a module version. They wait only seconds for that, but minutes for an archive. So if a fetch takes
+   * longer than the caller can wait, the answer has no digest yet, and `openLatest` waits for the archive.
+   * @throws MirrorError `MODULE_PENDING` if the origin has not even said in time where the files are; as `get`
+   */
+  async locate(id: ModuleId, call: Call): Promise<Answer<ModulePointer>> {
+    const found = await this.#getOrJoin(id, call, { untilDelayed: true })
+    if ('value' in found) return found
+    const { subfolder } = found.progress
+    if (subfolder === undefined) throw pending(id)
+    return { value: { subfolder, digest: undefined }, outcome: found.outcome }
+  }
+
+  /** The record of a version if its archive is cached. @throws MirrorError `STORAGE_FAILED` */
+  async find(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const record = await this.#parts.catalogue.find(id)
+    const stat = record && (await this.#parts.blobs.stat(record.state.digest))
+    return stat?.size === record?.state.size ? record : undefined
+  }
+
+  /**
+   * Opens an archive by its digest; the caller disposes of it. One that was lost or evicted is fetched again, if it comes
+   * out the same.
+   * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; as `get`
+   */
+  async open(id: ModuleId, digest: Sha256, call: Call): Promise<Answer<OpenBlob>> {
+    const { catalogue, blobs, fleet } = this.#parts
+    if (fleet !== undefined && !(await this.#isCached(id, digest))) await fleet.obtain(id, digest)
+    const record = await catalogue.find(id)
+    if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
+    const cached = record && (await blobs.open(digest))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    return await this.#openLatest(id, call, digest)
+  }
+
+  /** Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it. @throws MirrorError as `get` */
+  async openLatest(id: ModuleId, call: Call): Promise<Answer<OpenBlob>> {
+    return await this.#openLatest(id, call)
+  }
+
+  /** What `open` would give, without opening or fetching anything. @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED` */
+  async describe(id: ModuleId, digest: Sha256): Promise<Answer<ModuleArchiveFacts>> {
+    const own = await this.#parts.catalogue.recall(id)
+    const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet?.find(id)
+    if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
+    const stat = await this.#parts.blobs.stat(digest)
+    return { value: { digest, size: stat?.size }, outcome: stat === undefined ? 'miss' : 'hit' }
+  }
+
+  /**
+   * What the origin offers now for a cached version, for an operator. With `replace`, its files may change. `before` is the
+   * record as it was.
+   * @throws MirrorError `ITEM_NOT_FOUND` if the version is not cached; as `ModuleFetches.review`
+   */
+  async review(
+    id: ModuleId,
+    options: { hops: readonly string[]; replace: boolean },
+  ): Promise<{ before: ModuleRecord; record: ModuleRecord }> {
+    const name = formatModuleName(id)
+    const before = await this.#parts.catalogue.find(id)
+    if (before === undefined) throw nothingToRefresh(name)
+    const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
+      const record = await this.#parts.fetches.review(id, before, { ...options, abandoned })
+      this.#checks.confirm(id)
+      this.#untold.delete(name)
+      return record
+    })
+    return { before, record: await done }
+  }
+
+  /** What is kept in memory of a version, without asking the origin. */
+  remembered(id: ModuleId): RememberedModule {
+    const name = formatModuleName(id)
+    return {
+      checkedAt: this.#checks.checkedAt(id),
+      failure: this.#failures.peek(name),
+      movedTag: this.#parts.fetches.movedTag(id),
+    }
+  }
+
+  /** Waits until nothing is being fetched or checked. */
+  async idle(): Promise<void> {
+    await Promise.all([this.#fetches.idle(), this.#checks.idle()])
+  }
+
+  async #isCached(id: ModuleId, digest: Sha256): Promise<boolean> {
+    const record = await this.#parts.catalogue.find(id)
+    return record !== undefined && hasArchive(record, digest) && (await this.#parts.blobs.stat(digest)) !== undefined
+  }
+
+  /** The current state, or its fetch if that takes longer than the caller can wait. */
+  async #getOrJoin(
+    id: ModuleId,
+    call: Call,
+    { untilDelayed = false } = {},
+  ): Promise<Answer<ModuleState> | PendingFetch> {
+    const name = formatModuleName(id)
+    const cached = await this.find(id)
+    const { fleet, upstreamFor } = this.#parts
+    if (cached !== undefined) {
+      fleet?.used(id)
+      return await this.#checks.current(id, cached, call)
+    }
+    if (upstreamFor(id.address.hostname) === undefined && fleet === undefined) throw notCached(name)
+    const failure = this.#untold.get(name)
+    if (failure !== undefined && isYoung(this.#parts.now() - failure.at, FAILURE_MS)) throw failure.error
+    const { done, joined, progress } = this.#fetches.run(
+      name,
+      (known, abandoned) => {
+        const onLocated = (subfolder: string): void => void Object.assign(known, { subfolder })
+        const requestedAt = (): number => known.requestedAt
+        return this.#fetch(id, { hops: call.hops, abandoned, onLocated, onDelayed: known.delayed.resolve, requestedAt })
+      },
+      call.leaving,
+    )
+    progress().requestedAt = performance.now()
+    const outcome = joined ? 'coalesced' : 'miss'
+    const isSettled = settledWithin(untilAborted(done, call.leaving), call.deadline.remainingMs())
+    if (!(await (untilDelayed ? Promise.race([isSettled, progress().delayed.promise]) : isSettled))) {
+      done.catch((error: unknown) => {
+        // A purge stops only the requests that came before it.
+        if (!isMirrorError(error) || !error.is('ITEM_PURGED')) this.#untold.set(name, { at: this.#parts.now(), error })
+      })
+      return { progress: progress(), outcome }
+    }
+    return { value: (await untilAborted(done, call.leaving)).state, outcome }
+  }
+
+  /** With `expected`, only the archive with this digest. */
+  async #openLatest(id: ModuleId, call: Call, expected?: Sha256): Promise<Answer<OpenBlob>> {
+    for (let tries = 0; tries < MAX_OPENINGS; tries++) {
+      const answer = await this.get(id, call)
+      const { digest } = answer.value
+      if (expected !== undefined && digest !== expected) break
+      const blob = await this.#parts.blobs.open(digest)
+      if (blob !== undefined) return { ...answer, value: blob }
+    }
+    throw unknownArchive(id)
+  }
+
+  async #fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
+    const { fetches, now, log } = this.#parts
+    const name = formatModuleName(id)
+    try {
+      const record = await fetches.fetch(id, request)
+      this.#checks.confirm(id)
+      this.#failures.delete(name)
+      return record
+    } catch (error) {
+      if (request.abandoned.aborted) throw error
+      if (isMirrorError(error)) this.#failures.set(name, { at: now(), error })
+      log.warn({ module: name, err: error }, 'could not fetch a module')
+      throw error
+    }
+  }
+}
+
+function hasArchive(record: ModuleRecord, digest: Sha256): boolean {
+  return statesOf(record).some((state) => state.digest === digest)
+}
+
+function pending(id: ModuleId): MirrorError<'MODULE_PENDING'> {
+  const message = `${formatModuleName(id)} is still being fetched, which takes longer than the client's timeout; try again in a few seconds`
+  return new MirrorError('MODULE_PENDING', message, { address: formatModuleAddress(id.address), version: id.version })
+}
+
+function nothingToRefresh(item: string): MirrorError<'ITEM_NOT_FOUND'> {
+  const message = `${item} is not cached, so there is nothing to refresh; warm it instead`
+  return new MirrorError('ITEM_NOT_FOUND', message, { item })
+}
+
+function unknownArchive(id: ModuleId): MirrorError<'VERSION_NOT_FOUND'> {
+  const message = `${formatModuleName(id)} has no such archive here; request its location again`
+  return new MirrorError('VERSION_NOT_FOUND', message, {
+    address: formatModuleAddress(id.address),
+    version: id.version,
+  })
+}

@@ -1,0 +1,116 @@
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import type { Log } from '../../../base/log.ts'
+import { readModule } from '../../../terraform/hcl/module-needs.ts'
+import { type Needs, startReading } from '../../../terraform/hcl/needs.ts'
+import { type Directory, filesInMemory, joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import { SingleFlight } from '../single-flight.ts'
+import { readConfigurationFiles, UnreadableArchive } from './configuration-files.ts'
+import { CurrentCallsRecord, type ModuleCalls, summarizeCalls } from './module-calls.ts'
+import type { ModuleRecord } from './module-record.ts'
+
+/** What `ModuleCallsReader` is made of. */
+export interface ModuleCallsReaderParts {
+  readonly records: RecordStore
+  readonly blobs: BlobStore
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** The configuration files of a cached module. `path` is the directory of its root. */
+export interface ModuleFiles extends Directory {
+  /** The directories that the module publishes: its root, and each directory in `modules/`. */
+  readonly published: readonly string[]
+}
+
+/** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
+export class ModuleCallsReader {
+  readonly #parts: ModuleCallsReaderParts
+  readonly #known = new LRUCache<string, { readonly subfolder: string; readonly calls: ModuleCalls | null }>({
+    max: 1_000,
+  })
+  readonly #reading = new SingleFlight<ModuleCalls | null>()
+  /** One archive at a time, because unpacking keeps the CPU busy, and clients come first. */
+  readonly #limit = new ConcurrencyLimit(1)
+
+  constructor(parts: ModuleCallsReaderParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Unpacks the configuration files of a module into memory. Null if its archive cannot be read; undefined if it is not cached.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async open({ address, version, state }: ModuleRecord): Promise<ModuleFiles | null | undefined> {
+    const { blobs, shutdown, log } = this.#parts
+    await using blob = await blobs.open(state.digest)
+    if (blob === undefined) return undefined
+    try {
+      const texts = await this.#limit.run(() => readConfigurationFiles(blob, shutdown))
+      return toModuleFiles(texts, `${address} ${version}`, state.subfolder)
+    } catch (error) {
+      if (!(error instanceof UnreadableArchive)) throw error
+      log.warn({ digest: state.digest, reason: error.message }, 'could not read what a module calls')
+      return null
+    }
+  }
+
+  /**
+   * What Terraform installs for the published directories of a cached module. Null if the files cannot be read.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async read(record: ModuleRecord): Promise<ModuleCalls | null> {
+    const { digest, subfolder } = record.state
+    const known = this.#known.get(digest)
+    if (known?.subfolder === subfolder) return known.calls
+    return await this.#reading.run(`${digest} ${subfolder}`, () => this.#load(record)).done
+  }
+
+  /** As `read`, for the configuration files of a version that is not cached. Records nothing. */
+  summarize(texts: ReadonlyMap<string, string | undefined>, id: ModuleId): Promise<ModuleCalls> {
+    return this.#summarize(toModuleFiles(texts, formatModuleName(id), ''))
+  }
+
+  /** Deletes the records for an archive. Earlier versions also wrote `tofu-calls`. @throws MirrorError `STORAGE_FAILED` */
+  async forget(digest: Sha256): Promise<void> {
+    this.#known.delete(digest)
+    for (const kind of ['calls', 'tofu-calls']) await this.#parts.records.delete([kind, digest])
+  }
+
+  async #load(record: ModuleRecord): Promise<ModuleCalls | null> {
+    const { records } = this.#parts
+    const { digest, subfolder } = record.state
+    let stored = CurrentCallsRecord.safeParse(await records.get(['calls', digest])).data
+    if (stored?.subfolder !== subfolder) {
+      const files = await this.open(record)
+      if (files === undefined) return null
+      stored = { format: 2, subfolder, calls: files && (await this.#summarize(files)) }
+      await records.put(['calls', digest], stored)
+    }
+    this.#known.set(digest, stored)
+    return stored.calls
+  }
+
+  async #summarize({ tree, published }: ModuleFiles): Promise<ModuleCalls> {
+    const { shutdown: signal } = this.#parts
+    const entries: Needs[] = []
+    for (const path of published) {
+      const reading = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform, signal })
+      await readModule({ tree, path }, reading)
+      entries.push(reading.needs)
+    }
+    return summarizeCalls(entries)
+  }
+}
+
+function toModuleFiles(texts: ReadonlyMap<string, string | undefined>, name: string, subfolder: string): ModuleFiles {
+  const path = joinPath('', subfolder)
+  const tree = new SourceTree({ ...filesInMemory(texts), describe: (file) => `${name} //${file}` })
+  const submodules = [...texts.keys()].map(parentOf).filter((each) => parentOf(each) === joinPath(path, 'modules'))
+  return { tree, path, published: [path, ...new Set(submodules)] }
+}

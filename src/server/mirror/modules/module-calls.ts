@@ -1,0 +1,74 @@
+import { z } from 'zod'
+import { isMirrorError, redactUrl } from '../../../base/errors.ts'
+import type { Needs } from '../../../terraform/hcl/needs.ts'
+import { formatModuleSource, parseModuleSource } from '../../../terraform/protocol/module-source.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+
+/** `source` has the host, as in `registry.terraform.io/a/b/c//sub`. `version` is the constraint as written. */
+const called = z.object({ source: z.string(), version: z.string().nullable() })
+type Called = z.infer<typeof called>
+
+const ModuleCalls = z.object({
+  modules: z.array(called),
+  /** Sources that no registry serves, without query and credentials. */
+  otherSources: z.array(z.string()),
+  providers: z.array(called),
+})
+
+/** What the files of a module call, for display. The lists are sorted and have no duplicates. */
+export type ModuleCalls = z.infer<typeof ModuleCalls>
+
+/** The calls of the module in `subfolder` of an archive; null if the archive could not be read. */
+export const CurrentCallsRecord = z.object({
+  format: z.literal(2),
+  subfolder: z.string(),
+  calls: ModuleCalls.nullable(),
+})
+
+/** Format 1 is valid but never used: its reader missed calls, so the archive is read again. */
+export const CallsRecord = z.union([CurrentCallsRecord, z.object({ format: z.literal(1) })])
+
+/** Sums up the needs of several directories, each of which can be called on its own. */
+export function summarizeCalls(entries: readonly Needs[]): ModuleCalls {
+  const modules: Called[] = []
+  const otherSources = new Set<string>()
+  for (const { source, version } of entries.flatMap(({ calls }) => calls)) {
+    const address = findRegistrySource(source)
+    if (address === undefined) otherSources.add(showSource(source))
+    else modules.push({ source: address, version: version ?? null })
+  }
+  // All directories of one configuration use the same version of a provider.
+  const providers = entries.flatMap((needs) =>
+    Array.from(
+      Map.groupBy(needs.providers, ({ source }) => formatProviderAddress(source)),
+      ([source, alike]) => ({
+        source,
+        version: [...new Set(alike.flatMap(({ constraint }) => constraint ?? []))].join(', ') || null,
+      }),
+    ),
+  )
+  return { modules: distinct(modules), otherSources: [...otherSources].sort(), providers: distinct(providers) }
+}
+
+/** Removes the parts of any source that may be secret. */
+export function showSource(text: string): string {
+  const [, getter = '', rest = ''] = /^((?:[a-z0-9]+::)?)(.*)$/s.exec(text.slice(0, 1_000)) ?? []
+  if (URL.canParse(rest)) return getter + redactUrl(rest)
+  return getter + (rest.split(/[?#]/, 1)[0] ?? '').replace(/^[^/@]*:[^/@]*@/, '')
+}
+
+function findRegistrySource(text: string): string | undefined {
+  try {
+    const parsed = parseModuleSource(text)
+    return parsed.kind === 'registry' ? formatModuleSource(parsed) : undefined
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+function distinct(calls: readonly Called[]): Called[] {
+  const name = ({ source, version }: Called): string => `${source} ${version ?? ''}`
+  const byName = new Map(calls.map((call) => [name(call), call]))
+  return [...byName].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, call]) => call)
+}

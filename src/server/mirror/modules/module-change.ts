@@ -1,0 +1,53 @@
+import { MirrorError } from '../../../base/errors.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { ModuleRevision } from '../../upstream/module-upstream.ts'
+import type { ModuleState } from './module-record.ts'
+
+/** Files that an origin offers for a version, before they are cached. */
+export interface Offered {
+  readonly tarDigest: string
+  /** SHA-256 of the archive that clients would get. */
+  readonly digest: string
+  readonly revision: ModuleRevision
+}
+
+/** Throws if the offered files must not be cached. */
+export type Judge = (offered: Offered) => void
+
+/** For a branch, whose files may change. */
+export function acceptAll(): void {}
+
+/** The first copy wins, even after its bytes were lost. Only a branch may bring other files. */
+export function isChanged(cached: ModuleState, offered: Offered): boolean {
+  return cached.tarDigest !== offered.tarDigest && !(cached.revision.kind === 'commit' && cached.revision.moving)
+}
+
+/** @throws MirrorError `RELEASE_CHANGED` */
+export function assertUnchanged(id: ModuleId, cached: ModuleState, offered: Offered): void {
+  if (!isChanged(cached, offered)) return
+  throw new MirrorError('RELEASE_CHANGED', `${describeChange(id, cached, offered)}; rejected`, {
+    address: formatModuleAddress(id.address),
+    version: id.version,
+    filename: cached.source,
+    held: cached.tarDigest,
+    offered: offered.tarDigest,
+  })
+}
+
+/** The same for an operator, who may accept the change. */
+export function acceptRequired(id: ModuleId, cached: ModuleState, offered: Offered): MirrorError<'ACCEPT_REQUIRED'> {
+  const message = `${describeChange(id, cached, offered)}; the cached files stay, unless you accept the change`
+  return new MirrorError('ACCEPT_REQUIRED', message, {
+    address: formatModuleAddress(id.address),
+    version: id.version,
+    changes: [{ filename: cached.source, held: cached.digest, offered: offered.digest }],
+  })
+}
+
+function describeChange(id: ModuleId, cached: ModuleState, offered: Offered): string {
+  const [was, is] = [cached.revision, offered.revision].map((revision) =>
+    revision.kind === 'commit' ? revision.commit : revision.digest,
+  )
+  return `${formatModuleName(id)} has changed: it came from ${was}, and its origin now offers ${is}`
+}

@@ -1,0 +1,247 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import type { ModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { MirrorObserver } from '../../cache/observer.ts'
+import type { ModuleTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
+import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
+import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
+import type { ModuleCatalogue } from './module-catalogue.ts'
+import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Offered } from './module-change.ts'
+import type { FleetModules, OriginFetch } from './module-fleet.ts'
+import type { ModuleLists } from './module-lists.ts'
+import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
+import type { ModuleRecorder, Packing, RecordedChange } from './module-recorder.ts'
+
+/** How long all files of a module may take: a repository with a long history takes minutes. */
+const FILES_MS = 15 * 60_000
+/** Modules of one origin that are fetched at the same time. Each may run git, or a thread that unpacks. */
+const MAX_AT_ONCE = 8
+
+/** The circumstances of one fetch. */
+export interface FetchRequest {
+  /** Mirrors that the request has already passed through. */
+  readonly hops: readonly string[]
+  /** Fires when nobody wants the module any more. */
+  readonly abandoned: AbortSignal
+  /** Called with the folder in the archive as soon as the origin has said where the files are. */
+  readonly onLocated?: (subfolder: string) => void
+  /** Called after that if the rest has to wait for the bucket of a fleet. */
+  readonly onDelayed?: () => void
+}
+
+export interface ModuleFetchesParts {
+  readonly catalogue: ModuleCatalogue
+  readonly lists: ModuleLists
+  readonly recorder: ModuleRecorder
+  readonly upstreamFor: ModuleUpstreamFor
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetModules | undefined
+  readonly shutdown: AbortSignal
+  readonly observer: MirrorObserver
+  readonly now: () => number
+  readonly log: Log
+  /** How long all files of a module may take. Default 15 minutes. */
+  readonly filesMs?: number
+}
+
+type Keeping = Pick<Packing, 'judge' | 'kept'>
+
+/** Fetches modules from their origins: location, files, one archive, record. The blob is stored first, the record last. */
+export class ModuleFetches {
+  readonly #parts: ModuleFetchesParts
+  /** Tags that were found to point to another commit. */
+  readonly #moved = new LRUCache<string, { readonly at: number; readonly offered: string }>({ max: 1_000 })
+  readonly #limits = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
+
+  constructor(parts: ModuleFetchesParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Fetches a version that is not cached. If it was cached before, in any spelling, it must come out the same.
+   * @throws MirrorError as `ModuleArchives.get`, except `MODULE_PENDING`
+   */
+  async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
+    const { fleet } = this.#parts
+    const locate = () => this.#prepare(id, request)
+    if (fleet !== undefined) return await fleet.fetch(id, { ...request, locate })
+    const fetchFiles = await locate()
+    return await fetchFiles()
+  }
+
+  /** As `OriginFetch.locate`. */
+  async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
+    const { catalogue, lists, upstreamFor } = this.#parts
+    if (upstreamFor(id.address.hostname) === undefined) throw notCached(formatModuleName(id))
+    const { hops, abandoned: leaving } = request
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
+    const { spelling } = await lists.getVersion(id, call)
+    const tieOrder = await lists.tieOrder(id)
+    const location = await this.#locate(id, spelling, request)
+    request.onLocated?.(servedSubfolder(location))
+    return async (first) => {
+      const own = await catalogue.recall(id)
+      const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
+      const pinned = earlier ?? (await catalogue.recallOtherSpelling(id))
+      const judge = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
+      using kept = new DisposableStack()
+      const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge, kept }))
+      return await this.#keep(id, { spelling, tieOrder, state, before: earlier, earlier: statesOf(earlier) })
+    }
+  }
+
+  /**
+   * Checks whether the source of a cached version points to another commit now. A branch may: its new state is fetched. A tag
+   * must not: that is reported, and the cached commit stays.
+   * @throws MirrorError `UPSTREAM_*`, `MODULE_*`, `STORAGE_*`
+   */
+  async follow(id: ModuleId, cached: ModuleRecord, request: FetchRequest): Promise<ModuleRecord> {
+    const { revision, source: cachedSource } = cached.state
+    if (revision.kind === 'archive') return cached
+    const location = await this.#locate(id, cached.spelling, request)
+    const { source } = location
+    const current = await this.#within(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+      this.#upstream(id).currentCommit(location, upstreamRequest),
+    )
+    const now = current ?? (source.kind === 'git' ? source.ref : undefined)
+    // A source may name a commit by the first digits of its id.
+    if (now === undefined || revision.commit.startsWith(now)) return cached
+    if (revision.moving) {
+      using kept = new DisposableStack()
+      const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge: acceptAll, kept }))
+      return await this.#keep(id, { spelling: cached.spelling, state, before: cached, earlier: statesOf(cached) })
+    }
+    this.#moved.set(formatModuleName(id), { at: this.#parts.now(), offered: now })
+    this.#parts.observer.releaseChanged(formatModuleName(id))
+    const facts = {
+      module: formatModuleName(id),
+      held: revision.commit,
+      offered: now,
+      heldSource: cachedSource,
+      source: describeSource(location),
+    }
+    this.#parts.log.error(facts, 'the tag of a module was moved at its origin; the cached commit stays')
+    return cached
+  }
+
+  /**
+   * Fetches a cached version again, for an operator. With `replace`, its files may change; the record then refers to the new
+   * ones alone, and the caller removes the archives that it no longer refers to.
+   * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; as `fetch`
+   */
+  async review(
+    id: ModuleId,
+    cached: ModuleRecord,
+    { replace, ...request }: FetchRequest & { replace: boolean },
+  ): Promise<ModuleRecord> {
+    const { lists } = this.#parts
+    const { hops, abandoned: leaving } = request
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
+    const { spelling } = await lists.getVersion(id, call)
+    const location = await this.#locate(id, spelling, request)
+    const judge = (offered: Offered): void => {
+      if (!replace && isChanged(cached.state, offered)) throw acceptRequired(id, cached.state, offered)
+    }
+    using kept = new DisposableStack()
+    const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge, kept }))
+    const sameFiles = state.tarDigest === cached.state.tarDigest
+    if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
+    const moving = cached.state.revision.kind === 'commit' && cached.state.revision.moving
+    return await this.#keep(id, { spelling, state, before: cached, earlier: moving ? statesOf(cached) : [] })
+  }
+
+  /** The commit that the tag of a cached version was last found to point to, if it was moved. Does not ask the origin. */
+  movedTag(id: ModuleId): { readonly at: number; readonly offered: string } | undefined {
+    return this.#moved.peek(formatModuleName(id))
+  }
+
+  async #locate(id: ModuleId, spelling: string, request: FetchRequest): Promise<ModuleLocation> {
+    return await this.#within(DOCUMENT_LIMIT_MS, { id, request }, (upstreamRequest) =>
+      this.#upstream(id).locate(id.address, spelling, upstreamRequest),
+    )
+  }
+
+  /** The limit is for each origin, so that one that hangs does not delay the modules of others. */
+  #inTurn<T>({ address: { hostname } }: ModuleId, work: () => Promise<T>): Promise<T> {
+    const limit = this.#limits.get(hostname) ?? new ConcurrencyLimit(MAX_AT_ONCE)
+    this.#limits.set(hostname, limit)
+    return limit.run(work)
+  }
+
+  async #fetch(
+    id: ModuleId,
+    location: ModuleLocation,
+    { request, ...rest }: { request: FetchRequest } & Keeping,
+  ): Promise<ModuleState> {
+    const { filesMs = FILES_MS, observer } = this.#parts
+    observer.downloading(1)
+    try {
+      return await this.#within(filesMs, { id, request }, (upstreamRequest) =>
+        this.#archive(id, location, { request: upstreamRequest, ...rest }),
+      )
+    } finally {
+      observer.downloading(-1)
+    }
+  }
+
+  async #archive(
+    id: ModuleId,
+    location: ModuleLocation,
+    { request, ...keeping }: { request: UpstreamRequest } & Keeping,
+  ): Promise<ModuleState> {
+    const { recorder, log } = this.#parts
+    const open = (): Promise<ModuleTree> => this.#upstream(id).open(location, request)
+    const files = { open, source: describeSource(location), subfolder: servedSubfolder(location) }
+    const state = await recorder.pack(id, files, { ...keeping, signal: request.signal })
+    const { source, revision, digest, size, files: count } = state
+    log.info({ module: formatModuleName(id), source, revision, digest, size, files: count }, 'fetched a module')
+    return state
+  }
+
+  async #keep(id: ModuleId, change: RecordedChange): Promise<ModuleRecord> {
+    const record = await this.#parts.recorder.keep(id, change)
+    this.#moved.delete(formatModuleName(id))
+    return record
+  }
+
+  #upstream(id: ModuleId): ModuleUpstream {
+    const upstream = this.#parts.upstreamFor(id.address.hostname)
+    if (upstream === undefined) throw notCached(formatModuleName(id))
+    return upstream
+  }
+
+  /** Runs work with a time limit. @throws MirrorError `UPSTREAM_TIMEOUT` when it is over */
+  async #within<T>(
+    ms: number,
+    { id, request: { hops, abandoned } }: { id: ModuleId; request: FetchRequest },
+    work: (request: UpstreamRequest) => Promise<T>,
+  ): Promise<T> {
+    abandoned.throwIfAborted()
+    const limit = AbortSignal.timeout(ms)
+    try {
+      return await work({ signal: AbortSignal.any([this.#parts.shutdown, limit, abandoned]), hops })
+    } catch (error) {
+      if (!limit.aborted || isMirrorError(error)) throw error
+      const message = `${formatModuleName(id)}: its source did not respond completely within ${ms / 1_000} seconds`
+      throw new MirrorError('UPSTREAM_TIMEOUT', message, { host: id.address.hostname }, error)
+    }
+  }
+}
+
+/** The source for records and logs, without parts that may be secret. */
+function describeSource({ source }: ModuleLocation): string {
+  const ref = source.kind === 'git' && source.ref !== undefined ? ` at ${source.ref}` : ''
+  return `${source.kind === 'git' ? 'git::' : ''}${redactUrl(source.url)}${ref}`
+}
+
+/** The single top folder that `*` stands for is removed when the archive is made. */
+function servedSubfolder({ source }: ModuleLocation): string {
+  return source.subfolder.replace(/^\*(?:\/|$)/, '')
+}

@@ -1,0 +1,35 @@
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import type { ModuleRecord } from './module-record.ts'
+
+/** The steps of fetching a module from its origin, and who waits for it. */
+export interface OriginFetch {
+  readonly abandoned: AbortSignal
+  /** When the last caller asked for the module, as `performance.now()`. */
+  readonly requestedAt: () => number
+  /** Called with the folder in the archive as soon as it is known. */
+  readonly onLocated?: (subfolder: string) => void
+  /** Called after `onLocated` if the rest has to wait for the bucket. */
+  readonly onDelayed?: () => void
+  /** Asks the registry. The result fetches and records the files, which must be those of `first` if there is one. */
+  readonly locate: () => Promise<(first?: ModuleRecord) => Promise<ModuleRecord>>
+}
+
+/**
+ * What the use cases of modules need from the other replicas. A mirror without a bucket has none; `../fleet` implements it.
+ * Methods that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
+ */
+export interface FleetModules {
+  /** Caches a version from the bucket. If it is not there, one replica fetches it from the origin. Also throws what that throws. */
+  fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
+  /** Records a version that was just packed, in the bucket and here. If another replica was first, returns its record instead. */
+  keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord>
+  /** The record in the bucket. */
+  find(id: ModuleId): Promise<ModuleRecord | undefined>
+  /** Caches an archive to which another replica may have sent a client, if the bucket has it. */
+  obtain(id: ModuleId, digest: Sha256): Promise<void>
+  /** Makes sure that the bucket has a cached version, or removes it here if the fleet has purged it. */
+  publish(id: ModuleId): Promise<void>
+  /** A cached version was used. Compares it with the bucket from time to time, in the background. */
+  used(id: ModuleId): void
+}

@@ -1,0 +1,72 @@
+import { inBatches } from '../../../base/concurrency/in-batches.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { findModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { parseModuleVersion } from '../../../terraform/protocol/version.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import { formatModuleName, type ModuleId, parseItemName } from '../../cache/item-name.ts'
+import type { RecordKey } from '../../store/record-store.ts'
+import { CallsRecord } from './module-calls.ts'
+import type { ModuleCatalogue } from './module-catalogue.ts'
+import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
+
+/** The records of module versions. */
+export class ModuleItems implements ItemRecords, RecordSchemas {
+  readonly kind = 'module'
+  readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
+  readonly derivedSchemas = { calls: CallsRecord, 'tofu-calls': CallsRecord }
+  readonly #catalogue: ModuleCatalogue
+
+  constructor(catalogue: ModuleCatalogue) {
+    this.#catalogue = catalogue
+  }
+
+  ownerOf([, hostname = '', namespace = '', name = '', targetSystem = '', versionName = '']: RecordKey) {
+    const address = findModuleAddress({ hostname, namespace, name, targetSystem })
+    const version = parseModuleVersion(versionName)
+    return address && version && ({ kind: this.kind, address, version } as const)
+  }
+
+  async *recorded(): AsyncIterable<Recorded> {
+    for await (const address of this.#catalogue.modules()) {
+      const versions = await this.#catalogue.cachedVersions(address)
+      yield* inBatches(versions, async (version) => {
+        const record = await this.#catalogue.read({ address, version })
+        const items = record === undefined ? [] : [moduleItem(formatModuleName({ address, version }), record)]
+        return { items, evidence: [] }
+      })
+    }
+  }
+
+  async readItem(name: string): Promise<CachedItem | undefined> {
+    const id = parseItemName(name)
+    if (id?.kind !== 'module') return undefined
+    const record = await this.#catalogue.read(id)
+    return record && moduleItem(name, record)
+  }
+
+  async deleteItem(id: ItemVersion): Promise<void> {
+    if (id.kind === 'module') await this.#catalogue.delete(id)
+  }
+
+  async *files(prefix: string): AsyncIterable<FileGroup> {
+    for await (const address of this.#catalogue.modules()) {
+      const moduleName = formatModuleAddress(address)
+      if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
+      for (const version of await this.#catalogue.cachedVersions(address)) {
+        const name = formatModuleName({ address, version })
+        if (name.startsWith(prefix)) yield { name, files: () => this.#filesOf(name, { address, version }) }
+      }
+    }
+  }
+
+  async #filesOf(name: string, { address, version }: ModuleId): Promise<CachedFile[]> {
+    const record = await this.#catalogue.read({ address, version })
+    if (record === undefined) return []
+    const id = { kind: 'module', address, version } as const
+    const item = moduleItem(name, record)
+    return statesOf(record).map(({ digest }, index) => {
+      return { digest, use: { kind: 'item', item, id }, isRequired: index === 0 }
+    })
+  }
+}

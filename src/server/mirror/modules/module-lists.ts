@@ -1,0 +1,163 @@
+import { z } from 'zod'
+import { isMirrorError } from '../../../base/errors.ts'
+import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { DescribedModule } from '../../../terraform/protocol/module-registry.ts'
+import type { ListedModuleVersion, ModuleVersions } from '../../../terraform/protocol/module-versions.ts'
+import { comparePrecedence, sortByVersion, type Version } from '../../../terraform/protocol/version.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import { moduleVersion } from '../../cache/stored-record.ts'
+import type { Answer, Call } from '../call.ts'
+import { chooseFailure } from '../fleet-failure.ts'
+import type { FleetVersions } from '../fleet-versions.ts'
+import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
+import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
+import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { ModuleRecord } from './module-record.ts'
+
+/** What a list needs from the record of a cached version. */
+type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>
+
+export interface ModuleListsParts extends OriginListsParts {
+  readonly catalogue: ModuleCatalogue
+  readonly upstreamFor: ModuleUpstreamFor
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetVersions<ModuleAddress, CachedVersion> | undefined
+}
+
+/** Which versions of a module there are: the list of the origin, joined with what is cached. */
+export class ModuleLists {
+  readonly #catalogue: ModuleCatalogue
+  readonly #upstreamFor: ModuleUpstreamFor
+  readonly #fleet: ModuleListsParts['fleet']
+  readonly #lists: OriginLists<ModuleAddress, ModuleVersions>
+
+  constructor(parts: ModuleListsParts) {
+    const { catalogue, upstreamFor } = parts
+    this.#catalogue = catalogue
+    this.#upstreamFor = upstreamFor
+    this.#fleet = parts.fleet
+    this.#lists = new OriginLists(parts, {
+      name: 'module',
+      formatAddress: formatModuleAddress,
+      parse: parseStoredModuleVersions,
+      ask: async (address, request) => {
+        const upstream = upstreamFor(address.hostname)
+        if (upstream === undefined) throw notCached(formatModuleAddress(address))
+        return await upstream.versions(address, request)
+      },
+    })
+  }
+
+  /**
+   * All versions that a client may choose, ascending. While the origin is down or has dropped the module: the cached
+   * versions. Sealed: only the cached versions.
+   * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
+   */
+  async list(address: ModuleAddress, call: Call): Promise<Answer<readonly Version[]>> {
+    const answer = await this.describe(address, call)
+    return { ...answer, value: answer.value.versions }
+  }
+
+  /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
+  async describe(address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
+    const cached = await this.#catalogue.cachedVersions(address)
+    const withoutOrigin = async () => {
+      const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      return { versions: await this.#restoreOrder(address, cached, entries), failure }
+    }
+    if (this.#upstreamFor(address.hostname) === undefined) {
+      const { versions, failure } = await withoutOrigin()
+      if (versions.length === 0) throw failure ?? notCached(formatModuleAddress(address))
+      const value = { versions, source: undefined }
+      return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
+    }
+    try {
+      const answer = await this.#lists.get(address, call)
+      const { versions, source } = answer.value
+      const unlisted = (await this.#fleet?.unlisted(address, versions, call)) ?? []
+      const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])
+      return { ...answer, value: { versions: all, source } }
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      const { versions, failure } = await withoutOrigin()
+      if (versions.length === 0) throw chooseFailure(error, failure)
+      return { value: { versions, source: undefined }, outcome: 'stale', reason: error }
+    }
+  }
+
+  /**
+   * The origin's entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * @throws MirrorError as `OriginLists.getVersion`
+   */
+  getVersion({ address, version }: ModuleId, call: Call): Promise<ListedModuleVersion> {
+    return this.#lists.getVersion(address, version, call)
+  }
+
+  /** See `ModuleRecord.tieOrder`. Does not ask the origin. */
+  async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
+    const tied = (await this.#lastListed(address)).filter((other) => comparePrecedence(other, version) === 0)
+    return tied.length > 1 ? tied : undefined
+  }
+
+  /** The list as the origin gives it now. @throws MirrorError as `OriginLists.fetch` */
+  fetch(address: ModuleAddress, call: Call): Promise<ModuleVersions> {
+    return this.#lists.fetch(address, call)
+  }
+
+  /** What is remembered about the origin's list, without asking the origin. */
+  remembered(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
+    return this.#lists.remembered(address)
+  }
+
+  /** Waits until no origin is being asked for a list. */
+  idle(): Promise<void> {
+    return this.#lists.idle()
+  }
+
+  /** Sorts cached versions. Ties follow the origin's last list, or else the most complete order that was recorded. */
+  async #restoreOrder(
+    address: ModuleAddress,
+    own: readonly Version[],
+    shared: readonly CachedVersion[],
+  ): Promise<Version[]> {
+    const cached = new Set([...own, ...versionsOf(shared)].sort())
+    const sorted = sortKeepingTies(cached)
+    const isTied = (version: Version, other: Version | undefined) => other && comparePrecedence(version, other) === 0
+    const tied = sorted.filter((version, at) => isTied(version, sorted[at - 1]) || isTied(version, sorted[at + 1]))
+    if (tied.length === 0) return sorted
+    const records: (CachedVersion | undefined)[] = [...shared]
+    for (const version of tied) records.push(await this.#catalogue.find({ address, version }))
+    const recorded = records.map((record) => record?.tieOrder ?? []).sort((a, b) => b.length - a.length)
+    const order = [...(await this.#lastListed(address)), ...recorded.flat(), ...cached]
+    return sortKeepingTies(order.filter((version) => cached.has(version)))
+  }
+
+  async #lastListed(address: ModuleAddress): Promise<Version[]> {
+    const { found } = await this.#lists.remembered(address)
+    return found !== undefined && 'list' in found ? versionsOf(found.list.versions) : []
+  }
+}
+
+function versionsOf(entries: readonly { version: Version }[]): Version[] {
+  return entries.map(({ version }) => version)
+}
+
+/** Ascending, each version once. Versions of equal precedence stay in the order of their first appearance. */
+function sortKeepingTies(versions: Iterable<Version>): Version[] {
+  return sortByVersion(
+    new Set(versions),
+    (version) => version,
+    () => 0,
+  )
+}
+
+const storedModuleVersions = z.object({
+  versions: z.array(z.object({ version: moduleVersion, spelling: z.string(), publishedAt: z.number().optional() })),
+  source: z.string().optional(),
+  problems: z.array(z.string()),
+})
+
+/** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
+function parseStoredModuleVersions(stored: unknown): ModuleVersions | undefined {
+  return storedModuleVersions.safeParse(stored).data
+}

@@ -1,0 +1,101 @@
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { DescribedModule } from '../../../terraform/protocol/module-registry.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { UseObserver } from '../../cache/inventory/usage.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import type { Answer, Call } from '../call.ts'
+import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
+import type { ModuleArchiveFacts, ModuleArchives, ModulePointer } from './module-archives.ts'
+import type { ModuleLists } from './module-lists.ts'
+import type { ModuleRecord, ModuleState } from './module-record.ts'
+
+export interface ModulesParts {
+  readonly lists: ModuleLists
+  readonly archives: ModuleArchives
+  readonly usage: UseObserver
+}
+
+/**
+ * What clients can do with modules. This is the only class that knows who is asking: each method first checks that the
+ * caller may see the version, and throws as `ifVisible` if not. The classes behind it serve all callers alike.
+ */
+export class Modules {
+  readonly #parts: ModulesParts
+
+  constructor(parts: ModulesParts) {
+    this.#parts = parts
+  }
+
+  /** The versions that a client may choose. @throws MirrorError as `ModuleLists.list` */
+  async listVersions(view: View, address: ModuleAddress, call: Call): Promise<Answer<readonly Version[]>> {
+    return await listVisible(view, { kind: 'module', address }, call, {
+      get: () => this.#parts.lists.list(address, call),
+      versionsOf: (versions) => versions,
+      keep: (_, visible) => [...visible],
+    })
+  }
+
+  /** The same versions, with the source that the origin names. @throws MirrorError as `ModuleLists.list` */
+  async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
+    return await listVisible(view, { kind: 'module', address }, call, {
+      get: () => this.#parts.lists.describe(address, call),
+      versionsOf: ({ versions }) => versions,
+      keep: ({ source }, visible) => ({ source, versions: [...visible] }),
+    })
+  }
+
+  /** The archive of a module version, which is cached, also in a fleet's bucket, when this returns. @throws MirrorError as `ModuleArchives.get` */
+  async get(view: View, id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.getShared(id, call))
+    this.#parts.usage.touch(formatModuleName(id), 0)
+    return answer
+  }
+
+  /** Where clients get a module version. @throws MirrorError as `ModuleArchives.locate` */
+  async locate(view: View, id: ModuleId, call: Call): Promise<Answer<ModulePointer>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.locate(id, call))
+    // The client fetches the archive next, so it counts as used.
+    this.#parts.usage.touch(formatModuleName(id), 0)
+    return answer
+  }
+
+  /** The record of a version if it is cached. @throws MirrorError as `ModuleArchives.find` */
+  async find(view: View, id: ModuleId): Promise<ModuleRecord | undefined> {
+    return await findVisible(view, itemOf(id), () => this.#parts.archives.find(id))
+  }
+
+  /** Opens an archive by its digest. The caller disposes of it. @throws MirrorError as `ModuleArchives.open` */
+  async openArchive(view: View, id: ModuleId, digest: Sha256, call: Call): Promise<Answer<OpenBlob>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, digest, call))
+    this.#parts.usage.touch(formatModuleName(id))
+    return answer
+  }
+
+  /**
+   * Opens the archive of the current state, for clients that were told a location without a digest. The caller disposes of
+   * it.
+   * @throws MirrorError as `ModuleArchives.openLatest`
+   */
+  async openLatestArchive(view: View, id: ModuleId, call: Call): Promise<Answer<OpenBlob>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.openLatest(id, call))
+    this.#parts.usage.touch(formatModuleName(id))
+    return answer
+  }
+
+  /** What `openArchive` would give, without opening it. @throws MirrorError as `ModuleArchives.describe` */
+  async describeArchive(view: View, id: ModuleId, digest: Sha256): Promise<Answer<ModuleArchiveFacts>> {
+    return await ifVisible(view, itemOf(id), undefined, () => this.#parts.archives.describe(id, digest))
+  }
+
+  /** Waits until nothing is being fetched from any origin. */
+  async idle(): Promise<void> {
+    await Promise.all([this.#parts.archives.idle(), this.#parts.lists.idle()])
+  }
+}
+
+function itemOf({ address, version }: ModuleId): ItemVersion {
+  return { kind: 'module', address, version }
+}

@@ -1,0 +1,306 @@
+import { LRUCache } from 'lru-cache'
+import { createDeadline, settledWithin } from '../../base/concurrency/deadline.ts'
+import { type ErrorCode, type ErrorFields, isMirrorError, isNotFound, MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { isYoung } from '../../base/runtime/age.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { Platform } from '../../terraform/protocol/platform.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { MetadataCache } from '../store/metadata-cache.ts'
+import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
+import type { Answer, Call } from './call.ts'
+import type { ClientWork } from './client-work.ts'
+import { type FreshnessFor, whileYoung } from './freshness.ts'
+import { type OriginWork, slowOrigin, waitFor } from './patience.ts'
+import { type Flight, SingleFlight } from './single-flight.ts'
+
+/** A list of versions as an origin gives it. */
+export interface OriginList {
+  readonly versions: readonly {
+    readonly version: Version
+    readonly platforms?: readonly Platform[]
+    readonly publishedAt?: number | undefined
+  }[]
+  /** Entries that were left out, and why. */
+  readonly problems: readonly string[]
+}
+
+/** What is remembered about a list. Times in milliseconds since 1970. */
+export interface RememberedList<List> {
+  /** The last answer of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
+  readonly found:
+    | { readonly at: number; readonly list: List }
+    | { readonly at: number; readonly absent: MirrorError }
+    | undefined
+  /** Why the last refresh failed, if none has succeeded since. */
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+}
+
+/** What the lists of providers and the lists of modules have in common. */
+export interface OriginListsParts {
+  readonly cache: MetadataCache
+  readonly freshness: FreshnessFor
+  /** Called after a failed refresh: until `untilMs`, cached lists of this origin may be served stale without asking it. */
+  readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
+  /** Called with each list of an origin before anybody is served from it. `findBefore` reads the one that it replaces. */
+  readonly onList?: (
+    address: string,
+    list: OriginList,
+    findBefore: () => Promise<OriginList | undefined>,
+  ) => Promise<void>
+  /** Ends all refreshes when the process stops. */
+  readonly shutdown: AbortSignal
+  /** Counts the refreshes that clients wait for. */
+  readonly clientWork?: ClientWork
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** What the lists are of, and how to ask for one. */
+export interface ListKind<Address, List> {
+  readonly name: 'provider' | 'module'
+  readonly formatAddress: (address: Address) => string
+  /** Asks the origin. @throws MirrorError what the answer of the origin means; `NOT_CACHED` if the mirror is sealed */
+  readonly ask: (address: Address, request: UpstreamRequest) => Promise<List>
+  /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
+  readonly parse: (stored: unknown) => List | undefined
+  /** Called when a new list, or a new 404, is remembered for an address. */
+  readonly onChange?: (address: Address) => void
+}
+
+/** How the names of the cached entries begin. */
+const PREFIXES = { provider: 'versions', module: 'module-versions' }
+/** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
+const FORCED_INTERVAL_MS = 5_000
+/** How long a slow origin gets if the old list cannot answer. The rest of a request's 8 seconds is left for a fleet's bucket. */
+const MISSING_VERSION_MS = 5_000
+
+/**
+ * The lists of versions that origins give. A fresh list is served from the cache. An old one is refreshed, and served
+ * stale if the origin is slow or down. A 404 is remembered for a short time; an outage is never remembered as a 404.
+ */
+export class OriginLists<Address extends { readonly hostname: Hostname }, List extends OriginList> {
+  readonly #parts: OriginListsParts
+  readonly #kind: ListKind<Address, List>
+  readonly #refreshes: SingleFlight<Entry<List>>
+  /** A list may have thousands of entries: each stored object is parsed only once. */
+  readonly #parsed = new WeakMap<object, List>()
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
+  /** When each list was last refreshed because a version was missing. */
+  readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
+
+  constructor(parts: OriginListsParts, kind: ListKind<Address, List>) {
+    this.#parts = parts
+    this.#kind = kind
+    this.#refreshes = new SingleFlight({ clientWork: parts.clientWork })
+  }
+
+  /**
+   * The list for an address, from the cache while it is fresh.
+   * @throws MirrorError the remembered 404; what the answer of the origin means, and `UPSTREAM_TIMEOUT`, if nothing is
+   *   cached
+   */
+  get(address: Address, call: Call): Promise<Answer<List>> {
+    return this.#get(address, call, { fromMs: 0, isEnough: () => true })
+  }
+
+  /**
+   * The entry for one version. If the cached list does not have it, the origin is asked once more.
+   * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; what `get` throws; the reason of the outage
+   *   if there is only a stale list without it
+   */
+  async getVersion(address: Address, version: Version, call: Call): Promise<List['versions'][number]> {
+    const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
+    const isEnough = (list: List): boolean => list.versions.some(isWanted)
+    let answer = await this.#get(address, call, { fromMs: 0, isEnough })
+    let listed = answer.value.versions.find(isWanted)
+    if (listed === undefined && answer.outcome === 'hit') {
+      answer = await this.#get(address, call, { fromMs: this.#oldestWithoutVersion(address), isEnough })
+      listed = answer.value.versions.find(isWanted)
+    }
+    if (listed !== undefined) return listed
+    if (answer.reason !== undefined) throw answer.reason
+    const name = this.#kind.formatAddress(address)
+    throw new MirrorError('VERSION_NOT_FOUND', `${name} has no version ${version} at its origin`, {
+      address: name,
+      version,
+    })
+  }
+
+  /**
+   * The list as the origin gives it now; joins a refresh that is already running. Never stale.
+   * @throws MirrorError what the answer of the origin means; `UPSTREAM_TIMEOUT`
+   */
+  async fetch(address: Address, call: Call): Promise<List> {
+    const { done } = this.#refresh(address, call)
+    const { found } = await waitFor(done, call.deadline.signal, this.#awaited(address))
+    if ('absent' in found) throw found.absent
+    return found.list
+  }
+
+  /** What is remembered about a list, without asking the origin. */
+  async remembered(address: Address): Promise<RememberedList<List>> {
+    const key = this.#key(address)
+    const entry = await this.#find(key)
+    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#failures.get(key) }
+  }
+
+  /** Waits until no refresh is running. */
+  idle(): Promise<void> {
+    return this.#refreshes.idle()
+  }
+
+  /**
+   * `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. Unless an old list
+   * `isEnough`, a slow origin gets more time.
+   */
+  async #get(
+    address: Address,
+    call: Call,
+    { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
+  ): Promise<Answer<List>> {
+    const { now } = this.#parts
+    const freshness = () => this.#parts.freshness(address.hostname)
+    const key = this.#key(address)
+    const cached = await this.#find(key)
+    const age = cached === undefined ? Number.POSITIVE_INFINITY : now() - cached.at
+    if (cached !== undefined && cached.at >= fromMs) {
+      if ('absent' in cached.found) {
+        if (age < freshness().notFoundForMs) throw cached.found.absent
+      } else if (age < freshness().freshForMs) {
+        const isCurrent = whileYoung(cached.at, freshness().freshForMs, now)
+        return { value: cached.found.list, outcome: 'hit', isCurrent }
+      }
+    }
+    const old = cached !== undefined && 'list' in cached.found ? cached.found.list : undefined
+    const stale = (value: List, reason: MirrorError): Answer<List> => {
+      return { value, outcome: 'stale', reason, ...(cached?.at ? { staleForMs: Math.max(0, now() - cached.at) } : {}) }
+    }
+    const failure = this.#failures.get(key)
+    if (old !== undefined && failure !== undefined && isYoung(now() - failure.at, freshness().backOffMs)) {
+      return stale(old, failure.error)
+    }
+
+    const { done, joined, ageMs } = this.#refresh(address, call)
+    if (old !== undefined) {
+      const graceMs = isEnough(old) ? freshness().graceMs : MISSING_VERSION_MS
+      if (!(await settledWithin(done, graceMs - ageMs))) return stale(old, slowOrigin(this.#awaited(address)))
+    }
+    try {
+      const { found } = await waitFor(done, call.deadline.signal, this.#awaited(address))
+      if ('absent' in found) throw found.absent
+      return { value: found.list, outcome: joined ? 'coalesced' : 'miss' }
+    } catch (error) {
+      if (old === undefined || !isMirrorError(error) || isNotFound(error)) throw error
+      return stale(old, error)
+    }
+  }
+
+  /** Starts the one refresh of a list, or joins it. */
+  #refresh(address: Address, { hops, leaving }: Call): Flight<Entry<List>> {
+    return this.#refreshes.run(this.#key(address), (_, abandoned) => this.#ask(address, { hops, abandoned }), leaving)
+  }
+
+  async #ask(
+    address: Address,
+    { hops, abandoned }: { hops: readonly string[]; abandoned: AbortSignal },
+  ): Promise<Entry<List>> {
+    const { freshness, shutdown, now, log, onBackOff } = this.#parts
+    const key = this.#key(address)
+    const signal = AbortSignal.any([createDeadline(freshness().refreshForMs).signal, shutdown, abandoned])
+    try {
+      const at = now()
+      using memory = new DisposableStack()
+      const list = await this.#kind.ask(address, { signal, hops, memory })
+      const { problems } = list
+      if (problems.length > 0) {
+        const { name, formatAddress } = this.#kind
+        log.warn({ [name]: formatAddress(address), problems }, 'skipped entries in the version list of an origin')
+      }
+      await this.#parts.onList?.(this.#kind.formatAddress(address), list, async () => {
+        const found = (await this.#find(key))?.found
+        return found && 'list' in found ? found.list : undefined
+      })
+      const entry = await this.#remember(address, { at, found: { list } })
+      this.#failures.delete(key)
+      return entry
+    } catch (error) {
+      if (isNotFound(error)) return await this.#remember(address, { at: now(), found: { absent: error } })
+      // An abandoned refresh says nothing about the origin.
+      if (abandoned.aborted) throw error
+      if (isMirrorError(error)) {
+        const at = now()
+        this.#failures.set(key, { at, error })
+        onBackOff?.(address.hostname, at + freshness().backOffMs)
+      }
+      log.warn({ document: key, err: error }, 'could not refresh the version list of an origin')
+      throw error
+    }
+  }
+
+  async #remember(address: Address, entry: Entry<List>): Promise<Entry<List>> {
+    const { at, found } = entry
+    const stored =
+      'list' in found
+        ? { at, value: found.list }
+        : { at, absent: { code: found.absent.code, message: found.absent.message, fields: found.absent.fields } }
+    await this.#parts.cache.set(this.#key(address), stored)
+    this.#kind.onChange?.(address)
+    return entry
+  }
+
+  async #find(key: string): Promise<Entry<List> | undefined> {
+    const stored = await this.#parts.cache.get(key)
+    if (typeof stored !== 'object' || stored === null || !('at' in stored) || typeof stored.at !== 'number') return
+    // A time in the future means that the clock was set back: the entry must not stay fresh until then.
+    const at = stored.at > this.#parts.now() ? 0 : stored.at
+    if ('value' in stored) {
+      const list = this.#parsed.get(stored) ?? this.#kind.parse(stored.value)
+      if (list === undefined) return undefined
+      this.#parsed.set(stored, list)
+      return { at, found: { list } }
+    }
+    const absent = 'absent' in stored ? reviveError(stored.absent) : undefined
+    return isNotFound(absent) ? { at, found: { absent } } : undefined
+  }
+
+  /** The age from which a list is trusted when a version is missing in it: now, or the last refresh that this caused. */
+  #oldestWithoutVersion(address: Address): number {
+    const key = this.#key(address)
+    const now = this.#parts.now()
+    const last = this.#forcedAt.get(key)
+    if (last !== undefined && isYoung(now - last, FORCED_INTERVAL_MS)) return last
+    this.#forcedAt.set(key, now)
+    return now
+  }
+
+  #key(address: Address): string {
+    const { name, formatAddress } = this.#kind
+    return `${PREFIXES[name]} ${formatAddress(address)}`
+  }
+
+  #awaited(address: Address): OriginWork {
+    return { name: this.#key(address), hostname: address.hostname }
+  }
+}
+
+interface Entry<List> {
+  /** Milliseconds since 1970. */
+  readonly at: number
+  readonly found: { readonly list: List } | { readonly absent: MirrorError }
+}
+
+function reviveError(stored: unknown): MirrorError | undefined {
+  if (isMirrorError(stored)) return stored
+  if (typeof stored !== 'object' || stored === null || !('code' in stored) || !('message' in stored)) return undefined
+  const { code, message } = stored
+  const fields = 'fields' in stored && typeof stored.fields === 'object' && stored.fields !== null ? stored.fields : {}
+  if (typeof code !== 'string' || typeof message !== 'string') return undefined
+  return new MirrorError(code as ErrorCode, message, fields as ErrorFields[ErrorCode])
+}
+
+/** Undefined if no list is remembered. */
+export function listedVersions(remembered: RememberedList<OriginList>): Version[] | undefined {
+  const { found } = remembered
+  return found !== undefined && 'list' in found ? found.list.versions.map(({ version }) => version) : undefined
+}

@@ -1,0 +1,158 @@
+import { Budget } from '../../../base/concurrency/budget.ts'
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import type { MirrorObserver } from '../../cache/observer.ts'
+import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
+import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
+import type { ArchiveProgress } from './archive-progress.ts'
+import type { ReleasePackage } from './release-record.ts'
+
+/**
+ * When clients get the bytes of an archive that is being downloaded. `verified`: after all of it was verified.
+ * `progressive`: while they arrive, except for the end of the archive.
+ */
+export type Delivery = 'verified' | 'progressive'
+
+/** One archive to download. */
+export interface ArchiveDownload {
+  /** The name of the package, for messages. */
+  readonly name: string
+  /** What the archive must be. */
+  readonly published: ReleasePackage
+  /** Where the bytes come from. @throws MirrorError `UPSTREAM_*` */
+  readonly open: () => Promise<ArchiveStream>
+  /** Shows how far the download is, and the bytes themselves if clients may already have them. */
+  readonly progress: ArchiveProgress
+  /** Ends the download with its reason. */
+  readonly signal?: AbortSignal
+  /** Called once before the first byte is written, with the size if it is known. */
+  readonly onOpen?: (incoming: IncomingBlob, size: number | undefined) => void
+}
+
+/** Says why the zip at `path` must not be unpacked; undefined if it is safe. Throws system errors of the disk. */
+export type FindUnsafety = (path: string) => Promise<string | undefined>
+
+export interface DownloadParts {
+  readonly blobs: BlobStore
+  readonly delivery: Delivery
+  readonly findUnsafety: FindUnsafety
+  readonly observer: MirrorObserver
+}
+
+/** Each download has an open file and up to 512 KB of buffers, and outlives its clients. */
+const downloads = new Budget({ name: 'provider downloads (256 at a time)', total: 256, maxWaitMs: 10 * 60_000 })
+
+/**
+ * Makes sure that an archive is stored and verified; returns its size. If its bytes are already stored, nothing is
+ * downloaded, but they must be safe by the rules for this package too.
+ * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`, `OVERLOADED`
+ */
+export async function downloadArchive(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
+  const { name, published } = wanted
+  await using stored = await parts.blobs.open(published.digest)
+  if (stored === undefined) return await download(wanted, parts)
+  await assertSafe(name, published, parts)
+  return stored.size
+}
+
+async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
+  const { name, published, progress } = wanted
+  const { observer, blobs } = parts
+  using _download = await downloads.acquire(1, wanted.signal)
+  observer.downloading(1)
+  try {
+    // Before the archive is opened: if the disk is full, no answer of the origin is left unread.
+    await using incoming = await blobs.create()
+    const archive = await wanted.open()
+    wanted.onOpen?.(incoming, archive.size)
+    const { archiveUrl, digest } = published
+    const shown = mayBeShown(published, parts) ? progress : undefined
+    const begin = (): void => {
+      progress.arrived = { bytes: 0, size: archive.size }
+      shown?.begin({ incoming, name, archiveUrl, digest, size: archive.size })
+    }
+    begin()
+    let expected: number | undefined
+    for await (const piece of archive) {
+      for (const listener of progress.sizeListeners) listener(archive.size ?? incoming.size)
+      wanted.signal?.throwIfAborted()
+      // Inside the loop, so that a refusal closes the answer of the origin.
+      if (archive.size !== undefined && archive.size !== expected) await incoming.expect(archive.size)
+      expected = archive.size
+      if (piece.kind === 'restart') {
+        await incoming.restart()
+        begin()
+      } else {
+        await incoming.append(piece.bytes)
+        progress.arrived.bytes += piece.bytes.length
+        shown?.grow()
+      }
+    }
+    assertDigest(name, published, incoming.digest())
+    return await keep(wanted, incoming, parts)
+  } finally {
+    observer.downloading(-1)
+  }
+}
+
+/** The safety of an unsigned archive shows in its directory, at the end: nobody may unpack a part of it before that. */
+function mayBeShown({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
+  return delivery === 'progressive' && authentication.rule === 'signed-checksums'
+}
+
+/** Stores the archive. If it is refused, it is deleted again, unless the same bytes were stored before. */
+async function keep(
+  { name, published }: ArchiveDownload,
+  incoming: IncomingBlob,
+  parts: DownloadParts,
+): Promise<number> {
+  const { blobs } = parts
+  const before = await blobs.stat(published.digest)
+  const { size } = await incoming.commit()
+  try {
+    await assertSafe(name, published, parts)
+  } catch (error) {
+    if (before === undefined) await blobs.delete(published.digest)
+    throw error
+  }
+  return size
+}
+
+/** @throws MirrorError `CHECKSUM_MISMATCH` unless the archive has the published digest */
+function assertDigest(name: string, { digest, filename, archiveUrl }: ReleasePackage, actual: string): void {
+  if (actual === digest) return
+  const upstreamUrl = redactUrl(archiveUrl)
+  throw new MirrorError(
+    'CHECKSUM_MISMATCH',
+    `${name}: the archive at ${upstreamUrl} has SHA-256 ${actual}, but ${digest} is published; rejected`,
+    { filename, expected: digest, actual, upstreamUrl },
+  )
+}
+
+/**
+ * A signed archive is served as its publisher made it. The checksum of an unsigned one proves only where it came from, so
+ * it must at least be safe to unpack.
+ * @throws MirrorError `ARCHIVE_UNSAFE`, `STORAGE_FAILED`
+ */
+async function assertSafe(
+  name: string,
+  { authentication, archiveUrl, digest, filename }: ReleasePackage,
+  { blobs, findUnsafety }: DownloadParts,
+): Promise<void> {
+  if (authentication.rule === 'signed-checksums') return
+  await using file = await blobs.localFile(digest)
+  if (file === undefined) throw vanished(name)
+  const reason = await findUnsafety(file.path).catch((error: unknown) => {
+    throw new MirrorError('STORAGE_FAILED', `${name} cannot be read from the store`, { operation: 'read' }, error)
+  })
+  if (reason === undefined) return
+  const upstreamUrl = redactUrl(archiveUrl)
+  const message = `${name}: the archive at ${upstreamUrl} is unsigned and not safe to unpack: ${reason}; rejected`
+  throw new MirrorError('ARCHIVE_UNSAFE', message, { filename, reason, upstreamUrl })
+}
+
+/** The error for an archive that disappeared right after it was stored. */
+export function vanished(name: string): MirrorError<'STORAGE_FAILED'> {
+  return new MirrorError('STORAGE_FAILED', `${name} vanished from the store after it was written`, {
+    operation: 'open',
+  })
+}

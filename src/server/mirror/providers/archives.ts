@@ -1,0 +1,241 @@
+import { LRUCache } from 'lru-cache'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
+import type { Answer, CacheOutcome, Call } from '../call.ts'
+import type { ClientWork } from '../client-work.ts'
+import { type Flight, SingleFlight } from '../single-flight.ts'
+import { notCached } from '../upstreams.ts'
+import { vanished } from './archive-download.ts'
+import { type ArchiveFetchParts, fetchArchive, storeArchive } from './archive-fetch.ts'
+import { ArchiveProgress, type Arrived, type ArrivingArchive } from './archive-progress.ts'
+import { ArchiveRefusals, type RefusalScope } from './archive-refusals.ts'
+import type { ArchiveRecord } from './release-record.ts'
+
+/** How often the progress of a download is reported. */
+const PROGRESS_MS = 250
+
+/** An archive that is evicted before it can be opened is fetched again, up to this many times. */
+const MAX_OPENINGS = 3
+
+/** What is known of an archive without opening it. */
+export interface ArchiveFacts {
+  readonly digest: string
+  /** In bytes; undefined while it is not cached. */
+  readonly size: number | undefined
+}
+
+/** How to wait for an archive. */
+export interface ArchiveRequest {
+  readonly call: Call
+  /** Called several times a second while it is downloaded. */
+  readonly onProgress?: (arrived: Arrived) => void
+  /** Called with the least size that it will have, early enough to leave before anything is evicted for it. */
+  readonly onSize?: (bytes: number) => void
+  /** In a fleet, also waits until the bucket has it. */
+  readonly publish?: boolean
+}
+
+export interface ArchivesParts extends ArchiveFetchParts {
+  /** Counts the downloads that clients wait for. */
+  readonly clientWork?: ClientWork
+}
+
+/** The archives of packages: from the cache, or fetched once for all callers and verified before use. */
+export class Archives {
+  readonly #parts: ArchivesParts
+  readonly #flights: SingleFlight<ArchiveRecord, ArchiveProgress>
+  readonly #refusals: ArchiveRefusals
+  readonly #failures = new LRUCache<string, { readonly at: number; readonly error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ArchivesParts) {
+    this.#parts = parts
+    const { clientWork, now } = parts
+    this.#refusals = new ArchiveRefusals(now)
+    this.#flights = new SingleFlight({ createProgress: () => new ArchiveProgress(), clientWork })
+  }
+
+  /**
+   * Opens a verified archive; the caller disposes of it. If it is not cached, it is downloaded first, however long that
+   * takes. The download continues if the caller leaves. If the origin keeps sending wrong bytes, the next callers get
+   * the same error for some minutes, without another download.
+   * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
+   */
+  async open(id: PackageId, call: Call): Promise<Answer<OpenBlob>> {
+    return await this.#insist(id, async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)))
+  }
+
+  /**
+   * As `open`, but does not wait for the end of a download whose bytes may already be served. `sized`: only if its length
+   * is known from the start.
+   * @throws MirrorError as `open`
+   */
+  async follow(id: PackageId, call: Call, options: { sized: boolean }): Promise<Answer<OpenBlob | ArrivingArchive>> {
+    return await this.#insist<OpenBlob | ArrivingArchive>(id, async () => {
+      const cached = await this.#openCached(id)
+      if (cached !== undefined) return cached
+      const flight = this.#fetch(id, call)
+      const arriving = await flight.progress().follow(options)
+      return arriving === undefined ? this.#openFetched(flight) : { value: arriving, outcome: outcomeOf(flight) }
+    })
+  }
+
+  /**
+   * What `open` would give, without opening anything. If the archive is not cached, its download starts, and this does not
+   * wait for it.
+   * @throws MirrorError as `open`
+   */
+  async describe(id: PackageId, call: Call): Promise<Answer<ArchiveFacts>> {
+    const cached = await this.find(id)
+    if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
+    const digest = await this.getDigest(id, call)
+    return { value: { digest, size: undefined }, outcome: outcomeOf(this.#fetch(id, call)) }
+  }
+
+  /**
+   * Makes sure that an archive is cached, without opening it; returns its record. Ends when `call.leaving` fires.
+   * @throws MirrorError as `open`; the reason of `call.leaving`
+   */
+  async get(
+    id: PackageId,
+    { call, onProgress, onSize, publish = false }: ArchiveRequest,
+  ): Promise<Answer<ArchiveRecord>> {
+    const cached = await (publish ? this.findShared(id, call) : this.find(id))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    const flight = this.#fetch(id, call)
+    if (onSize !== undefined) flight.progress().sizeListeners.add(onSize)
+    const timer = setInterval(() => onProgress?.(flight.progress().arrived), PROGRESS_MS)
+    try {
+      const value = await untilAborted(flight.done, call.leaving)
+      if (publish) await this.#publish(id, call)
+      return { value, outcome: outcomeOf(flight) }
+    } finally {
+      clearInterval(timer)
+    }
+  }
+
+  /**
+   * Accepts an archive that does not come from its origin, if it is what the recorded release says. Returns its record. If
+   * it is already cached, `open` is not called.
+   * @throws MirrorError `CHECKSUM_MISSING` if no release of it is recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
+   *   `STORAGE_*`; what `open` throws
+   */
+  async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<Answer<ArchiveRecord>> {
+    const cached = await this.findShared(id)
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    const { release } = await this.#parts.catalogue.find(id)
+    const published = release?.platforms[formatPlatform(id.platform)]
+    const source = { open, progress: new ArchiveProgress() }
+    const record = published && (await storeArchive(id, published, source, this.#parts))
+    const name = formatPackageName(id)
+    if (record === undefined) {
+      throw new MirrorError('CHECKSUM_MISSING', `no recorded release has a checksum for ${name}`, { filename: name })
+    }
+    this.#failures.delete(name)
+    await this.#publish(id)
+    return { value: record, outcome: 'miss' }
+  }
+
+  /** The record of an archive if it is cached. @throws MirrorError `STORAGE_FAILED` */
+  async find(id: PackageId): Promise<ArchiveRecord | undefined> {
+    const record = await this.#findRecord(id)
+    const stat = record && (await this.#parts.blobs.stat(record.digest))
+    return stat !== undefined && stat.size === record?.size ? record : undefined
+  }
+
+  /** As `find`, after making sure that a fleet's bucket has the archive too. That removes a copy which the fleet has purged. */
+  async findShared(id: PackageId, call?: Call): Promise<ArchiveRecord | undefined> {
+    await this.#publish(id, call)
+    return await this.find(id)
+  }
+
+  /**
+   * The digest that an archive must have, as published. Starts no download.
+   * @throws MirrorError `NOT_CACHED` if sealed; as `Releases.getPackage`
+   */
+  async getDigest(id: PackageId, call: Call): Promise<Sha256> {
+    const { upstreamFor, releases, fleet } = this.#parts
+    const isSealed = upstreamFor(id.address.hostname) === undefined
+    if (isSealed && fleet === undefined) throw notCached(formatPackageName(id))
+    const { published } = (await releases.getPackage(id, call)).value
+    if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCached(formatPackageName(id))
+    return published.digest
+  }
+
+  /** Why the last download of an archive failed, if none has succeeded since. `at` is in milliseconds since 1970. */
+  failureOf(id: PackageId): { readonly at: number; readonly error: MirrorError } | undefined {
+    return this.#failures.peek(formatPackageName(id))
+  }
+
+  /** Lets the refused archives of a version, or of a whole provider, be downloaded again. */
+  forgetRefusals(scope: RefusalScope): void {
+    this.#refusals.forget(scope)
+  }
+
+  /** Waits until no download is running. */
+  idle(): Promise<void> {
+    return this.#flights.idle()
+  }
+
+  /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
+  async #publish(id: PackageId, call?: Call): Promise<void> {
+    const { fleet } = this.#parts
+    if (fleet !== undefined) await untilAborted(fleet.publish(id), call?.leaving)
+  }
+
+  async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
+    const { archives } = await this.#parts.catalogue.find(id)
+    return archives.get(formatPlatform(id.platform))
+  }
+
+  async #openCached(id: PackageId): Promise<Answer<OpenBlob> | undefined> {
+    const record = await this.#findRecord(id)
+    const blob = record && (await this.#parts.blobs.open(record.digest))
+    return blob && { value: blob, outcome: 'hit' }
+  }
+
+  /** Undefined if the archive was evicted or removed right after the download. */
+  async #openFetched(flight: Flight<ArchiveRecord, ArchiveProgress>): Promise<Answer<OpenBlob> | undefined> {
+    const { digest } = await flight.done
+    const blob = await this.#parts.blobs.open(digest)
+    return blob && { value: blob, outcome: outcomeOf(flight) }
+  }
+
+  /** Starts the one download of an archive, or joins it. */
+  #fetch(id: PackageId, { hops, leaving }: Call): Flight<ArchiveRecord, ArchiveProgress> {
+    const name = formatPackageName(id)
+    const work = async (progress: ArchiveProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
+      try {
+        const fetch = { hops, progress, abandoned, refusals: this.#refusals }
+        const record = await fetchArchive(id, fetch, this.#parts)
+        this.#failures.delete(name)
+        progress.release(record.digest)
+        return record
+      } catch (error) {
+        if (isMirrorError(error) && !abandoned.aborted) this.#failures.set(name, { at: this.#parts.now(), error })
+        progress.fail(error)
+        throw error
+      }
+    }
+    const flight = this.#flights.run(name, work, leaving)
+    flight.progress().requestedAt = performance.now()
+    return flight
+  }
+
+  /** No request fails because its archive was evicted at the wrong moment. */
+  async #insist<T>(id: PackageId, open: () => Promise<Answer<T> | undefined>): Promise<Answer<T>> {
+    for (let tries = 0; tries < MAX_OPENINGS; tries++) {
+      const answer = await open()
+      if (answer !== undefined) return answer
+    }
+    throw vanished(formatPackageName(id))
+  }
+}
+
+function outcomeOf({ joined }: Flight<unknown, unknown>): CacheOutcome {
+  return joined ? 'coalesced' : 'miss'
+}

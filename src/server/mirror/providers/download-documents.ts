@@ -1,0 +1,208 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { JsonObject, JsonValue } from '../../../base/json.ts'
+import type { Log } from '../../../base/log.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { isNamed } from '../../../terraform/protocol/provider-registry.ts'
+import type { SignedChecksums } from '../../../terraform/protocol/release-claim.ts'
+import { findFault, type KnownPackage } from '../../../terraform/verify/stated-packages.ts'
+import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import { sha256 } from '../../store/digest.ts'
+import type { Answer, Call } from '../call.ts'
+import type { SignerFor, UpstreamFor } from '../upstreams.ts'
+import type { PackageHashes } from './package-hashes.ts'
+import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { FleetReleases } from './provider-fleet.ts'
+import { type Checksums, checksumsOf, type Release } from './release-record.ts'
+import type { PublishedPackage, Releases } from './releases.ts'
+
+/** What the origin said about one package, all of it from one release record. */
+export interface DownloadFacts {
+  /** The origin's document as given, without `signing_keys` and `packages`. */
+  readonly document: JsonObject
+  /** As given; undefined if the document has none. */
+  readonly signingKeys: JsonValue | undefined
+  /** As given; undefined if the document has none, or if it must not be passed on. */
+  readonly packages: JsonValue | undefined
+  /** `DownloadDocuments.readChecksums` reads both files. */
+  readonly checksums: Checksums
+}
+
+export interface DownloadDocumentsParts {
+  readonly catalogue: ProviderCatalogue
+  readonly releases: Releases
+  readonly hashes: PackageHashes
+  readonly upstreamFor: UpstreamFor
+  readonly signerFor?: SignerFor | undefined
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetReleases | undefined
+  readonly log: Log
+}
+
+/** What clients need to authenticate a release themselves: the origin's documents, SHA256SUMS and signatures, as given. */
+export class DownloadDocuments {
+  readonly #parts: DownloadDocumentsParts
+  /** Releases that the origin was already asked about because a part was missing in their record. */
+  readonly #completed = new LRUCache<string, true>({ max: 5_000 })
+  readonly #reported = new LRUCache<string, string>({ max: 5_000 })
+
+  constructor(parts: DownloadDocumentsParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The document of one package, whether its archive is cached or not. If a part of it was lost, the origin is asked again.
+   * @throws MirrorError as `Releases.getPackage`; `STORAGE_FAILED` if a part is lost and the origin does not give it again
+   */
+  async get(id: PackageId, call: Call): Promise<Answer<DownloadFacts>> {
+    const { releases, upstreamFor } = this.#parts
+    const answer = await releases.getPackage(id, call)
+    const { release, published } = answer.value
+    const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
+    if (signed !== undefined) return { ...answer, value: withChecksums(published.document, signed) }
+    const facts = await this.#read(id, answer.value)
+    if (facts !== undefined && this.#isComplete(id, facts)) return { ...answer, value: facts }
+    if (upstreamFor(id.address.hostname) === undefined) {
+      if (facts === undefined) throw lostEvidence(id)
+      return { ...answer, value: facts }
+    }
+    try {
+      const { reason } = await releases.refresh(id, call)
+      const again = await releases.getPackage(id, call)
+      const found = await this.#read(id, again.value)
+      if (found !== undefined) return { ...again, value: found }
+      throw reason ?? lostEvidence(id)
+    } catch (error) {
+      if (facts === undefined || !isMirrorError(error)) throw error
+      return { ...answer, value: facts }
+    }
+  }
+
+  /**
+   * A SHA256SUMS or a signature that a document of this version names, or named before the release changed.
+   * @throws MirrorError `NOT_CACHED` if no document names it; if the file is lost, the reason why the origin does not give it
+   *   again, or `STORAGE_FAILED`
+   */
+  async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<Answer<Uint8Array>> {
+    const { releases, upstreamFor, fleet } = this.#parts
+    let stored = await releases.readEvidence(id, digest)
+    if (stored === 'unknown' && this.#parts.signerFor?.(id.address.hostname) !== undefined) {
+      const signed = await this.#sign(id, (await releases.get(id, call)).value.release)
+      stored = [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? stored
+    }
+    if (typeof stored !== 'object' && fleet !== undefined) {
+      // Another replica may have made the document.
+      fleet.doubt(id)
+      const { reason } = await releases.get(id, call)
+      stored = await releases.readEvidence(id, digest)
+      if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
+    }
+    if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
+    if (stored === 'unknown') throw unknownChecksums(id, digest)
+    const isSealed = upstreamFor(id.address.hostname) === undefined
+    const refreshed = isSealed ? undefined : await releases.refresh(id, call)
+    const found = await releases.readEvidence(id, digest)
+    if (typeof found === 'object') return { value: found, outcome: 'miss' }
+    throw refreshed?.reason ?? lostEvidence(id)
+  }
+
+  /**
+   * Clients need a signature, and a network mirror has none. It is added only to responses: the record stays unsigned, so that
+   * policies, `explain` and exports do not take it for a publisher's.
+   */
+  async #sign({ address }: ReleaseId, { platforms }: Release): Promise<SignedChecksums | undefined> {
+    const sign = this.#parts.signerFor?.(address.hostname)
+    return await sign?.(new Map(Object.values(platforms).map(({ filename, digest }) => [filename, digest])))
+  }
+
+  /** Undefined if a part of it is lost. */
+  async #read(id: PackageId, { release, published }: PublishedPackage): Promise<DownloadFacts | undefined> {
+    const { document, signingKeys } = published
+    const checksums = checksumsOf(published)
+    for (const digest of Object.values(checksums)) {
+      if ((await this.#readBytes(id, digest)) === undefined) return undefined
+    }
+    const keys = signingKeys && (await this.#readBytes(id, signingKeys))
+    if (signingKeys !== undefined && keys === undefined) return undefined
+    const packages = published.packages && (await this.#readPackages(id, published.packages, release))
+    return { document, signingKeys: keys && parseJson(keys), packages, checksums }
+  }
+
+  async #readBytes(id: ReleaseId, digest: Sha256): Promise<Uint8Array | undefined> {
+    const bytes = await this.#parts.releases.readEvidence(id, digest)
+    return typeof bytes === 'object' ? bytes : undefined
+  }
+
+  /** Earlier versions of this program did not keep the signature of an unsigned release, although the document names it. */
+  #isComplete(id: PackageId, { document, checksums }: DownloadFacts): boolean {
+    if (checksums.signature !== undefined || !isNamed(document.shasums_signature_url)) return true
+    const name = formatReleaseName(id)
+    const isCompleted = this.#completed.has(name)
+    this.#completed.set(name, true)
+    return isCompleted
+  }
+
+  async #readPackages(id: PackageId, digest: Sha256, release: Release): Promise<JsonValue | undefined> {
+    const bytes = await this.#readBytes(id, digest)
+    if (bytes === undefined) return undefined
+    const packages = parseJson(bytes)
+    const fault = findFault(packages, {
+      platform: formatPlatform(id.platform),
+      known: await this.#knownPackages(id, release),
+      files: new Set(release.files.map(({ digest }) => digest)),
+      unproven: this.#parts.upstreamFor(id.address.hostname) === undefined ? 'refuse' : 'pass',
+    })
+    if (fault === undefined) return packages
+    const name = formatReleaseName(id)
+    if (this.#reported.get(name) !== fault) {
+      this.#reported.set(name, fault)
+      this.#parts.log.warn(
+        { release: name, reason: fault },
+        'omitted the "packages" field of an origin from a download response',
+      )
+    }
+    return undefined
+  }
+
+  async #knownPackages(id: ReleaseId, release: Release): Promise<Map<string, KnownPackage>> {
+    const { catalogue, hashes } = this.#parts
+    const { archives } = await catalogue.find(id)
+    const known = new Map<string, KnownPackage>()
+    for (const [name, { digest, statedHashes }] of Object.entries(release.platforms)) {
+      const archive = archives.get(name)
+      const isCached = archive?.digest === digest
+      const h1 = isCached ? await hashes.find(digest) : undefined
+      if (isCached && h1 === undefined) hashes.ensure(digest, statedHashes, `${formatReleaseName(id)} ${name}`)
+      known.set(name, { digest, size: isCached ? archive.size : undefined, h1 })
+    }
+    return known
+  }
+}
+
+function withChecksums(document: JsonObject, { keys, sums, signature }: SignedChecksums): DownloadFacts {
+  return {
+    document: { ...document, shasums_url: 'SHA256SUMS', shasums_signature_url: 'SHA256SUMS.sig' },
+    signingKeys: { gpg_public_keys: keys.map((key) => key.document) },
+    packages: undefined,
+    checksums: { sums: assertSha256(sha256(sums)), signature: assertSha256(sha256(signature)) },
+  }
+}
+
+function parseJson(bytes: Uint8Array): JsonValue {
+  return JSON.parse(Buffer.from(bytes).toString('utf8'))
+}
+
+function lostEvidence(id: ReleaseId): MirrorError<'STORAGE_FAILED'> {
+  const name = formatReleaseName(id)
+  const message = `${name}: the checksums or signatures of this release were lost or damaged on disk, and could not be fetched again`
+  return new MirrorError('STORAGE_FAILED', message, { operation: 'read' })
+}
+
+function unknownChecksums(id: ReleaseId, digest: Sha256): MirrorError<'NOT_CACHED'> {
+  const item = formatReleaseName(id)
+  const message =
+    `${item}: no metadata of this release references the checksums ${digest}; ` +
+    'if the release has changed since its metadata was read, run the command again'
+  return new MirrorError('NOT_CACHED', message, { item })
+}

@@ -1,0 +1,93 @@
+import { MirrorError } from '../../../base/errors.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { AuthenticatedRelease, InferredPackage } from '../../../terraform/verify/authenticate-release.ts'
+import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import type { Release } from './release-record.ts'
+
+/** Everything that is known of a release now: its record, and what the last answer of the origin left open. */
+export interface KnownRelease {
+  readonly release: Release
+  /** Platforms without a document, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
+  readonly inferred: ReadonlyMap<string, InferredPackage>
+  /** Why a platform that was asked for is not in `release`. By `OS_ARCH`. */
+  readonly problems: ReadonlyMap<string, MirrorError>
+  /** Set if the origin did not answer for a platform that is neither recorded nor inferred. */
+  readonly unanswered: MirrorError | undefined
+}
+
+/** True if there is nothing to serve: the origin answered with a 404 for every platform. */
+export function isEmpty({ release, inferred }: KnownRelease): boolean {
+  return inferred.size === 0 && Object.keys(release.platforms).length === 0
+}
+
+/** A release record, with what was left open `before`. Platforms that are recorded by now are not open any more. */
+export function knownRelease(release: Release, before?: KnownRelease): KnownRelease {
+  if (before === undefined) return { release, inferred: new Map(), problems: new Map(), unanswered: undefined }
+  return {
+    ...before,
+    release,
+    inferred: without(release, before.inferred),
+    problems: without(release, before.problems),
+  }
+}
+
+/** A release record, with what the answer of the origin left open. */
+export function releaseWithGaps(
+  release: Release,
+  offered: AuthenticatedRelease,
+  problems: ReadonlyMap<string, MirrorError>,
+): KnownRelease {
+  const inferred = new Map<string, InferredPackage>()
+  let unanswered: MirrorError | undefined
+  for (const platform of offered.unanswered) {
+    const name = formatPlatform(platform.platform)
+    if (release.platforms[name] !== undefined || platform.isLeftOut) continue
+    if (platform.inferred === undefined) unanswered ??= platform.error
+    else inferred.set(name, platform.inferred)
+  }
+  return { release, inferred, problems: without(release, problems), unanswered }
+}
+
+/** A frozen release whose origin now offers other files. New platforms in that offer are refused, not absent. */
+export function unchangedRelease(
+  release: Release,
+  { packages }: AuthenticatedRelease,
+  { changed, problems }: { changed: MirrorError; problems: ReadonlyMap<string, MirrorError> },
+): KnownRelease {
+  const offered = packages.map(({ published }) => [formatPlatform(published.platform), changed] as const)
+  return { ...knownRelease(release), problems: without(release, new Map([...problems, ...offered])) }
+}
+
+function without<T>(release: Release, byPlatform: ReadonlyMap<string, T>): Map<string, T> {
+  return new Map([...byPlatform].filter(([platform]) => release.platforms[platform] === undefined))
+}
+
+/** Platforms that were asked for, or will be, and are not among the accepted packages. As `OS_ARCH`. */
+export function missingPlatforms({ refused, unanswered, absent }: AuthenticatedRelease): string[] {
+  return [...refused, ...unanswered, ...absent].map(({ platform }) => formatPlatform(platform))
+}
+
+/** Why platforms that were asked for are not among the accepted packages, by `OS_ARCH`. */
+export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
+  const problems = new Map<string, MirrorError>()
+  const answered = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]
+  for (const { platform, error } of answered) problems.set(formatPlatform(platform), error)
+  for (const { platform, upstreamUrl, detail } of absent) {
+    const name = formatPlatform(platform)
+    const said = detail === undefined ? '' : `; the origin says: ${detail}`
+    problems.set(name, platformNotFound(id, name, { said, upstreamUrl, upstreamStatus: 404 }))
+  }
+  return problems
+}
+
+/** The error for a platform for which a version is not published. `said` is added to the message. */
+export function platformNotFound(
+  id: ReleaseId,
+  platform: string,
+  { said = '', ...upstream }: { said?: string; upstreamUrl?: string; upstreamStatus?: number } = {},
+): MirrorError<'PLATFORM_NOT_FOUND'> {
+  const message = `${formatReleaseName(id)} is not published for ${platform}${said}`
+  const address = formatProviderAddress(id.address)
+  return new MirrorError('PLATFORM_NOT_FOUND', message, { address, version: id.version, platform, ...upstream })
+}

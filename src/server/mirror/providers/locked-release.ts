@@ -1,0 +1,35 @@
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
+import type { PackageId } from '../../cache/item-name.ts'
+
+/** A release with one package, known only from its archive and a lock file. The next answer of the origin completes it. */
+export function lockedRelease(
+  { address, version, platform }: PackageId,
+  { filename, digest }: { readonly filename: string; readonly digest: Sha256 },
+): AuthenticatedRelease {
+  const { hostname, namespace, type } = address
+  const { os, arch } = platform
+  // Where the origin describes the package. Only that document could tell where the archive is.
+  const documentUrl = `https://${hostname}/v1/providers/${namespace}/${type}/${version}/download/${os}/${arch}`
+  const published = {
+    ...({ kind: 'published', platform, filename, shasum: digest, archiveUrl: documentUrl, documentUrl } as const),
+    protocols: [],
+    signingKeys: [],
+    checksums: undefined,
+    statedHashes: [],
+    document: { protocols: [], os, arch, filename, download_url: documentUrl, shasum: digest },
+  }
+  return {
+    packages: [
+      { published, digest, authentication: { rule: 'stated-checksum', digest, lockFile: true }, statedHashes: [] },
+    ],
+    refused: [],
+    absent: [],
+    unanswered: [],
+    filenames: new Map(),
+    evidence: new Map(),
+    notes: [],
+    signed: false,
+    mayBeMixed: false,
+  }
+}

@@ -1,0 +1,185 @@
+import { z } from 'zod'
+import { isMirrorError } from '../../../base/errors.ts'
+import { type Platform, parsePlatform, toPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { VersionEntry } from '../../../terraform/protocol/provider-registry.ts'
+import type { ListedVersion, ProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import type { ReleaseId } from '../../cache/item-name.ts'
+import { version as storedVersion } from '../../cache/stored-record.ts'
+import { type Answer, type Call, currentUntil } from '../call.ts'
+import { chooseFailure } from '../fleet-failure.ts'
+import type { FleetVersions } from '../fleet-versions.ts'
+import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
+import { notCached, type UpstreamFor } from '../upstreams.ts'
+import type { ProviderCatalogue } from './provider-catalogue.ts'
+
+/** What the provider registry protocol says about the versions of a provider. */
+export interface DescribedVersions {
+  readonly versions: readonly VersionEntry[]
+  /** Texts that the origin wants shown to users. */
+  readonly warnings: readonly string[]
+}
+
+export interface ProviderListsParts extends OriginListsParts {
+  readonly catalogue: ProviderCatalogue
+  readonly upstreamFor: UpstreamFor
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetVersions<ProviderAddress, VersionEntry> | undefined
+}
+
+/** Which versions of a provider there are: the list of the origin, joined with what is cached. */
+export class ProviderLists {
+  readonly #catalogue: ProviderCatalogue
+  readonly #upstreamFor: UpstreamFor
+  readonly #fleet: ProviderListsParts['fleet']
+  readonly #lists: OriginLists<ProviderAddress, ProviderVersions>
+
+  constructor(parts: ProviderListsParts) {
+    const { catalogue, upstreamFor } = parts
+    this.#catalogue = catalogue
+    this.#upstreamFor = upstreamFor
+    this.#fleet = parts.fleet
+    this.#lists = new OriginLists(parts, {
+      name: 'provider',
+      formatAddress: formatProviderAddress,
+      parse: parseStoredVersions,
+      onChange: (address) => catalogue.epochs.end(formatProviderAddress(address)),
+      ask: async (address, request) => {
+        const upstream = upstreamFor(address.hostname)
+        if (upstream === undefined) throw notCached(formatProviderAddress(address))
+        return await upstream.versions(address, request)
+      },
+    })
+  }
+
+  /**
+   * All versions that a client may choose, ascending. While the origin is down or has dropped the provider: the cached
+   * versions. Sealed: only the cached versions.
+   * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
+   */
+  async list(address: ProviderAddress, call: Call): Promise<Answer<readonly Version[]>> {
+    const answer = await this.#join(address, call)
+    return { ...answer, value: answer.value.versions }
+  }
+
+  /**
+   * The same versions with protocols, platforms and warnings as the origin gives them. Versions that the origin does not
+   * list are described from their records; without a record they are left out. Sealed: only cached platforms.
+   * @throws MirrorError as `list`
+   */
+  async describe(address: ProviderAddress, call: Call): Promise<Answer<DescribedVersions>> {
+    const answer = await this.#join(address, call)
+    const { versions, origin, shared } = answer.value
+    const listed = new Map([...shared, ...(origin?.versions ?? [])].map((entry) => [entry.version, entry]))
+    const entries: VersionEntry[] = []
+    for (const version of versions) {
+      const entry = listed.get(version) ?? (await this.#describeRecorded({ address, version }))
+      if (entry !== undefined) entries.push(entry)
+    }
+    if (entries.length === 0 && origin === undefined) throw answer.reason ?? notCached(formatProviderAddress(address))
+    return { ...answer, value: { versions: entries, warnings: origin?.warnings ?? [] } }
+  }
+
+  /**
+   * The origin's entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * @throws MirrorError as `OriginLists.getVersion`
+   */
+  getVersion({ address, version }: ReleaseId, call: Call): Promise<ListedVersion> {
+    return this.#lists.getVersion(address, version, call)
+  }
+
+  /** The list as the origin gives it now. @throws MirrorError as `OriginLists.fetch` */
+  fetch(address: ProviderAddress, call: Call): Promise<ProviderVersions> {
+    return this.#lists.fetch(address, call)
+  }
+
+  /** What is remembered about the origin's list, without asking the origin. */
+  remembered(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
+    return this.#lists.remembered(address)
+  }
+
+  /** Waits until no origin is being asked for a list. */
+  idle(): Promise<void> {
+    return this.#lists.idle()
+  }
+
+  async #join(address: ProviderAddress, call: Call): Promise<Answer<JoinedVersions>> {
+    const cached = await this.#catalogue.installableVersions(address)
+    const join = (shared: readonly VersionEntry[] = [], origin?: ProviderVersions): JoinedVersions => {
+      const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
+      return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
+    }
+    const withoutOrigin = async () => {
+      const { entries, failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      return { value: join(entries), failure }
+    }
+    if (this.#upstreamFor(address.hostname) === undefined) {
+      const { value, failure } = await withoutOrigin()
+      if (value.versions.length === 0) throw failure ?? notCached(formatProviderAddress(address))
+      if (failure !== undefined) return { value, outcome: 'stale', reason: failure }
+      return { value, outcome: 'hit', ...(this.#fleet === undefined && { isCurrent: always }) }
+    }
+    try {
+      const answer = await this.#lists.get(address, call)
+      const joined = {
+        ...answer,
+        value: join(await this.#fleet?.unlisted(address, answer.value.versions, call), answer.value),
+      }
+      return this.#fleet === undefined ? joined : currentUntil(performance.now() + this.#fleet.freshForMs, joined)
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      const { value, failure } = await withoutOrigin()
+      if (value.versions.length === 0) throw chooseFailure(error, failure)
+      return { value, outcome: 'stale', reason: error }
+    }
+  }
+
+  async #describeRecorded(id: ReleaseId): Promise<VersionEntry | undefined> {
+    const { release, archives } = await this.#catalogue.find(id)
+    if (release === undefined) return undefined
+    const isSealed = this.#upstreamFor(id.address.hostname) === undefined
+    const names = Object.keys(release.platforms).filter((name) => !isSealed || archives.has(name))
+    const protocols = Object.values(release.platforms)[0]?.protocols ?? []
+    return { version: id.version, protocols, platforms: names.map(parsePlatform) }
+  }
+}
+
+interface JoinedVersions {
+  /** Ascending. */
+  readonly versions: readonly Version[]
+  /** Undefined while there is no list of the origin. */
+  readonly origin: ProviderVersions | undefined
+  /** What the bucket of a fleet adds. */
+  readonly shared: readonly VersionEntry[]
+}
+
+/** A sealed mirror answers from its records alone, and their changes end the epoch. */
+function always(): true {
+  return true
+}
+
+const platform = z.object({ os: z.string(), arch: z.string() }).transform(({ os, arch }, context): Platform => {
+  const parsed = toPlatform(os, arch)
+  if (parsed !== undefined) return parsed
+  context.addIssue({ code: 'custom', message: 'not a platform' })
+  return z.NEVER
+})
+
+/** A `VersionEntry` in the metadata cache. */
+export const StoredVersionEntry = z.object({
+  version: storedVersion,
+  protocols: z.array(z.string()),
+  platforms: z.array(platform),
+})
+
+const storedVersions = z.object({
+  versions: z.array(StoredVersionEntry.extend({ spelling: z.string(), publishedAt: z.number().optional() })),
+  warnings: z.array(z.string()),
+  problems: z.array(z.string()),
+})
+
+/** Reads a cached list; undefined if it is not one, for example because another version of the program wrote it. */
+export function parseStoredVersions(stored: unknown): ProviderVersions | undefined {
+  return storedVersions.safeParse(stored).data
+}

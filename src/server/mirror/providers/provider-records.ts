@@ -1,0 +1,198 @@
+import type { z } from 'zod'
+import type { Log } from '../../../base/log.ts'
+import { formatPlatform, type Platform, parsePlatformName } from '../../../terraform/protocol/platform.ts'
+import { findProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { parseVersion, type Version } from '../../../terraform/protocol/version.ts'
+import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
+import { readStoredRecord } from '../../cache/stored-record.ts'
+import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import { ArchiveRecord, FreezeRecord, Release, TrustRecord } from './release-record.ts'
+
+/** Everything that is recorded of one version of a provider. */
+export interface CachedVersion {
+  readonly release: Release | undefined
+  /** Set once an archive of the version was cached: from then on no known file may change. */
+  readonly frozen: FreezeRecord | undefined
+  /** By `OS_ARCH`, without archives of a generation that was replaced. */
+  readonly archives: ReadonlyMap<string, ArchiveRecord>
+}
+
+/** A version without any record. */
+export const NOTHING_CACHED: CachedVersion = { release: undefined, frozen: undefined, archives: new Map() }
+
+/**
+ * The records of providers as they are on disk, typed. This class keeps no copies in memory and does not order changes:
+ * to change something, use `ProviderCatalogue`. Every method throws MirrorError `STORAGE_FAILED`; those that write throw
+ * `STORAGE_FULL` too.
+ *
+ * On disk: `providers/HOST/NAMESPACE/TYPE/{trust, versions/VERSION/{release, pin, archives/OS_ARCH}}`.
+ */
+export class ProviderRecords {
+  readonly #records: RecordStore
+  readonly #log: Log
+
+  constructor(records: RecordStore, log: Log) {
+    this.#records = records
+    this.#log = log
+  }
+
+  /** Every provider that has a record. */
+  async *providers(): AsyncIterable<ProviderAddress> {
+    for (const hostname of await this.#records.children(['providers'])) {
+      for (const namespace of await this.#records.children(['providers', hostname])) {
+        for (const type of await this.#records.children(['providers', hostname, namespace])) {
+          const address = findProviderAddress({ hostname, namespace, type })
+          if (address !== undefined) yield address
+        }
+      }
+    }
+  }
+
+  /** The versions of a provider that have a record, in no particular order. */
+  async versions(address: ProviderAddress): Promise<Version[]> {
+    const names = await this.#records.children([...providerKey(address), 'versions'])
+    return names.map(parseVersion).filter((version) => version !== undefined)
+  }
+
+  /** The platforms for which there is an archive record, readable or not. */
+  async platforms(id: ReleaseId): Promise<Platform[]> {
+    const names = await this.#records.children([...versionKey(id), 'archives'])
+    return names.map(parsePlatformName).filter((platform) => platform !== undefined)
+  }
+
+  async readVersion(id: ReleaseId): Promise<CachedVersion> {
+    const names = await this.#records.children(versionKey(id))
+    if (names.length === 0) return NOTHING_CACHED
+    const archives = await this.#readArchives(id)
+    const release = await this.readRelease(id)
+    const frozen = (await this.readFreeze(id)) ?? freezeOf(archives)
+    return { release, frozen, archives: inService(archives, release) }
+  }
+
+  /** Archives of a replaced generation, by `OS_ARCH`: their records still exist, but they are not served any more. */
+  async readRetired(id: ReleaseId): Promise<ReadonlyMap<string, ArchiveRecord>> {
+    const archives = await this.#readArchives(id)
+    const serving = inService(archives, await this.readRelease(id))
+    return new Map([...archives].filter(([platform]) => !serving.has(platform)))
+  }
+
+  readRelease(id: ReleaseId): Promise<Release | undefined> {
+    return this.#read(releaseKey(id), Release)
+  }
+
+  saveRelease(id: ReleaseId, release: Release): Promise<void> {
+    return this.#records.put(releaseKey(id), release)
+  }
+
+  readFreeze(id: ReleaseId): Promise<FreezeRecord | undefined> {
+    return this.#read(freezeKey(id), FreezeRecord)
+  }
+
+  saveFreeze(id: ReleaseId, freeze: FreezeRecord): Promise<void> {
+    return this.#records.put(freezeKey(id), freeze)
+  }
+
+  readArchive(id: PackageId): Promise<ArchiveRecord | undefined> {
+    return this.#read(archiveKey(id), ArchiveRecord)
+  }
+
+  saveArchive(id: PackageId, archive: ArchiveRecord): Promise<void> {
+    return this.#records.put(archiveKey(id), archive)
+  }
+
+  deleteArchive(id: PackageId): Promise<void> {
+    return this.#records.delete(archiveKey(id))
+  }
+
+  /** Deletes the release record of a version, and the record that it is frozen. */
+  async deleteRelease(id: ReleaseId): Promise<void> {
+    await this.#records.delete(releaseKey(id))
+    await this.#records.delete(freezeKey(id))
+  }
+
+  /** Set once a release of this provider was signed. */
+  async readTrust(address: ProviderAddress): Promise<TrustRecord | undefined> {
+    return (await this.#read(trustKey(address), TrustRecord)) ?? (await this.#findSignedRelease(address))
+  }
+
+  saveTrust(address: ProviderAddress, record: TrustRecord): Promise<void> {
+    return this.#records.put(trustKey(address), record)
+  }
+
+  deleteTrust(address: ProviderAddress): Promise<void> {
+    return this.#records.delete(trustKey(address))
+  }
+
+  async #readArchives(id: ReleaseId): Promise<Map<string, ArchiveRecord>> {
+    const archives = new Map<string, ArchiveRecord>()
+    for (const platform of await this.platforms(id)) {
+      const archive = await this.readArchive({ ...id, platform })
+      if (archive !== undefined) archives.set(formatPlatform(platform), archive)
+    }
+    return archives
+  }
+
+  /** The trust record is written before the first signed release. If it was damaged since, a signed release replaces it. */
+  async #findSignedRelease(address: ProviderAddress): Promise<TrustRecord | undefined> {
+    for (const version of await this.versions(address)) {
+      const release = await this.readRelease({ address, version })
+      for (const { authentication } of Object.values(release?.platforms ?? {})) {
+        if (release === undefined || authentication.rule !== 'signed-checksums') continue
+        const { keyId, fingerprint } = authentication.signer
+        return { format: 1, signedSince: release.firstSeenAt, version: release.version, keyId, fingerprint }
+      }
+    }
+    return undefined
+  }
+
+  #read<T>(key: RecordKey, schema: z.ZodType<T>): Promise<T | undefined> {
+    return readStoredRecord({ records: this.#records, log: this.#log }, key, schema)
+  }
+}
+
+/**
+ * The archives that may be served with a release. Writing the release record is what puts a new generation in service: from
+ * that moment on, archives of the previous generation with other bytes no longer count, even if a crash prevents their
+ * records from being deleted.
+ */
+export function inService(
+  archives: ReadonlyMap<string, ArchiveRecord>,
+  release: Release | undefined,
+): ReadonlyMap<string, ArchiveRecord> {
+  const isRetired = (platform: string, { generation, digest }: ArchiveRecord): boolean =>
+    release !== undefined && generation < release.generation && release.platforms[platform]?.digest !== digest
+  return new Map([...archives].filter(([platform, archive]) => !isRetired(platform, archive)))
+}
+
+/** The freeze record is written before the first archive. If it was damaged since, an archive replaces it. */
+function freezeOf(archives: ReadonlyMap<string, ArchiveRecord>): FreezeRecord | undefined {
+  for (const { generation, cachedAt } of archives.values()) return { format: 1, generation, pinnedAt: cachedAt }
+  return undefined
+}
+
+function providerKey({ hostname, namespace, type }: ProviderAddress): RecordKey {
+  return ['providers', hostname, namespace, type]
+}
+
+function trustKey(address: ProviderAddress): RecordKey {
+  return [...providerKey(address), 'trust']
+}
+
+function versionKey({ address, version }: ReleaseId): RecordKey {
+  return [...providerKey(address), 'versions', version]
+}
+
+/** Where the release record of a version is. */
+export function releaseKey(id: ReleaseId): RecordKey {
+  return [...versionKey(id), 'release']
+}
+
+/** `pin` on disk: the name is older than the pins of operators, which are something else. */
+function freezeKey(id: ReleaseId): RecordKey {
+  return [...versionKey(id), 'pin']
+}
+
+/** Where the record of a cached archive is. */
+export function archiveKey(id: PackageId): RecordKey {
+  return [...versionKey(id), 'archives', formatPlatform(id.platform)]
+}

@@ -1,0 +1,242 @@
+import type { JsonObject } from '../../../base/json.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { LockHashes } from '../../../terraform/protocol/lock-hashes.ts'
+import { type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
+import type { UseObserver } from '../../cache/inventory/usage.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import { type Answer, alsoWhile, type Call } from '../call.ts'
+import type { UpstreamFor } from '../upstreams.ts'
+import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
+import type { ArrivingArchive } from './archive-progress.ts'
+import type { ArchiveFacts, ArchiveRequest, Archives } from './archives.ts'
+import type { DownloadDocuments, DownloadFacts } from './download-documents.ts'
+import type { Epoch } from './epochs.ts'
+import type { PackageHashes } from './package-hashes.ts'
+import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { DescribedVersions, ProviderLists } from './provider-lists.ts'
+import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
+import type { Releases } from './releases.ts'
+import type { VersionDetails } from './version-details.ts'
+
+/** One installable package of a version, as clients see it. */
+export interface ListedPackage {
+  readonly platform: Platform
+  /** Always `zh:` first; then `h1:` where it is known. */
+  readonly hashes: readonly PackageHash[]
+}
+
+/** A file in the checksums of a release. */
+export interface PublishedFile {
+  /** False for the manifest. */
+  readonly isPackage: boolean
+  /** `zh:`, and then `h1:` if this mirror has computed it. */
+  readonly hashes: readonly PackageHash[]
+}
+
+export interface ProvidersParts {
+  readonly catalogue: ProviderCatalogue
+  readonly lists: ProviderLists
+  readonly releases: Releases
+  readonly archives: Archives
+  readonly hashes: PackageHashes
+  readonly downloads: DownloadDocuments
+  readonly details: VersionDetails
+  readonly usage: UseObserver
+  readonly upstreamFor: UpstreamFor
+}
+
+/**
+ * What clients can do with providers, whatever protocol they speak. This is the only class for providers that knows who is
+ * asking: each method first checks that the caller may see the version, and throws as `ifVisible` if not. The classes behind
+ * it serve all callers alike.
+ */
+export class Providers {
+  readonly #parts: ProvidersParts
+
+  constructor(parts: ProvidersParts) {
+    this.#parts = parts
+  }
+
+  /** The versions that a client may choose. @throws MirrorError as `ProviderLists.list` */
+  async listVersions(view: View, address: ProviderAddress, call: Call): Promise<Answer<readonly Version[]>> {
+    const { catalogue, lists } = this.#parts
+    return await listVisible<readonly Version[]>(view, { kind: 'provider', address }, call, {
+      get: async () => within(catalogue.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+      versionsOf: (versions) => versions,
+      keep: (_, visible) => [...visible],
+    })
+  }
+
+  /** The same versions with protocols, platforms and warnings. @throws MirrorError as `ProviderLists.describe` */
+  async describeVersions(view: View, address: ProviderAddress, call: Call): Promise<Answer<DescribedVersions>> {
+    return await listVisible(view, { kind: 'provider', address }, call, {
+      get: () => this.#parts.lists.describe(address, call),
+      versionsOf: ({ versions }) => versions.map(({ version }) => version),
+      keep: ({ versions, warnings }, visible, notices) => ({
+        versions: versions.filter(({ version }) => visible.has(version)),
+        warnings: [...warnings, ...notices],
+      }),
+    })
+  }
+
+  /** What the origin tells people and tools about one version. @throws MirrorError as `VersionDetails.get` */
+  async describeVersion(view: View, id: ReleaseId, call: Call): Promise<Answer<JsonObject>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.details.get(id, call))
+    const { versions } = answer.value
+    if (!view.filter?.isEnforced || !Array.isArray(versions)) return answer
+    // The public registry names all other versions here too.
+    return {
+      ...answer,
+      value: { ...answer.value, versions: [...(await this.listVersions(view, id.address, call)).value] },
+    }
+  }
+
+  /**
+   * The packages of one version for all platforms, cached or not. Never waits for an archive. Sealed: only cached packages.
+   * @throws MirrorError as `Releases.get`; the reason why the origin did not answer for a platform, if nothing else is known
+   *   about it
+   */
+  async listPackages(view: View, id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
+    return await ifVisible(view, itemOf(id), call, () => this.#listPackages(id, call))
+  }
+
+  async #listPackages(id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
+    const { catalogue, releases, hashes, upstreamFor } = this.#parts
+    const epoch = catalogue.epochs.of(formatProviderAddress(id.address))
+    const answer = await releases.get(id, call)
+    const { release, inferred, unanswered } = answer.value
+    if (unanswered !== undefined) throw unanswered
+    const { archives } = await catalogue.find(id)
+    const isSealed = upstreamFor(id.address.hostname) === undefined
+    const packages: ListedPackage[] = []
+    let hasAllHashes = true
+    for (const [name, published] of Object.entries(release.platforms)) {
+      const isCached = archives.has(name)
+      if (isSealed && !isCached && !releases.isInBucket(id, name)) continue
+      const computed = isCached ? await hashes.find(published.digest) : undefined
+      if (isCached && computed === undefined) {
+        hasAllHashes = false
+        hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
+      }
+      packages.push({ platform: parsePlatform(name), hashes: hashesOf(published, computed) })
+    }
+    for (const [name, { digest }] of isSealed ? [] : inferred) {
+      packages.push({ platform: parsePlatform(name), hashes: [zipHash(digest)] })
+    }
+    const { isCurrent, ...rest } = answer
+    return within(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
+  }
+
+  /** What the origin said about one package, for clients that authenticate it themselves. @throws MirrorError as `DownloadDocuments.get` */
+  async getDownload(view: View, id: PackageId, call: Call): Promise<Answer<DownloadFacts>> {
+    return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.get(id, call))
+  }
+
+  /** SHA256SUMS or a signature, byte for byte. @throws MirrorError as `DownloadDocuments.readChecksums` */
+  async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<Answer<Uint8Array>> {
+    return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.readChecksums(id, digest, call))
+  }
+
+  /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */
+  async openArchive(view: View, id: PackageId, call: Call): Promise<Answer<OpenBlob>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, call))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    return answer
+  }
+
+  /** As `openArchive`, but gives bytes that may already be served without waiting for the rest. @throws MirrorError as `Archives.follow` */
+  async followArchive(
+    view: View,
+    id: PackageId,
+    call: Call,
+    options: { sized: boolean },
+  ): Promise<Answer<OpenBlob | ArrivingArchive>> {
+    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.follow(id, call, options))
+    if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
+    return answer
+  }
+
+  /** What `openArchive` would give, without opening it. @throws MirrorError as `Archives.describe` */
+  async describeArchive(view: View, id: PackageId, call: Call): Promise<Answer<ArchiveFacts>> {
+    return await ifVisible(view, itemOf(id), call, () => this.#parts.archives.describe(id, call))
+  }
+
+  /** Makes sure that an archive is cached, without opening it. @throws MirrorError as `Archives.get` */
+  async getArchive(view: View, id: PackageId, options: ArchiveRequest): Promise<Answer<ArchiveRecord>> {
+    return await ifVisible(view, itemOf(id), options.call, () => this.#parts.archives.get(id, options))
+  }
+
+  /** The record of an archive if it is cached. @throws MirrorError as `Archives.find` */
+  async findArchive(view: View, id: PackageId): Promise<ArchiveRecord | undefined> {
+    return await findVisible(view, itemOf(id), () => this.#parts.archives.find(id))
+  }
+
+  /** The digest that an archive must have. @throws MirrorError as `Archives.getDigest` */
+  async getArchiveDigest(view: View, id: PackageId, call: Call): Promise<Sha256> {
+    const get = async (): Promise<Answer<Sha256>> => ({
+      value: await this.#parts.archives.getDigest(id, call),
+      outcome: 'hit',
+    })
+    return (await ifVisible(view, itemOf(id), call, get)).value
+  }
+
+  /** Every file that the origin published for a version. @throws MirrorError as `listPackages` */
+  async listPublishedFiles(view: View, id: ReleaseId, call: Call): Promise<PublishedFile[]> {
+    const { releases, hashes } = this.#parts
+    const { release } = (await ifVisible(view, itemOf(id), call, () => releases.get(id, call))).value
+    const files = new Map(
+      [...release.files, ...Object.values(release.platforms)].map((file) => [file.filename, file.digest]),
+    )
+    return await Promise.all(
+      Array.from(files, async ([filename, digest]) => ({
+        isPackage: filename.endsWith('.zip'),
+        hashes: [zipHash(digest), ...((await hashes.find(digest)) ?? [])],
+      })),
+    )
+  }
+
+  /** All hashes of a cached archive, `zh:` first. Waits until `h1:` is computed. @throws MirrorError `STORAGE_FAILED` */
+  async hashArchive({ digest, address, version, platform }: ArchiveRecord): Promise<readonly PackageHash[]> {
+    return [zipHash(digest), ...(await this.#parts.hashes.get(digest, `${address} ${version} ${platform}`))]
+  }
+
+  /** What a lock file records for a package. Downloads the archive if necessary. @throws MirrorError as `getDownload`, `getArchive` */
+  async getLockHashes(view: View, id: PackageId, call: Call): Promise<Answer<LockHashes>> {
+    const { sums } = (await this.getDownload(view, id, call)).value.checksums
+    const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, call)).value).entries
+    const { value: archive, outcome } = await this.getArchive(view, id, { call })
+    // An archive with directory entries has two. Lock files have the last one, which covers only the files.
+    const h1 = (await this.hashArchive(archive)).findLast((hash) => hash.startsWith('h1:'))
+    const zh = [...(files?.values() ?? [archive.digest])].map(zipHash)
+    const platforms = [...(files?.keys() ?? [])].flatMap((name) => /_([a-z0-9]+_[a-z0-9]+)\.zip$/.exec(name)?.[1] ?? [])
+    return { value: { h1, zh, platforms }, outcome }
+  }
+
+  /** Waits until nothing is being fetched from any origin, and stops computing hashes. */
+  async close(): Promise<void> {
+    await this.#parts.archives.idle()
+    await this.#parts.releases.idle()
+    await this.#parts.details.idle()
+    await this.#parts.lists.idle()
+    await this.#parts.hashes.close()
+  }
+}
+
+function itemOf(id: ReleaseId | PackageId): ItemVersion {
+  return { ...id, kind: 'provider' }
+}
+
+/** Computed hashes if there are any, otherwise those that the origin states. */
+function hashesOf({ digest, statedHashes }: ReleasePackage, computed: readonly PackageHash[] | undefined) {
+  return [zipHash(digest), ...(computed ?? statedHashes.filter((hash) => hash.startsWith('h1:')))]
+}
+
+/** An answer that is current at most until its epoch ends. */
+function within<T>(epoch: Epoch, answer: Answer<T>): Answer<T> {
+  return alsoWhile(answer, () => epoch.isCurrent)
+}

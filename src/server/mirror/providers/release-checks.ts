@@ -1,0 +1,213 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { Call } from '../call.ts'
+import type { ClientWork } from '../client-work.ts'
+import type { Freshness } from '../freshness.ts'
+import type { OriginWork } from '../patience.ts'
+import { waitFor } from '../patience.ts'
+import { type Flight, SingleFlight } from '../single-flight.ts'
+import { isEmpty, type KnownRelease, knownRelease, problemsOf } from './known-release.ts'
+import type { FleetReleases } from './provider-fleet.ts'
+import {
+  fetchPackage,
+  fetchRelease,
+  PATIENCE_MS,
+  type ReleaseFetchParts,
+  type ReleaseQuestion,
+} from './release-fetch.ts'
+import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
+
+/** The pause before documents are fetched that no client waits for. */
+const LATER_MS = 1_000
+
+/** What is known of a release since the origin was last asked about it. */
+export interface ReleaseCheck extends AcceptedRelease {
+  /** Why the origin could not confirm the release; `known` is then what was known before. */
+  readonly failure?: MirrorError
+  /** When the origin last confirmed what is known. Milliseconds since 1970. */
+  readonly confirmedAt: number
+}
+
+/** What is kept in memory of the last check with the origin. */
+export interface RememberedCheck {
+  /** Undefined if none succeeded since the start. */
+  readonly check: ReleaseCheck | undefined
+  /** Why the last check failed, if nothing was known before. `at` is in milliseconds since 1970. */
+  readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
+}
+
+export interface ReleaseChecksParts extends ReleaseFetchParts {
+  readonly freshness: Reloadable<Freshness>
+  /** Counts the checks that clients wait for. */
+  readonly clientWork?: ClientWork
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetReleases | undefined
+  readonly log: Log
+}
+
+/** Asks origins about releases, once for all callers, records the answers, and remembers the last one of each release. */
+export class ReleaseChecks {
+  readonly #parts: ReleaseChecksParts
+  readonly #recorder: ReleaseRecorder
+  readonly #flights: SingleFlight<ReleaseCheck>
+  /** Fetches of the documents that a first answer did not need. */
+  readonly #later = new SingleFlight<void>()
+  /** One release of an origin at a time, so that these fetches do not exhaust its rate limit. */
+  readonly #turns = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
+  /** The running ones, without those that wait for their turn. */
+  readonly #running = new Map<string, Promise<unknown>>()
+  readonly #checks = new LRUCache<string, ReleaseCheck>({ max: 1_000 })
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 1_000 })
+
+  constructor(parts: ReleaseChecksParts, recorder: ReleaseRecorder) {
+    this.#parts = parts
+    this.#recorder = recorder
+    this.#flights = new SingleFlight({ clientWork: parts.clientWork })
+  }
+
+  /** The last check since the start. Does not ask the origin. */
+  find(id: ReleaseId): ReleaseCheck | undefined {
+    return this.#checks.get(formatReleaseName(id))
+  }
+
+  /** As `find`, also with the last failure. */
+  remembered(id: ReleaseId): RememberedCheck {
+    const name = formatReleaseName(id)
+    return { check: this.#checks.peek(name), failure: this.#failures.peek(name) }
+  }
+
+  /** Forgets what is remembered of a release. */
+  forget(id: ReleaseId): void {
+    this.#checks.delete(formatReleaseName(id))
+    this.#failures.delete(formatReleaseName(id))
+    this.#parts.catalogue.epochs.end(formatProviderAddress(id.address))
+  }
+
+  /** Waits until no origin is being asked. */
+  async idle(): Promise<void> {
+    await this.#flights.idle()
+    await this.#later.idle()
+  }
+
+  /** As `Releases.review`. */
+  async review(id: ReleaseId, { hops, replace }: { hops: readonly string[]; replace: boolean }): Promise<ReleaseCheck> {
+    const key = `${formatReleaseName(id)} (${replace ? 'replace' : 'review'})`
+    const { done } = this.#flights.run(key, (_, abandoned) =>
+      this.#fetch(id, { hops, documents: 'all', abandoned }, { replace }),
+    )
+    return await done
+  }
+
+  /** Starts a check, or joins it. A check of all documents is a flight of its own: one document would not be enough. */
+  ask(id: ReleaseId, { call, documents }: { call: Call; documents: 'needed' | 'all' }): Flight<ReleaseCheck> {
+    const name = formatReleaseName(id)
+    return this.#flights.run(
+      documents === 'all' ? `${name} (all)` : name,
+      (_, abandoned) => this.#check(id, { hops: call.hops, documents, abandoned }),
+      call.leaving,
+    )
+  }
+
+  /** Fetches the document of a package of which only the digest is known, and records it. It may be on its way already. */
+  async getDocument(id: PackageId, call: Call): Promise<KnownRelease> {
+    const { hops, deadline, leaving } = call
+    const running = this.#running.get(formatReleaseName(id))
+    if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
+    const { release } = await this.#parts.catalogue.find(id)
+    if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
+    const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
+      const cached = await this.#parts.catalogue.find(id)
+      const { listed, offered } = await fetchPackage(id, { cached, hops, abandoned }, this.#parts)
+      const problem = problemsOf(offered, id).get(formatPlatform(id.platform))
+      if (problem !== undefined) throw problem
+      const accepted = await this.#recorder.accept(id.address, listed, offered)
+      return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
+    }
+    const { done, ageMs } = this.#flights.run(formatPackageName(id), work, leaving)
+    // A request that others have given up waiting for may hang, while a new one would be answered.
+    if (ageMs > PATIENCE_MS) {
+      const again = this.ask(id, { call, documents: 'all' })
+      return (await waitFor(again.done, deadline.signal, awaited(id))).known
+    }
+    return (await waitFor(done, deadline.signal, awaited(id))).known
+  }
+
+  /** Fetches the documents that the first answer did not need, soon, while no client waits for them. */
+  #fetchOthers(id: ReleaseId, hops: readonly string[]): void {
+    const { shutdown, log } = this.#parts
+    const { hostname } = id.address
+    const release = formatReleaseName(id)
+    const turn = this.#turns.get(hostname) ?? new ConcurrencyLimit(1)
+    this.#turns.set(hostname, turn)
+    const work = async (abandoned: AbortSignal): Promise<void> => {
+      await sleep(LATER_MS, undefined, { signal: abandoned, ref: false })
+      if ((await this.#parts.catalogue.find(id)).release?.complete) return
+      const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
+      this.#running.set(release, fetching)
+      await fetching.finally(() => this.#running.delete(release))
+    }
+    const { done } = this.#later.run(release, (_, abandoned) => turn.run(() => work(abandoned)), shutdown)
+    done.catch((error: unknown) => {
+      if (!shutdown.aborted) log.info({ release, err: error }, 'could not fetch all metadata of a release yet')
+    })
+  }
+
+  /** Asks the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
+  async #check(id: ReleaseId, question: ReleaseQuestion): Promise<ReleaseCheck> {
+    const name = formatReleaseName(id)
+    const { now, log, catalogue } = this.#parts
+    const cached = await catalogue.find(id)
+    const before = this.#checks.get(name)
+    try {
+      return await this.#fetch(id, question)
+    } catch (error) {
+      if (!isMirrorError(error) || question.abandoned.aborted) throw error
+      this.#failures.set(name, { at: now(), error })
+      const known = cached.release === undefined ? before?.known : knownRelease(cached.release, before?.known)
+      if (known === undefined || isEmpty(known)) throw error
+      // A version that was withdrawn before anybody installed it is not kept alive by its release record.
+      if (isNotFound(error) && cached.frozen === undefined) throw error
+      log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
+      const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
+      return this.#remember(id, { known, at: now(), failure: error, confirmedAt })
+    }
+  }
+
+  /** What the origin says now, authenticated and recorded. */
+  async #fetch(id: ReleaseId, question: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
+    const cached = await this.#parts.catalogue.find(id)
+    const fetched = await fetchRelease(id, { ...question, cached }, this.#parts)
+    // An abandoned answer may lack parts that the origin would have given.
+    question.abandoned.throwIfAborted()
+    if (fetched.unchanged !== undefined) {
+      const at = this.#parts.now()
+      return this.#remember(id, { known: knownRelease(fetched.unchanged), at, confirmedAt: at })
+    }
+    const accepted = await this.#recorder.accept(id.address, fetched.listed, fetched.offered, { replace })
+    const isPartial = fetched.offered.unanswered.some(({ isDeferred }) => isDeferred)
+    if (isPartial && !accepted.known.release.complete) this.#fetchOthers(id, question.hops)
+    return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
+  }
+
+  #remember(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
+    this.#checks.set(formatReleaseName(id), check)
+    if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
+    this.#parts.catalogue.epochs.end(formatProviderAddress(id.address))
+    this.#parts.fleet?.checked(id)
+    return check
+  }
+}
+
+/** What a caller waits for, and from which origin. */
+export function awaited(id: ReleaseId): OriginWork {
+  return { name: formatReleaseName(id), hostname: id.address.hostname }
+}

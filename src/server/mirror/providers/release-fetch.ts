@@ -1,0 +1,144 @@
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import {
+  type AuthenticatedRelease,
+  authenticateRelease,
+  type VerificationRules,
+} from '../../../terraform/verify/authenticate-release.ts'
+import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { Freshness } from '../freshness.ts'
+import { notCached, type UpstreamFor } from '../upstreams.ts'
+import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { ProviderLists } from './provider-lists.ts'
+import type { CachedVersion } from './provider-records.ts'
+import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform } from './release-documents.ts'
+import { isSameEvidence } from './release-growth.ts'
+import type { Release } from './release-record.ts'
+
+/** After that, clients get the platforms that have answered, and those that their checksums name. */
+export const PATIENCE_MS = 6_500
+/** The documents of more platforms than this are not all fetched before the first answer. */
+const MAX_PLATFORMS_AT_ONCE = 4
+
+export interface ReleaseFetchParts {
+  readonly catalogue: ProviderCatalogue
+  readonly lists: Pick<ProviderLists, 'getVersion'>
+  readonly upstreamFor: UpstreamFor
+  readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
+  readonly freshness: Reloadable<Pick<Freshness, 'refreshForMs'>>
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+}
+
+/** How to ask the origin. */
+export interface ReleaseQuestion {
+  /** Mirrors that the request has already passed through. */
+  readonly hops: readonly string[]
+  /**
+   * `needed`: as few as possible to know all platforms with their digests. `all`: even if the release is known to be complete.
+   * `later`: all, and no client is waiting.
+   */
+  readonly documents: 'needed' | 'all' | 'later'
+  /** Fires when nobody is interested in the answer any more. */
+  readonly abandoned: AbortSignal
+}
+
+/** What the origin says about a version: nothing new, or authenticated documents that are not accepted yet. */
+type FetchedRelease =
+  | { readonly unchanged: Release }
+  | { readonly unchanged?: undefined; readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }
+
+/**
+ * Fetches one version from its origin: its entry in the list, then documents of its platforms with SHA256SUMS and signature,
+ * and authenticates them. Writes nothing. One document is often enough, because SHA256SUMS has the digests of all platforms:
+ * origins limit the rate of requests, and some have dozens of platforms. A complete and frozen release can only have grown, so
+ * one document also shows whether it has.
+ * @throws MirrorError `NOT_CACHED` if sealed; `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
+ */
+export async function fetchRelease(
+  id: ReleaseId,
+  { cached, documents, ...question }: ReleaseQuestion & { readonly cached: CachedVersion },
+  parts: ReleaseFetchParts,
+): Promise<FetchedRelease> {
+  const patienceMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
+  const request = await openRequest(id, { ...question, patienceMs }, parts)
+  const { listed } = request
+  const platforms = unionOfPlatforms(listed.platforms, cached.release)
+  const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
+  if (probe !== undefined) {
+    const answer = await fetchDocuments(request, [probe.platform])
+    if (confirms(answer, probe.release)) return { unchanged: probe.release }
+  } else if (documents === 'needed' && platforms.length > MAX_PLATFORMS_AT_ONCE) {
+    const offered = await fetchAnyDocument(request, platforms)
+    if (offered !== undefined) return { listed, offered }
+  }
+  return { listed, offered: await fetchDocuments(request, platforms, { extend: true }) }
+}
+
+/**
+ * Fetches the document of one platform, with SHA256SUMS and signature, and authenticates them. Writes nothing.
+ * @throws MirrorError as `fetchRelease`
+ */
+export async function fetchPackage(
+  { platform, ...id }: PackageId,
+  { cached, ...question }: Omit<ReleaseQuestion, 'documents'> & { readonly cached: CachedVersion },
+  parts: ReleaseFetchParts,
+): Promise<{ readonly listed: ListedVersion; readonly offered: AuthenticatedRelease }> {
+  const request = await openRequest(id, { ...question, patienceMs: PATIENCE_MS }, parts)
+  const { listed } = request
+  const others = unionOfPlatforms(listed.platforms, cached.release).filter((other) => !isSamePlatform(other, platform))
+  return { listed, offered: await fetchDocuments(request, [platform], { deferred: others }) }
+}
+
+async function openRequest(
+  id: ReleaseId,
+  { hops, abandoned, patienceMs }: Omit<ReleaseQuestion, 'documents'> & { readonly patienceMs: number },
+  parts: ReleaseFetchParts,
+): Promise<DocumentsRequest> {
+  const { address } = id
+  const upstream = parts.upstreamFor(address.hostname)
+  if (upstream === undefined) throw notCached(formatReleaseName(id))
+  const deadline = createDeadline(parts.freshness().refreshForMs)
+  const patience = AbortSignal.timeout(patienceMs)
+  const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
+  const listed = await parts.lists.getVersion(id, { deadline, hops, leaving: abandoned })
+  const authenticate = (claim: ReleaseClaim) => authenticateClaim(address, claim, parts)
+  return { upstream, address, listed, patience, deadline, signal, hops, authenticate }
+}
+
+/** Decides what of a claim can be believed, by the rules for its origin. What is wrong with it is part of the result. */
+export async function authenticateClaim(
+  address: ProviderAddress,
+  claim: ReleaseClaim,
+  { catalogue, rulesFor, now }: Pick<ReleaseFetchParts, 'catalogue' | 'rulesFor' | 'now'>,
+): Promise<AuthenticatedRelease> {
+  const rules = { ...rulesFor(address.hostname), everSigned: (await catalogue.findTrust(address)) !== undefined }
+  return authenticateRelease(claim, rules, new Date(now()))
+}
+
+/** One platform that stands for a whole release: frozen, complete, and with nothing new in the origin's list. */
+function findProbe(
+  { release, frozen, archives }: CachedVersion,
+  listed: ListedVersion,
+): { readonly release: Release; readonly platform: Platform } | undefined {
+  if (release === undefined || frozen === undefined || !release.complete) return undefined
+  if (listed.platforms.some((platform) => release.platforms[formatPlatform(platform)] === undefined)) return undefined
+  const name = [...archives.keys(), ...Object.keys(release.platforms)].find((known) => known in release.platforms)
+  return name === undefined ? undefined : { release, platform: parsePlatform(name) }
+}
+
+function confirms({ packages }: AuthenticatedRelease, { platforms }: Release): boolean {
+  const isKnown = (offered: (typeof packages)[number]): boolean =>
+    isSameEvidence(platforms[formatPlatform(offered.published.platform)], offered)
+  return packages.length > 0 && packages.every(isKnown)
+}
+
+function unionOfPlatforms(listed: readonly Platform[], release: Release | undefined): Platform[] {
+  const names = new Set([...listed.map(formatPlatform), ...Object.keys(release?.platforms ?? {})])
+  return [...names].map(parsePlatform)
+}

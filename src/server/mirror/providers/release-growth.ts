@@ -1,0 +1,177 @@
+import { createHash } from 'node:crypto'
+import { MirrorError } from '../../../base/errors.ts'
+import type { JsonValue } from '../../../base/json.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { AuthenticatedPackage, AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
+import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import type { CachedVersion } from './provider-records.ts'
+import { allChecksums, checksumsOf, type Release, type ReleasePackage } from './release-record.ts'
+
+/** How many outdated checksum files a record remembers, for clients that read a document before the release changed. */
+export const MAX_OUTDATED = 32
+
+/** An authenticated release that may become the record of its version. */
+export interface Candidate {
+  readonly id: ReleaseId
+  readonly listed: ListedVersion
+  readonly offered: AuthenticatedRelease
+  /** What is recorded of the version so far. */
+  readonly cached: CachedVersion
+  /** Platforms that were asked for and not accepted, as `OS_ARCH`. */
+  readonly missing: readonly string[]
+  /** The current time, ISO 8601. */
+  readonly at: string
+}
+
+/** Files that a release record refers to, by digest. */
+export type Evidence = ReadonlyMap<Sha256, Uint8Array>
+
+/** A release record and the files that it refers to. The files must be stored first. */
+export interface ReleaseWithEvidence {
+  readonly release: Release
+  readonly evidence: Evidence
+}
+
+/** A known file that the origin changed. */
+export interface ChangedFile {
+  readonly filename: string
+  /** The digest of the file as it is known here. */
+  readonly held: Sha256
+  /** The digest that the origin offers; undefined if it does not list the file any more. */
+  readonly offered: Sha256 | undefined
+}
+
+/** Every known file that a candidate changes or drops. */
+export function findChangedFiles({ cached, offered }: Candidate): ChangedFile[] {
+  const files = offeredFiles(offered)
+  // A missing SHA256SUMS, or one of several, says nothing about its files: only a whole answer can drop one.
+  const { filenames, refused, unanswered } = offered
+  const isWhole = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
+  const changed = new Map<string, ChangedFile>()
+  // Archives count too, because the release record may have been damaged.
+  for (const { filename, digest } of [...(cached.release?.files ?? []), ...cached.archives.values()]) {
+    const now = files.get(filename)
+    if (now === digest || (now === undefined && !isWhole)) continue
+    changed.set(filename, { filename, held: digest, offered: now })
+  }
+  return [...changed.values()]
+}
+
+/** The error for a changed file. It names both digests. */
+export function releaseChanged(id: ReleaseId, changed: ChangedFile): MirrorError<'RELEASE_CHANGED'> {
+  const { filename, held, offered = 'not listed' } = changed
+  const message = `${formatReleaseName(id)} was republished with different content: ${filename} was ${held}, and is now ${offered}`
+  const { version } = id
+  const address = formatProviderAddress(id.address)
+  return new MirrorError('RELEASE_CHANGED', message, { address, version, filename, held, offered })
+}
+
+/** The record for a candidate: the previous one with what is new, or a new generation if files changed. */
+export function createRelease(candidate: Candidate): ReleaseWithEvidence {
+  const { id, offered, cached, listed, at, missing } = candidate
+  const previous = cached.release
+  const evidence = new Map(offered.evidence)
+  const isUnchanged = findChangedFiles(candidate).length === 0
+  const grown = isUnchanged ? previous : undefined
+  const platforms: Record<string, ReleasePackage> = { ...grown?.platforms }
+  for (const each of offered.packages) {
+    const name = formatPlatform(each.published.platform)
+    platforms[name] = keepSignature(createPackage(each, evidence), grown?.platforms[name])
+  }
+  const files = new Map(grown?.files.map(({ filename, digest }) => [filename, digest]))
+  for (const [filename, digest] of offeredFiles(offered)) files.set(filename, digest)
+  const release: Release = {
+    format: 1,
+    address: formatProviderAddress(id.address),
+    version: id.version,
+    spelling: listed.spelling,
+    generation: isUnchanged ? Math.max(1, lastGeneration(cached)) : lastGeneration(cached) + 1,
+    firstSeenAt: grown?.firstSeenAt ?? at,
+    recordedAt: at,
+    complete: missing.every((name) => platforms[name] !== undefined),
+    files: [...files].map(([filename, digest]) => ({ filename, digest })),
+    platforms,
+  }
+  const outdated = outdatedChecksums(previous, release)
+  if (outdated.length > 0) release.outdatedChecksums = outdated
+  return { release, evidence }
+}
+
+/** The highest generation in any record of the version, because the release record may have been lost. 0 without records. */
+export function lastGeneration({ release, frozen, archives }: CachedVersion): number {
+  const generations = [...archives.values()].map(({ generation }) => generation)
+  return Math.max(release?.generation ?? 0, frozen?.generation ?? 0, ...generations)
+}
+
+function outdatedChecksums(previous: Release | undefined, next: Release): Sha256[] {
+  if (previous === undefined) return []
+  const current = allChecksums(next)
+  const before = new Set([...(previous.outdatedChecksums ?? []), ...allChecksums(previous)])
+  return [...before].filter((digest) => !current.has(digest)).slice(-MAX_OUTDATED)
+}
+
+/**
+ * True if the document of a platform, and the files that it leads to, say nothing that is not recorded. URLs are not
+ * compared, because signed ones differ in every answer.
+ */
+export function isSameEvidence(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
+  if (recorded === undefined) return false
+  const now = keepSignature(createPackage(offered, new Map()), recorded)
+  const facts = (each: ReleasePackage): string => {
+    const { authentication, signingKeys, packages, protocols } = each
+    const { digest, rule } = authentication
+    return JSON.stringify([digest, rule, checksumsOf(each), signingKeys, packages, protocols])
+  }
+  return facts(recorded) === facts(now)
+}
+
+/** An unsigned release is accepted without its signature file, so a file that is missing this time is kept from before. */
+function keepSignature(now: ReleasePackage, recorded: ReleasePackage | undefined): ReleasePackage {
+  if (recorded === undefined || now.authentication.rule !== 'unsigned-checksums') return now
+  const before = checksumsOf(recorded)
+  const current = checksumsOf(now)
+  if (current.signature !== undefined || before.sums !== current.sums || before.signature === undefined) return now
+  return { ...now, authentication: { ...now.authentication, signature: before.signature } }
+}
+
+/** True if recording `next` over `previous` would change nothing but the time. */
+export function isSameRelease(previous: Release | undefined, next: Release): boolean {
+  const comparable = (release: Release | undefined): string => JSON.stringify({ ...release, recordedAt: '' })
+  return comparable(previous) === comparable(next)
+}
+
+/** Keys and `packages` are large and the same in the documents of all platforms, so they become blobs of their own. */
+function createPackage(offered: AuthenticatedPackage, evidence: Map<Sha256, Uint8Array>): ReleasePackage {
+  const { published, digest, authentication, statedHashes } = offered
+  const { signing_keys: signingKeys, packages, ...document } = published.document
+  const addBlob = (value: JsonValue | undefined): Sha256 | undefined => {
+    if (value === undefined) return undefined
+    const bytes = Buffer.from(JSON.stringify(value))
+    const digest = assertSha256(createHash('sha256').update(bytes).digest('hex'))
+    evidence.set(digest, bytes)
+    return digest
+  }
+  const signingKeysBlob = addBlob(signingKeys)
+  const packagesBlob = addBlob(packages)
+  return {
+    filename: published.filename,
+    digest,
+    archiveUrl: published.archiveUrl,
+    protocols: [...published.protocols],
+    statedHashes: [...statedHashes],
+    authentication,
+    document,
+    documentUrl: published.documentUrl,
+    ...(signingKeysBlob === undefined ? {} : { signingKeys: signingKeysBlob }),
+    ...(packagesBlob === undefined ? {} : { packages: packagesBlob }),
+  }
+}
+
+function offeredFiles({ filenames, packages }: AuthenticatedRelease): Map<string, Sha256> {
+  const files = new Map(filenames)
+  for (const { published, digest } of packages) files.set(published.filename, digest)
+  return files
+}

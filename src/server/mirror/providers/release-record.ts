@@ -1,0 +1,156 @@
+import { z } from 'zod'
+import type { JsonObject } from '../../../base/json.ts'
+import type { Authentication } from '../../../terraform/protocol/authentication.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import { packageHash, sha256, version } from '../../cache/stored-record.ts'
+
+/*
+ * The durable JSON records of a release and its archives. A record is always written as a whole. `format` lets a later version
+ * of the program read or refuse it.
+ */
+
+const signer = z.object({
+  keyId: z.string(),
+  fingerprint: z.string(),
+  userId: z.string(),
+  signedAt: z.string(),
+  keyExpired: z.boolean(),
+  weak: z.boolean(),
+})
+
+const authentication: z.ZodType<Authentication> = z.discriminatedUnion('rule', [
+  z.object({ rule: z.literal('signed-checksums'), digest: sha256, sums: sha256, signature: sha256, signer }),
+  z.object({
+    rule: z.literal('unsigned-checksums'),
+    digest: sha256,
+    sums: sha256,
+    /** Also missing in records of earlier program versions; the next answer of the origin adds it. */
+    signature: sha256.exactOptional(),
+  }),
+  z.object({ rule: z.literal('stated-checksum'), digest: sha256, lockFile: z.literal(true).exactOptional() }),
+])
+
+const jsonObject = z.record(z.string(), z.unknown()) as unknown as z.ZodType<JsonObject>
+
+const releasePackage = z.object({
+  filename: z.string().min(1),
+  digest: sha256,
+  archiveUrl: z.string(),
+  protocols: z.array(z.string()),
+  statedHashes: z.array(packageHash),
+  authentication,
+  /** The download document as given, without `signing_keys` and `packages`, which are blobs. */
+  document: jsonObject,
+  documentUrl: z.string(),
+  /** Blob: `signing_keys` of the document as JSON text; undefined if it had none. */
+  signingKeys: sha256.optional(),
+  /**
+   * Blob: `packages` of the document as JSON text; undefined if it had none. Nobody signs it, so it is recorded only if the
+   * origin itself told this mirror, and left out of records from other sources.
+   */
+  packages: sha256.optional(),
+})
+
+/** One package of a release: what the origin published for one platform, and how it was authenticated. */
+export type ReleasePackage = z.infer<typeof releasePackage>
+
+/**
+ * What the origin said about one version, for every platform, authenticated. SHA256SUMS, signatures and keys are blobs that it
+ * refers to.
+ */
+export const Release = z.object({
+  format: z.literal(1),
+  address: z.string(),
+  version,
+  /** The version as the origin writes it. */
+  spelling: z.string(),
+  /** Counts the replacements of this release, from 1. */
+  generation: z.number().int().positive(),
+  firstSeenAt: z.string(),
+  recordedAt: z.string(),
+  /** Every file in the accepted SHA256SUMS, including the manifest, with its digest. */
+  files: z.array(z.object({ filename: z.string(), digest: sha256 })),
+  /** True if every platform that was asked for is in `platforms`. */
+  complete: z.boolean(),
+  /** By `OS_ARCH`. */
+  platforms: z.record(z.string(), releasePackage),
+  /** Blobs: SHA256SUMS and signatures that earlier documents of this version named, the newest last. */
+  outdatedChecksums: z.array(sha256).exactOptional(),
+})
+export type Release = z.infer<typeof Release>
+
+/** The blobs of the SHA256SUMS and its signature that a document names. */
+export interface Checksums {
+  readonly sums?: Sha256
+  readonly signature?: Sha256
+}
+
+/** The checksum files that a package was authenticated with; empty if its document names no SHA256SUMS. */
+export function checksumsOf({ authentication }: Pick<ReleasePackage, 'authentication'>): Checksums {
+  if (authentication.rule === 'stated-checksum') return {}
+  const { sums, signature } = authentication
+  return signature === undefined ? { sums } : { sums, signature }
+}
+
+/** True for a blob that a release refers to, or referred to before. */
+export function namesEvidence(release: Release, digest: Sha256): boolean {
+  return evidenceOf(release).has(digest)
+}
+
+/** Every blob that a release refers to, or referred to before. */
+export function evidenceOf(release: Release): Set<Sha256> {
+  const { platforms, outdatedChecksums = [] } = release
+  const documents = Object.values(platforms).flatMap(({ signingKeys, packages }) => [signingKeys, packages])
+  const named = documents.filter((digest) => digest !== undefined)
+  return new Set([...named, ...allChecksums(release), ...outdatedChecksums])
+}
+
+/** Every SHA256SUMS and signature that the documents of a release name. */
+export function allChecksums(release: Release): Set<Sha256> {
+  return new Set(
+    Object.values(release.platforms)
+      .flatMap((platform) => Object.values(checksumsOf(platform)))
+      .filter((digest) => digest !== undefined),
+  )
+}
+
+/** A cached archive, and how it was authenticated. Written after its blob and after its release. */
+export const ArchiveRecord = z.object({
+  format: z.literal(1),
+  address: z.string(),
+  version,
+  platform: z.string(),
+  filename: z.string(),
+  digest: sha256,
+  size: z.number().int().nonnegative(),
+  generation: z.number().int().positive(),
+  authentication,
+  /** Without query. */
+  archiveUrl: z.string(),
+  cachedAt: z.string(),
+})
+export type ArchiveRecord = z.infer<typeof ArchiveRecord>
+
+/** Written before the first archive of a version is recorded; from then on no known file of the version may change. */
+export const FreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
+export type FreezeRecord = z.infer<typeof FreezeRecord>
+
+/** Written before the first signed release of a provider is recorded; from then on unsigned ones are refused. */
+export const TrustRecord = z.object({
+  format: z.literal(1),
+  signedSince: z.string(),
+  version,
+  keyId: z.string(),
+  fingerprint: z.string(),
+})
+export type TrustRecord = z.infer<typeof TrustRecord>
+
+/** The `h1:` hashes of an archive, computed from its bytes; empty with a reason where there is none. */
+export const HashRecord = z.object({ format: z.literal(1), h1: z.array(packageHash), reason: z.string().optional() })
+export type HashRecord = z.infer<typeof HashRecord>
+
+/** The item for the record of an archive. */
+export function packageItem(name: string, { digest, size, cachedAt }: ArchiveRecord): CachedItem {
+  return { name, kind: 'provider', digest, size, cachedAt: Date.parse(cachedAt) }
+}

@@ -1,0 +1,110 @@
+import { z } from 'zod'
+import { isMirrorError, redactUrl } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { parseProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { parseVersion } from '../../../terraform/protocol/version.ts'
+import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import { formatPackageName, formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { Release } from './release-record.ts'
+import { packageItem } from './release-record.ts'
+
+export interface ReleaseReplacementParts {
+  readonly catalogue: ProviderCatalogue
+  readonly records: RecordStore
+  readonly removal: Pick<ItemRemoval, 'remove'>
+  readonly log: Log
+}
+
+const Intent = z.object({ format: z.literal(1), generation: z.number().int().positive(), at: z.string() })
+
+/**
+ * Replaces one generation of a frozen version by the next. It happens at one moment, when the release record is written: a
+ * crash before it leaves the old generation, and a crash after it the new one, with archives of the old one that are not
+ * served any more. A record `replacements/…` tells the next process to remove those.
+ */
+export class ReleaseReplacement {
+  readonly #parts: ReleaseReplacementParts
+
+  constructor(parts: ReleaseReplacementParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Puts `next` in service. `save` must write it, or throw. Nothing else of the version may be recorded meanwhile. If an old
+   * archive cannot be removed, that is logged, and the next start tries again.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what `save` throws. Then the old generation stays
+   */
+  async carryOut(id: ReleaseId, next: Release, save: () => Promise<void>): Promise<void> {
+    const { records, log } = this.#parts
+    const { generation, recordedAt: at } = next
+    await records.put(intentKey(id), { format: 1, generation, at })
+    await save()
+    const release = formatReleaseName(id)
+    log.warn(
+      { release, generation },
+      "replaced a release with its origin's current files, because an operator accepted the change",
+    )
+    await this.#retire(id, next, at)
+  }
+
+  /** Finishes replacements that a crash interrupted. Call it once, before serving. @throws MirrorError `STORAGE_FAILED` */
+  async resume(): Promise<void> {
+    const { catalogue, records, log } = this.#parts
+    for await (const key of keysBelow(records, ['replacements'], 4)) {
+      const [, hostname = '', namespace = '', type = '', name = ''] = key
+      const version = parseVersion(name)
+      const intent = Intent.safeParse(await records.get(key)).data
+      if (version === undefined || intent === undefined) continue
+      const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
+      const { release } = await catalogue.find(id)
+      if (release?.generation === intent.generation) await this.#retire(id, release, intent.at)
+      else await records.delete(key)
+      log.info({ release: formatReleaseName(id) }, 'finished an interrupted replacement')
+    }
+  }
+
+  async #retire(id: ReleaseId, release: Release, at: string): Promise<void> {
+    const { catalogue, records, removal, log } = this.#parts
+    try {
+      await catalogue.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt: at })
+      for (const [name, archive] of await catalogue.records.readRetired(id)) {
+        await removal.remove(packageItem(formatPackageName({ ...id, platform: parsePlatform(name) }), archive))
+      }
+      await this.#updateArchives(id, release)
+      await records.delete(intentKey(id))
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      const message = 'could not remove everything of a replaced release; the next start tries again'
+      log.error({ release: formatReleaseName(id), err: error }, message)
+    }
+  }
+
+  /** Archives whose bytes did not change now belong to the new generation. */
+  async #updateArchives(id: ReleaseId, { platforms, generation }: Release): Promise<void> {
+    const { catalogue } = this.#parts
+    const { archives } = await catalogue.find(id)
+    for (const [name, archive] of archives) {
+      const published = platforms[name]
+      if (published?.digest !== archive.digest || archive.generation >= generation) continue
+      const { filename, authentication } = published
+      const archiveUrl = redactUrl(published.archiveUrl)
+      const updated = { ...archive, filename, authentication, archiveUrl, generation }
+      await catalogue.saveArchive({ ...id, platform: parsePlatform(name) }, updated)
+    }
+  }
+}
+
+function intentKey({ address: { hostname, namespace, type }, version }: ReleaseId): RecordKey {
+  return ['replacements', hostname, namespace, type, version]
+}
+
+async function* keysBelow(records: RecordStore, prefix: RecordKey, depth: number): AsyncIterable<RecordKey> {
+  for (const name of await records.children(prefix)) {
+    const key = [...prefix, name]
+    if (depth === 1) yield key
+    else yield* keysBelow(records, key, depth - 1)
+  }
+}

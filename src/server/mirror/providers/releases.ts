@@ -1,0 +1,244 @@
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isNotFound } from '../../../base/errors.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
+import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
+import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { Answer, Call } from '../call.ts'
+import type { ClientWork } from '../client-work.ts'
+import { type FreshnessFor, whileYoung } from '../freshness.ts'
+import { slowOrigin, waitFor } from '../patience.ts'
+import type { Flight } from '../single-flight.ts'
+import { notCached } from '../upstreams.ts'
+import { isEmpty, type KnownRelease, knownRelease, platformNotFound } from './known-release.ts'
+import { lockedRelease } from './locked-release.ts'
+import type { FleetReleases } from './provider-fleet.ts'
+import { awaited, type ReleaseCheck, ReleaseChecks, type RememberedCheck } from './release-checks.ts'
+import { authenticateClaim, type ReleaseFetchParts } from './release-fetch.ts'
+import { namesEvidence, type Release, type ReleasePackage } from './release-record.ts'
+import { type AcceptedRelease, ReleaseRecorder, type ReleaseRecorderParts } from './release-recorder.ts'
+
+export interface ReleasesParts extends ReleaseFetchParts, ReleaseRecorderParts {
+  readonly freshness: FreshnessFor
+  /** Counts the checks that clients wait for. */
+  readonly clientWork?: ClientWork
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetReleases | undefined
+}
+
+/** What is published for one package, and the release that it belongs to. */
+export interface PublishedPackage {
+  readonly release: Release
+  readonly published: ReleasePackage
+}
+
+/**
+ * The releases of providers: what their origins say about each version, authenticated. A fresh release is used from the
+ * cache. An old one is checked with its origin, once for all callers, and used stale if the origin is slow or down.
+ */
+export class Releases {
+  readonly #parts: ReleasesParts
+  readonly #recorder: ReleaseRecorder
+  readonly #checks: ReleaseChecks
+
+  constructor(parts: ReleasesParts) {
+    this.#parts = parts
+    this.#recorder = new ReleaseRecorder(parts)
+    this.#checks = new ReleaseChecks(parts, this.#recorder)
+  }
+
+  /**
+   * The release of one version.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
+   *   verification code if no platform could be authenticated
+   */
+  get(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
+    return this.#parts.fleet?.consult(id, call, () => this.#get(id, call)) ?? this.#get(id, call)
+  }
+
+  async #get(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
+    const { catalogue, upstreamFor, freshness, now } = this.#parts
+    const cached = await catalogue.find(id)
+    const check = this.#checks.find(id)
+    const known = cached.release === undefined ? check?.known : knownRelease(cached.release, check?.known)
+    if (upstreamFor(id.address.hostname) === undefined) {
+      if (known === undefined) throw notCached(formatReleaseName(id))
+      return { value: known, outcome: 'hit', isCurrent: always }
+    }
+    if (known !== undefined && check !== undefined) {
+      const isCurrent = whileYoung(check.at, this.#freshForMs(id, check), now)
+      const answer = this.#answer({ ...check, known }, 'hit')
+      if (isCurrent()) return answer.outcome === 'hit' ? { ...answer, isCurrent } : answer
+    }
+
+    const flight = this.#checks.ask(id, { call, documents: 'needed' })
+    if (known === undefined || isEmpty(known)) return await this.#waitForAnswer(id, flight, call)
+    // A frozen and complete release can only grow: no client waits for that.
+    if (cached.frozen !== undefined && known.release.complete) {
+      return check === undefined ? { value: known, outcome: 'hit' } : this.#answer({ ...check, known }, 'hit')
+    }
+    // While platforms are unanswered, there is no complete answer to fall back to.
+    const patienceMs = known.unanswered === undefined ? freshness().graceMs - flight.ageMs : call.deadline.remainingMs()
+    if (await settledWithin(flight.done, patienceMs)) return await this.#waitForAnswer(id, flight, call)
+    const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
+    return this.#answer({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
+  }
+
+  /**
+   * What is published for one package. If only its checksum is known so far, the origin is asked for its document.
+   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was refused; what `get` throws
+   */
+  async getPackage(id: PackageId, call: Call): Promise<Answer<PublishedPackage>> {
+    const name = formatPlatform(id.platform)
+    const answer = await this.get(id, call)
+    const isInferred = answer.value.inferred.has(name)
+    const { release, problems } = isInferred ? await this.#checks.getDocument(id, call) : answer.value
+    const published = release.platforms[name]
+    if (published !== undefined) return { ...answer, value: { release, published } }
+    const remembered = problems.get(name)
+    const outage = isNotFound(answer.reason) ? undefined : answer.reason
+    // An old 404 or timeout says nothing while the origin cannot be asked.
+    const isOutdated = isNotFound(remembered) || remembered?.is('UPSTREAM_TIMEOUT') === true
+    const problem = isOutdated ? (outage ?? remembered) : (remembered ?? outage)
+    if (problem !== undefined) throw problem
+    if (this.#parts.upstreamFor(id.address.hostname) === undefined) throw notCached(formatPackageName(id))
+    throw platformNotFound(id, name)
+  }
+
+  /** As `get`, but the origin is asked for every document, however fresh the release is. @throws MirrorError as `get` */
+  refresh(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
+    return this.#waitForAnswer(id, this.#checks.ask(id, { call, documents: 'all' }), call)
+  }
+
+  /**
+   * What the origin says now, for an operator: never stale, and a failure is an error. With `replace`, files of a frozen
+   * version may change; what is cached of it is then replaced.
+   * @throws MirrorError as `get`; `RELEASE_CHANGED` without `replace`, if files changed whose release record was lost;
+   *   `STORAGE_*` if a new generation cannot be written: then the old one stays
+   */
+  async review(
+    id: ReleaseId,
+    { hops, replace }: { hops: readonly string[]; replace: boolean },
+  ): Promise<AcceptedRelease> {
+    return await this.#checks.review(id, { hops, replace })
+  }
+
+  /**
+   * Accepts what an origin told somebody else, for example another mirror. It is authenticated and recorded by the same
+   * rules as an answer of the origin, but does not count as a check with the origin.
+   * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a frozen
+   *   version; `STORAGE_*`
+   */
+  async accept(address: ProviderAddress, listed: ListedVersion, claim: ReleaseClaim): Promise<KnownRelease> {
+    return await this.#record(address, listed, await authenticateClaim(address, claim, this.#parts))
+  }
+
+  /**
+   * Accepts an archive that an operator brought, and that a lock file accepts, while nobody can tell what the origin published.
+   * @throws MirrorError `RELEASE_CHANGED` if it changes a frozen version; `STORAGE_*`
+   */
+  async acceptLocked(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
+    const { address, version, platform } = id
+    const listed = { version, spelling: version, protocols: [], platforms: [platform] }
+    await this.#record(address, listed, lockedRelease(id, file))
+  }
+
+  /** Takes a release from another replica. @throws MirrorError as `ReleaseRecorder.adopt` */
+  async adopt(...[id, plan]: Parameters<ReleaseRecorder['adopt']>): Promise<void> {
+    if (await this.#recorder.adopt(id, plan)) this.#checks.forget(id)
+  }
+
+  /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
+  isInBucket(id: ReleaseId, platform: string): boolean {
+    return this.#parts.fleet?.hasArchive(id, platform) ?? false
+  }
+
+  /**
+   * A file that the release refers to, or referred to before its last change. `unknown`: it does not. `lost`: the file is
+   * not stored any more. Does not ask the origin. @throws MirrorError `STORAGE_FAILED`
+   */
+  async readEvidence(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
+    const { catalogue, blobs } = this.#parts
+    const { release } = await catalogue.find(id)
+    const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
+    if (unsaved !== undefined) return unsaved
+    if (release === undefined || !namesEvidence(release, digest)) return 'unknown'
+    return (await blobs.read(digest)) ?? 'lost'
+  }
+
+  /**
+   * Runs `work` while no other release of this version can be recorded, if the recorded one still has this digest for the
+   * package. Otherwise returns undefined without running it.
+   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` if the release could not be recorded; what `work` throws
+   */
+  whileCurrent<T>(id: PackageId, digest: Sha256, work: (release: Release) => Promise<T>): Promise<T | undefined> {
+    return this.#recorder.exclusively(id, async () => {
+      const { release } = await this.#parts.catalogue.find(id)
+      if (release?.platforms[formatPlatform(id.platform)]?.digest === digest) return work(release)
+      const unsaved = this.#checks.find(id)?.unsaved
+      if (unsaved !== undefined) throw unsaved.error
+      return undefined
+    })
+  }
+
+  /**
+   * Runs `deleteRecords` while nothing of this version can be recorded, then forgets what is kept in memory of it.
+   * @throws what `deleteRecords` throws
+   */
+  forget(id: ReleaseId, deleteRecords: () => Promise<void>): Promise<void> {
+    return this.#recorder.exclusively(id, async () => {
+      await deleteRecords()
+      this.#checks.forget(id)
+    })
+  }
+
+  /** What is kept in memory of the last check, without asking the origin. */
+  remembered(id: ReleaseId): RememberedCheck {
+    return this.#checks.remembered(id)
+  }
+
+  /** Waits until no origin is being asked. */
+  idle(): Promise<void> {
+    return this.#checks.idle()
+  }
+
+  async #record(address: ProviderAddress, listed: ListedVersion, offered: AuthenticatedRelease): Promise<KnownRelease> {
+    const { known, changed, unsaved } = await this.#recorder.accept(address, listed, offered)
+    if (changed?.adopted === false) throw changed.error
+    if (unsaved !== undefined) throw unsaved.error
+    return known
+  }
+
+  async #waitForAnswer(
+    id: ReleaseId,
+    { done, joined }: Flight<ReleaseCheck>,
+    { deadline }: Call,
+  ): Promise<Answer<KnownRelease>> {
+    return this.#answer(await waitFor(done, deadline.signal, awaited(id)), joined ? 'coalesced' : 'miss')
+  }
+
+  #answer(
+    { known, failure, confirmedAt }: Pick<ReleaseCheck, 'known' | 'failure' | 'confirmedAt'>,
+    outcome: 'hit' | 'miss' | 'coalesced',
+  ): Answer<KnownRelease> {
+    if (failure === undefined) return { value: known, outcome }
+    const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
+    return { value: known, outcome: 'stale', reason: failure, staleForMs }
+  }
+
+  /** How long a check counts. */
+  #freshForMs({ address }: ReleaseId, { failure, unsaved, known }: ReleaseCheck): number {
+    const freshness = this.#parts.freshness(address.hostname)
+    if (unsaved !== undefined || known.unanswered !== undefined) return 0
+    if (failure !== undefined) return freshness.backOffMs
+    return known.release.complete ? freshness.freshForMs : freshness.notFoundForMs
+  }
+}
+
+/** For a sealed mirror, which asks no origin. A top-level function, so that it keeps nothing in memory. */
+function always(): true {
+  return true
+}

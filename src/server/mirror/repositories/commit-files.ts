@@ -1,0 +1,101 @@
+import { posix } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import {
+  formatRepositoryAddress,
+  isFullCommitId,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
+import type { CommitTree, Submodule } from '../../upstream/repository-copies.ts'
+import { MAX_FILE_BYTES, MAX_TOTAL_BYTES } from '../modules/configuration-files.ts'
+import type { RepositoryParts } from './repository-parts.ts'
+
+/** The configuration files of one commit. */
+export interface CommitFiles {
+  readonly tree: SourceTree
+  /** The module sources of its git submodules, which clients fetch even if no directory of them is called. */
+  readonly submodules: readonly string[]
+}
+
+/**
+ * Opens the configuration files of a cached repository at a ref; without one, at its default branch. A directory is
+ * only read when it is listed: a repository may have thousands of others. A commit on no branch is fetched first.
+ * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; as `RepositoryUpdates.fetch`; the reason of the signal. Listing throws `MODULE_INVALID`
+ */
+export async function openCommitFiles(
+  { copies, space, sources, updates }: RepositoryParts,
+  address: RepositoryAddress,
+  ref: string | undefined,
+  signal: AbortSignal,
+): Promise<CommitFiles> {
+  const commit = await space.use(address, async () => {
+    const known = await copies.resolve(address, ref, signal)
+    if (known !== undefined || !sources.canFetch(address.host) || ref === undefined || !isFullCommitId(ref))
+      return known
+    await untilAborted(updates.fetch(address, { by: 'operator', wanted: [ref] }), signal)
+    return await copies.resolve(address, ref, signal)
+  })
+  if (commit === undefined) throw unknownRef(address, ref ?? 'HEAD')
+  const withTree = <T>(work: (tree: CommitTree) => Promise<T>) =>
+    space.use(address, async () => {
+      await using tree = await copies.open(address, commit, signal)
+      return await work(tree)
+    })
+  const { names, submodules } = await withTree(async (tree) => ({
+    names: indexDirectories(tree),
+    submodules: tree.submodules,
+  }))
+  const texts = new Map<string, string>()
+  let bytes = 0
+  const load = async (directory: string, { files }: CommitTree) => {
+    for (const path of names.get(directory)?.map((name) => joinPath(directory, name)) ?? []) {
+      const file = files.get(path)
+      if (file === undefined || file.size > MAX_FILE_BYTES) continue
+      bytes += file.size
+      if (bytes > MAX_TOTAL_BYTES) throw unreadable('its configuration files are too large')
+      texts.set(path, await text(file.read()))
+    }
+  }
+  const tree: SourceTree = new SourceTree({
+    async list(directory) {
+      if (names.get(directory)?.length)
+        await tree.once(`load ${directory}`, () => withTree((each) => load(directory, each)))
+      return names.get(directory)
+    },
+    read: (path) => texts.get(path),
+    submoduleSource(directory) {
+      const submodule = submodules.find(({ path }) => `${directory}/`.startsWith(`${path}/`))
+      return submodule && sourceOf(submodule, address, directory.slice(submodule.path.length + 1))
+    },
+    describe: (path) => `${formatRepositoryAddress(address)} ${ref ?? 'HEAD'} //${path}`,
+  })
+  return { tree, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
+}
+
+function unreadable(reason: string): MirrorError<'MODULE_INVALID'> {
+  return new MirrorError('MODULE_INVALID', `cannot read what the repository calls: ${reason}`, { reason })
+}
+
+/** The names of the configuration files of every directory. */
+function indexDirectories({ files }: CommitTree): Map<string, string[]> {
+  const names = new Map<string, string[]>([['', []]])
+  for (const path of files.keys()) {
+    for (let above = parentOf(path); !names.has(above); above = parentOf(above)) names.set(above, [])
+    if (kindOfFile(posix.basename(path)) !== undefined) names.get(parentOf(path))?.push(posix.basename(path))
+  }
+  return names
+}
+
+function sourceOf({ url, commit }: Submodule, { host, path }: RepositoryAddress, directory: string): string {
+  const absolute = /^\.\.?\//.test(url) ? new URL(url, `https://${host}/${path}/`).href : url
+  return `git::${absolute.replace(/\/$/, '')}${directory && `//${directory}`}?ref=${commit}`
+}
+
+function unknownRef(repository: RepositoryAddress, ref: string): MirrorError<'VERSION_NOT_FOUND'> {
+  const address = formatRepositoryAddress(repository)
+  const message = `${address} has no tag, branch or commit ${JSON.stringify(ref)}`
+  return new MirrorError('VERSION_NOT_FOUND', message, { address, version: ref })
+}

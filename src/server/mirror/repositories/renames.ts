@@ -1,0 +1,33 @@
+import { isDeepStrictEqual } from 'node:util'
+import { z } from 'zod'
+import type { Log } from '../../../base/log.ts'
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { readStoredRecord } from '../../cache/stored-record.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import { recordKey } from './frozen-tags.ts'
+
+const KIND = 'git-renames'
+
+/** The address that the origin of a repository redirects to. */
+export const NewAddress = z.object({ host: z.string(), path: z.string() })
+const RenameRecord = z.object({ format: z.literal(1), to: NewAddress })
+
+/** The new addresses of repositories that were renamed at their origins. All methods throw `MirrorError` `STORAGE_*`. */
+export class Renames {
+  readonly #parts: { readonly records: RecordStore; readonly log: Log }
+
+  constructor(records: RecordStore, log: Log) {
+    this.#parts = { records, log }
+  }
+
+  async read(address: RepositoryAddress): Promise<RepositoryAddress | undefined> {
+    return (await readStoredRecord(this.#parts, recordKey(address, KIND), RenameRecord))?.to
+  }
+
+  /** Without `to`, the repository has its own address again. */
+  async write(address: RepositoryAddress, to: RepositoryAddress | undefined): Promise<void> {
+    if (isDeepStrictEqual(to, await this.read(address))) return
+    const key = recordKey(address, KIND)
+    await (to === undefined ? this.#parts.records.delete(key) : this.#parts.records.put(key, { format: 1, to }))
+  }
+}

@@ -1,0 +1,187 @@
+import { LRUCache } from 'lru-cache'
+import { Budget } from '../../../base/concurrency/budget.ts'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { asksForPack, findPullRequestRefs, findWantedCommits } from '../../../terraform/protocol/upload-pack-request.ts'
+import type { UploadPackRequest } from '../../upstream/repository-copies.ts'
+import type { CacheOutcome } from '../call.ts'
+import { assertRepositoryVisible, repositoryNotServed, type View } from '../view.ts'
+import type { RepositoryParts } from './repository-parts.ts'
+
+/** How long the refs of an origin count. Short, because a clone does not say which ref it is for. */
+const FRESH_MS = 10_000
+/** How long a client waits for the origin before it gets the cached repository, which may lack the tag that it is for. */
+const GRACE_MS = 15_000
+/** The same if the host was silent a moment ago. */
+const SHORT_GRACE_MS = 1_500
+const SILENT_MS = 60_000
+/** Packs that are made at the same time. */
+const MAX_PACKS = 8
+/** Packs that are sent at the same time. Each keeps two git processes until its client has read it. */
+const MAX_DOWNLOADS = 32
+const MAX_REF_LISTS = 16
+/** Git does not repeat a request after a 503, so waiting is better, up to the usual idle timeout of reverse proxies. */
+const MAX_WAIT_MS = 50_000
+
+/** Reads a response to its end. */
+type Send = (answer: AsyncIterable<Uint8Array>) => Promise<void>
+
+/**
+ * Git repositories for clients, read-only. They follow their origins, but a release tag stays at the first commit that was
+ * seen.
+ */
+export class Repositories {
+  readonly #parts: RepositoryParts
+  readonly #packs = new ConcurrencyLimit(MAX_PACKS)
+  readonly #downloads = new Budget({ name: 'git downloads', total: MAX_DOWNLOADS, maxWaitMs: MAX_WAIT_MS })
+  readonly #refLists = new Budget({ name: 'lists of git refs', total: MAX_REF_LISTS, maxWaitMs: MAX_WAIT_MS })
+  /** When a host last took longer than clients wait. */
+  readonly #silent = new LRUCache<string, number>({ max: 1_000 })
+  /** When a repository was last updated in vain for a commit that a client wanted. */
+  readonly #missed = new LRUCache<string, number>({ max: 10_000 })
+
+  constructor(parts: RepositoryParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * The address under which a repository is stored, which the other methods take.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `STORAGE_FAILED`, `BUCKET_*`
+   */
+  async find(view: View, requested: RepositoryAddress): Promise<RepositoryAddress> {
+    assertRepositoryVisible(view, requested)
+    if (!this.#parts.isAllowed(requested)) throw repositoryNotServed(requested)
+    return await this.#parts.spellings.resolve(requested)
+  }
+
+  /**
+   * Makes sure that a repository is cached, and current if its origin answers soon. With `revalidate`, a recent fetch counts
+   * only if it failed.
+   * @throws MirrorError `NOT_CACHED`, `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`
+   */
+  async refresh(address: RepositoryAddress, { revalidate = false } = {}): Promise<CacheOutcome> {
+    const { space, usage } = this.#parts
+    const outcome = await space.use(address, () => this.#refresh(address, revalidate))
+    space.touch(address)
+    usage.touch(formatRepositoryAddress(address))
+    return outcome
+  }
+
+  /**
+   * Answers a request of git's protocol with `send`.
+   * @throws MirrorError as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if the repository
+   * was renamed to an address that the caller may not use; `OVERLOADED`; what `send` throws
+   */
+  async answer(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+    const { space, copies, renames } = this.#parts
+    const { body, signal } = request
+    await space.use(address, async () => {
+      if (!(await copies.has(address))) await this.#refresh(address)
+      if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
+      const renamedTo = view.filter && (await renames.read(address))
+      if (renamedTo && !view.filter?.allowsRepository(renamedTo)) throw repositoryNotServed(address)
+      // Refs are quick, and do not wait for packs.
+      const isPack = body !== undefined && asksForPack(body)
+      using _turn = await (isPack ? this.#downloads : this.#refLists).acquire(1, signal)
+      await (isPack ? this.#sendPack(address, request, send) : this.#answer(address, request, send))
+    })
+  }
+
+  async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
+    const { copies, updates, sources, now } = this.#parts
+    const isCached = (await copies.has(address)) || (await updates.restore(address))
+    const last = updates.last(address)
+    const isFresh =
+      last !== undefined && isYoung(now() - last.at, FRESH_MS) && (!revalidate || last.failure !== undefined)
+    if (isCached && (!sources.canFetch(address.host) || isFresh)) return 'hit'
+    if (isFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
+    const { done, joined } = updates.join(address)
+    if (isCached) {
+      if (!(await settledWithin(done, this.#graceFor(address.host)))) {
+        this.#silent.set(address.host, now())
+        return 'stale'
+      }
+      return await done.then(
+        () => 'hit' as const,
+        () => 'stale' as const,
+      )
+    }
+    await done
+    return joined ? 'coalesced' : 'miss'
+  }
+
+  /** The refs of pull requests are fetched only when a client names them. If that fails, it gets the cached ones. */
+  async #refreshRefs(address: RepositoryAddress, refs: readonly string[]): Promise<void> {
+    const { updates, sources } = this.#parts
+    if (refs.length === 0 || !sources.canFetch(address.host)) return
+    const first = updates.join(address, refs)
+    const done = first.joined ? first.done.then(() => updates.join(address, refs).done) : first.done
+    await settledWithin(done, this.#graceFor(address.host))
+  }
+
+  #graceFor(host: string): number {
+    const silentAt = this.#silent.get(host)
+    const wasSilent = silentAt !== undefined && isYoung(this.#parts.now() - silentAt, SILENT_MS)
+    return wasSilent ? SHORT_GRACE_MS : GRACE_MS
+  }
+
+  /** Waits for its turn until the pack begins. From then on the client sets the pace, and others need not wait for it. */
+  async #sendPack(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+    const { sent } = await this.#packs.run(async () => {
+      const begun = Promise.withResolvers<void>()
+      const sent = this.#answer(address, request, (answer) => send(noticePack(answer, begun.resolve)))
+      await Promise.race([begun.promise, sent])
+      return { sent }
+    })
+    await sent
+  }
+
+  async #answer(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
+    await send((await this.#parts.copies.answer(address, request)) ?? (await this.#answerAfterUpdate(address, request)))
+  }
+
+  /** The commit may be on no branch, or another mirror behind the same address may have told the client about it. */
+  async #answerAfterUpdate(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array>> {
+    const { copies, updates, sources, now } = this.#parts
+    const name = formatRepositoryAddress(address)
+    const missedAt = this.#missed.get(name)
+    const isResting = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
+    if (!sources.canFetch(address.host)) throw missingObject(address)
+    // After an update that failed, nobody knows whether the commit exists.
+    if (isResting) throw updates.last(address)?.failure ?? missingObject(address)
+    for (let tries = 1; ; tries++) {
+      const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
+      // Even if the origin is down, the commit may have come from the bucket of a fleet.
+      await Promise.allSettled([done])
+      const answer = (await copies.has(address)) ? await copies.answer(address, request) : undefined
+      if (answer !== undefined) return answer
+      // An update that was already running may have begun before the commit existed.
+      if (joined && tries === 1) continue
+      this.#missed.set(name, now())
+      await done
+      throw missingObject(address)
+    }
+  }
+}
+
+/** Passes an answer on, and calls `onPack` when the pack in it begins. Before that, git only tells its progress. */
+async function* noticePack(answer: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
+  let hasBegun = false
+  for await (const piece of answer) {
+    if (!hasBegun && Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength).includes('PACK')) {
+      hasBegun = true
+      onPack()
+    }
+    yield piece
+  }
+}
+
+/** It has git's own words, by which programs tell a missing commit from an outage. */
+function missingObject(repository: RepositoryAddress): MirrorError<'MODULE_NOT_FOUND'> {
+  const address = formatRepositoryAddress(repository)
+  const message = `${address} does not have a commit that the client requested (not our ref); check the id, also in submodules. If the commit is on no branch or tag, see git.${repository.host}.commitsById in the mirror's configuration`
+  return new MirrorError('MODULE_NOT_FOUND', message, { address })
+}

@@ -1,0 +1,71 @@
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { IncomingBundle, RepositoryCopies, UpdatedCopy, UpdateOptions } from '../../upstream/repository-copies.ts'
+import { notCached, type Sources } from '../upstreams.ts'
+import type { FrozenTags } from './frozen-tags.ts'
+import type { Renames } from './renames.ts'
+import type { RepositorySpace } from './repository-space.ts'
+
+/** Why a repository is fetched. */
+export interface FetchRequest {
+  /** Operators and jobs wait until the result is stored everywhere; clients do not. */
+  readonly by: 'client' | 'operator'
+  /** A release tag that may follow its origin. */
+  readonly accepted?: string | undefined
+  readonly wanted?: UpdateOptions['wanted']
+}
+
+/**
+ * Where copies and their frozen tags come from: the origin alone, or also the bucket of a fleet. The caller changes one
+ * repository by one call at a time. Errors are those of `RepositoryCopies`, `NOT_CACHED` and `BUCKET_*`.
+ */
+export interface RepositorySource {
+  /** Creates a missing copy without asking the origin, if that is possible. */
+  restore?(address: RepositoryAddress, signal: AbortSignal): Promise<void>
+  /** Carries out a purge that an operator ordered at another replica. */
+  sync?(address: RepositoryAddress): Promise<void>
+  /** Waits until this replica knows the pins that were just set at others. */
+  syncPins?(): Promise<void>
+  /** Gives other replicas the tags and the bundle of a copy, if they lack them. */
+  publish?(address: RepositoryAddress, signal: AbortSignal): Promise<void>
+  /** True if other replicas may have a copy. */
+  isShared?(address: RepositoryAddress): Promise<boolean>
+  /**
+   * The paths of the repositories of a host that any replica has stored. Empty during an outage of the bucket, unless `isRequired`.
+   * @throws MirrorError `BUCKET_*`
+   */
+  listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
+  fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy>
+  import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy>
+  /** Deletes the copy, and with `forget` its frozen tags. Returns the freed bytes. */
+  purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number>
+}
+
+export interface RepositorySourceParts {
+  readonly copies: RepositoryCopies
+  readonly space: RepositorySpace
+  readonly tags: FrozenTags
+  readonly renames: Renames
+  readonly sources: Sources
+}
+
+/** The source of a single mirror. */
+export function createOriginSource({ copies, space, tags, renames, sources }: RepositorySourceParts): RepositorySource {
+  const optionsFor = async (address: RepositoryAddress, signal: AbortSignal): Promise<UpdateOptions> => ({
+    releases: await tags.read(address),
+    freeze: (releases) => tags.write(address, releases).then(() => releases),
+    onListed: (renamedTo) => renames.write(address, renamedTo),
+    signal,
+  })
+  return {
+    async fetch(address, { accepted, wanted }, signal) {
+      if (sources.isSealed(address.host)) throw notCached(formatRepositoryAddress(address))
+      return await copies.update(address, { ...(await optionsFor(address, signal)), accepted, wanted })
+    },
+    import: async (address, bundle, signal) => await copies.import(address, bundle, await optionsFor(address, signal)),
+    async purge(address, { forget }) {
+      const bytes = await space.delete(address)
+      if (forget) await tags.forget(address)
+      return bytes
+    },
+  }
+}

@@ -1,0 +1,134 @@
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Usage } from '../../cache/inventory/usage.ts'
+import type { SpaceObserver } from '../../cache/observer.ts'
+import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
+import type { RepositoryCopies, StoredCopy } from '../../upstream/repository-copies.ts'
+
+export interface RepositorySpaceParts {
+  readonly copies: Pick<RepositoryCopies, 'list' | 'touch' | 'delete'>
+  readonly pins: Pick<PinnedSets, 'isPinned'>
+  readonly usage: Pick<Usage, 'forget'>
+  readonly observer: Pick<SpaceObserver, 'evicted'>
+  /** Called with the disk space of all copies, in bytes, after every change. */
+  readonly onChange: (bytes: number) => void
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** A copy with its name as an item. */
+export interface NamedCopy extends StoredCopy {
+  readonly name: string
+}
+
+/** The disk space of git repositories. Each is evicted as a whole, the least recently used one first. */
+export class RepositorySpace {
+  readonly #parts: RepositorySpaceParts
+  readonly #known = new Map<string, NamedCopy>()
+  /** How many requests and fetches use a copy now. */
+  readonly #uses = new Map<string, number>()
+  readonly #deleting = new Map<string, Promise<unknown>>()
+  #loading: Promise<void> | undefined
+  #evicting: Promise<number> | undefined
+
+  constructor(parts: RepositorySpaceParts) {
+    this.#parts = parts
+  }
+
+  /** Adds up the copies of earlier processes, once. Never rejects. */
+  load(): Promise<void> {
+    this.#loading ??= this.#load()
+    return this.#loading
+  }
+
+  /** The copies whose names begin with `prefix` in any letter case, sorted by name. A space after a name selects that copy alone. */
+  async list(prefix = ''): Promise<NamedCopy[]> {
+    await this.load()
+    const start = prefix.toLowerCase()
+    const copies = [...this.#known.values()].filter(({ name }) => `${name} `.toLowerCase().startsWith(start))
+    return copies.sort((a, b) => (a.name < b.name ? -1 : 1))
+  }
+
+  /** The copy of a repository, if it is cached. */
+  async find(address: RepositoryAddress): Promise<NamedCopy | undefined> {
+    await this.load()
+    return this.#known.get(formatRepositoryAddress(address))
+  }
+
+  /** Runs work that needs a copy, which is not evicted meanwhile. */
+  async use<T>(address: RepositoryAddress, work: () => Promise<T>): Promise<T> {
+    const name = formatRepositoryAddress(address)
+    this.#uses.set(name, (this.#uses.get(name) ?? 0) + 1)
+    try {
+      await this.#deleting.get(name)
+      return await work()
+    } finally {
+      const left = (this.#uses.get(name) ?? 1) - 1
+      if (left > 0) this.#uses.set(name, left)
+      else this.#uses.delete(name)
+    }
+  }
+
+  /** Notes that a client asked for a copy, which makes it the last one to be evicted. */
+  touch(address: RepositoryAddress): void {
+    const copy = this.#known.get(formatRepositoryAddress(address))
+    if (copy !== undefined) this.#known.set(copy.name, { ...copy, usedAt: this.#parts.now() })
+  }
+
+  /** Measures a copy after it was fetched. */
+  async measure(address: RepositoryAddress): Promise<void> {
+    const name = formatRepositoryAddress(address)
+    const copy = await this.#parts.copies.touch(address)
+    if (copy === undefined) this.#known.delete(name)
+    else this.#known.set(name, { ...copy, name, usedAt: this.#parts.now() })
+    this.#report()
+  }
+
+  /** Deletes a copy, even if it is pinned or in use. Returns the freed bytes. */
+  async delete(address: RepositoryAddress): Promise<number> {
+    const name = formatRepositoryAddress(address)
+    const deleted = this.#parts.copies.delete(address)
+    this.#deleting.set(name, Promise.allSettled([deleted]))
+    await deleted.finally(() => this.#deleting.delete(name))
+    const bytes = this.#known.get(name)?.bytes ?? 0
+    this.#known.delete(name)
+    this.#parts.usage.forget(name)
+    this.#report()
+    return bytes
+  }
+
+  /**
+   * Deletes the least recently used copy that is not pinned, if it was unused for `unusedForMs`. Returns the freed bytes.
+   * Calls during an eviction share it, because they are made for the same lack of space.
+   */
+  async evict(unusedForMs: number): Promise<number> {
+    if (this.#evicting !== undefined) return await this.#evicting
+    const { pins, observer, now, log } = this.#parts
+    const isFree = ({ name }: NamedCopy): boolean => !this.#uses.has(name) && !pins.isPinned(name)
+    const [oldest] = [...this.#known.values()].filter(isFree).sort((a, b) => a.usedAt - b.usedAt)
+    if (oldest === undefined || oldest.usedAt > now() - unusedForMs) return 0
+    this.#evicting = this.delete(oldest.address).finally(() => {
+      this.#evicting = undefined
+    })
+    const bytes = await this.#evicting
+    observer.evicted({ reason: 'unused', bytes })
+    log.info({ items: [oldest.name], bytes, usedAt: new Date(oldest.usedAt).toISOString() }, 'evicted to make space')
+    return bytes
+  }
+
+  async #load(): Promise<void> {
+    try {
+      for await (const copy of this.#parts.copies.list()) {
+        const name = formatRepositoryAddress(copy.address)
+        if (!this.#known.has(name)) this.#known.set(name, { ...copy, name })
+      }
+    } catch (error) {
+      this.#parts.log.warn({ err: error }, 'could not measure the git repositories')
+    }
+    this.#report()
+  }
+
+  #report(): void {
+    this.#parts.onChange([...this.#known.values()].reduce((sum, { bytes }) => sum + bytes, 0))
+  }
+}

@@ -1,0 +1,223 @@
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { MirrorObserver } from '../../cache/observer.ts'
+import type { IncomingBundle, MovedTag, UpdatedCopy } from '../../upstream/repository-copies.ts'
+import { type Flight, SingleFlight } from '../single-flight.ts'
+import { repositoryNotServed } from '../view.ts'
+import type { FetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
+
+/** How long fetching a repository may take. */
+const FETCH_MS = 15 * 60_000
+/** How long fetches may continue when the process stops. */
+const DRAIN_MS = 3_000
+/** Repositories that are fetched as a whole at the same time. */
+const MAX_CLONES = 8
+/** Cached repositories of one host that are updated at the same time. A silent host must not delay the others. */
+const MAX_UPDATES = 8
+const MAX_TIDYING = 2
+/** Commits on no branch that one update fetches. */
+const MAX_WANTED = 64
+
+export interface RepositoryUpdatesParts extends RepositorySourceParts {
+  readonly source: RepositorySource
+  /** Whether the configuration includes a repository. */
+  readonly isAllowed: (address: RepositoryAddress) => boolean
+  readonly observer: Pick<MirrorObserver, 'releaseChanged'>
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** The last update of a repository in this process. */
+export interface LastUpdate {
+  /** Milliseconds since 1970. */
+  readonly at: number
+  /** As of the last update that succeeded. */
+  readonly moved: readonly MovedTag[]
+  readonly overruled: readonly string[]
+  readonly failure?: MirrorError | undefined
+}
+
+/** Everything that changes cached repositories. The changes of one repository run one after another. */
+export class RepositoryUpdates {
+  readonly #parts: RepositoryUpdatesParts
+  readonly #serial = new SerialByKey()
+  readonly #running = new Set<Promise<unknown>>()
+  readonly #flights = new SingleFlight<UpdatedCopy>()
+  readonly #restoring = new SingleFlight<void>()
+  readonly #tidying = new SingleFlight<void>()
+  readonly #clones = new ConcurrencyLimit(MAX_CLONES)
+  readonly #updatesByHost = new Map<string, ConcurrencyLimit>()
+  readonly #tidiers = new ConcurrencyLimit(MAX_TIDYING)
+  /** What clients want the next update of a repository to fetch. */
+  readonly #wanted = new LRUCache<string, readonly string[]>({ max: 1_000 })
+  readonly #last = new LRUCache<string, LastUpdate>({ max: 10_000 })
+  readonly #drained = new AbortController()
+  readonly #stop: AbortSignal
+
+  constructor(parts: RepositoryUpdatesParts) {
+    this.#parts = parts
+    this.#stop = AbortSignal.any([parts.shutdown, this.#drained.signal])
+  }
+
+  last(address: RepositoryAddress): LastUpdate | undefined {
+    return this.#last.get(formatRepositoryAddress(address))
+  }
+
+  /** Starts a `fetch`, or joins the one that an earlier call started. In that case, the next one fetches `wanted`. */
+  join(address: RepositoryAddress, wanted: readonly string[] = []): Flight<UpdatedCopy> {
+    const name = formatRepositoryAddress(address)
+    const all = [...new Set([...(this.#wanted.get(name) ?? []), ...wanted])].slice(0, MAX_WANTED)
+    const flight = this.#flights.run(name, () => this.fetch(address, { by: 'client', wanted: all }))
+    if (flight.joined) this.#wanted.set(name, all)
+    else this.#wanted.delete(name)
+    return flight
+  }
+
+  /**
+   * Clones or updates a repository.
+   * @throws MirrorError `ORIGIN_NOT_ALLOWED`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, `BUCKET_*`, `SHUTTING_DOWN`
+   */
+  async fetch(address: RepositoryAddress, request: FetchRequest): Promise<UpdatedCopy> {
+    const { copies, source } = this.#parts
+    return await this.#update(address, async () => {
+      const update = (): Promise<UpdatedCopy> => source.fetch(address, request, this.#limit())
+      // Looking for changes is quick, and does not wait for clones of other repositories.
+      return await ((await copies.has(address)) ? this.#updatesAt(address.host) : this.#clones).run(update)
+    })
+  }
+
+  /** Creates or updates a copy without asking the origin. False if there is still none. @throws MirrorError as `fetch` */
+  async restore(address: RepositoryAddress): Promise<boolean> {
+    const { copies, space, source } = this.#parts
+    if (source.restore === undefined) return false
+    const restore = async (): Promise<void> => {
+      await this.#clones.run(async () => source.restore?.(address, this.#limit()))
+      await space.measure(address)
+    }
+    await this.#restoring.run(formatRepositoryAddress(address), () => this.#inTurn(address, restore)).done
+    return await copies.has(address)
+  }
+
+  /** Deletes a damaged copy, and creates it again. @throws MirrorError as `fetch` */
+  async repair(address: RepositoryAddress): Promise<void> {
+    await this.#inTurn(address, () => this.#parts.copies.delete(address))
+    if (!(await this.restore(address))) await this.fetch(address, { by: 'operator' })
+  }
+
+  /** Adds what a bundle has. @throws MirrorError `ORIGIN_NOT_ALLOWED`, `BUCKET_*`; as `RepositoryCopies.import` */
+  async import(address: RepositoryAddress, bundle: IncomingBundle): Promise<UpdatedCopy> {
+    return await this.#update(address, () => this.#parts.source.import(address, bundle, this.#limit()))
+  }
+
+  /** As `RepositorySource.purge`. */
+  async purge(address: RepositoryAddress, options: { readonly forget: boolean }): Promise<number> {
+    return await this.#inTurn(address, () => {
+      this.#last.delete(formatRepositoryAddress(address))
+      return this.#parts.source.purge(address, options)
+    })
+  }
+
+  /** As `RepositorySource.publish`. */
+  async publish(address: RepositoryAddress): Promise<void> {
+    await this.#inTurn(address, async () => this.#parts.source.publish?.(address, this.#limit()))
+  }
+
+  /** Catches up with what an operator did at another replica. The next client causes an update. */
+  async sync(address: RepositoryAddress): Promise<void> {
+    await this.#inTurn(address, async () => {
+      this.#last.delete(formatRepositoryAddress(address))
+      await this.#parts.source.sync?.(address)
+    })
+  }
+
+  /**
+   * Ends all fetches after a moment, because the process is stopping. Waiting longer would not help their clients: git needs
+   * further requests, which this process no longer takes.
+   */
+  drain(): void {
+    const reason = new MirrorError('SHUTTING_DOWN', 'this mirror is stopping; try again', {})
+    setTimeout(() => this.#drained.abort(reason), DRAIN_MS).unref()
+  }
+
+  /** Waits until nothing is being changed. */
+  async idle(): Promise<void> {
+    while (this.#running.size > 0) await Promise.allSettled(this.#running)
+    await this.#tidying.idle()
+  }
+
+  async #inTurn<T>(address: RepositoryAddress, change: () => Promise<T>): Promise<T> {
+    const done = this.#parts.space.use(address, () => this.#serial.run(formatRepositoryAddress(address), change))
+    this.#running.add(done)
+    return await done.finally(() => this.#running.delete(done))
+  }
+
+  async #update(address: RepositoryAddress, run: () => Promise<UpdatedCopy>): Promise<UpdatedCopy> {
+    const { space, isAllowed, now, log } = this.#parts
+    if (!isAllowed(address)) throw repositoryNotServed(address)
+    const name = formatRepositoryAddress(address)
+    return await this.#inTurn(address, async () => {
+      const before = this.last(address) ?? { at: 0, moved: [], overruled: [] }
+      try {
+        const updated = await run().finally(() => space.measure(address))
+        this.#last.set(name, { at: now(), moved: updated.moved, overruled: updated.overruled })
+        this.#report(name, updated, before)
+        this.#tidy(address)
+        return updated
+      } catch (error) {
+        const failure = isMirrorError(error) ? error : undefined
+        this.#last.set(name, { ...before, at: now(), failure })
+        if (!this.#stop.aborted && !failure?.is('NOT_CACHED'))
+          log.warn({ repository: name, err: error }, 'could not update a git repository')
+        throw error
+      }
+    })
+  }
+
+  #tidy(address: RepositoryAddress): void {
+    const { copies, space, log } = this.#parts
+    const repository = formatRepositoryAddress(address)
+    this.#tidying.run(repository, async () => {
+      try {
+        await space.use(address, () => this.#tidiers.run(() => copies.tidy(address, this.#limit())))
+      } catch (error) {
+        if (!this.#stop.aborted) log.warn({ repository, err: error }, 'could not repack a git repository')
+      }
+    })
+  }
+
+  #updatesAt(host: string): ConcurrencyLimit {
+    const limit = this.#updatesByHost.get(host) ?? new ConcurrencyLimit(MAX_UPDATES)
+    this.#updatesByHost.set(host, limit)
+    return limit
+  }
+
+  #limit(): AbortSignal {
+    return AbortSignal.any([this.#stop, AbortSignal.timeout(FETCH_MS)])
+  }
+
+  #report(repository: string, { moved, overruled, followed }: UpdatedCopy, before: LastUpdate): void {
+    const { observer, log } = this.#parts
+    for (const { tag, cached, offered } of followed)
+      log.info({ repository, tag, from: cached, to: offered }, 'a tag was moved; clients get its new commit')
+    for (const ref of overruled.filter((each) => !before.overruled.includes(each)))
+      log.warn(
+        { repository, ref },
+        'a ref is not updated from its origin, because its name conflicts with a release tag',
+      )
+    const reported = new Set(before.moved.map(({ tag, offered }) => `${tag} ${offered}`))
+    for (const { tag, cached, offered } of moved) {
+      if (reported.has(`${tag} ${offered}`)) continue
+      observer.releaseChanged(repository)
+      const message =
+        cached === undefined
+          ? 'a release tag was moved at its origin, which no longer has the original commit; the tag is not served'
+          : 'a release tag was moved at its origin; the original commit is still served'
+      log.error({ repository, tag, held: cached, offered, code: 'RELEASE_CHANGED' }, message)
+    }
+  }
+}

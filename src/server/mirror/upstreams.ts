@@ -1,0 +1,30 @@
+import { MirrorError } from '../../base/errors.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
+import type { ModuleUpstream } from '../upstream/module-upstream.ts'
+import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
+
+/** Where content that is not cached can come from. Always decided for one origin or git host, in `server/startup/sources.ts`. */
+export interface Sources {
+  /** True if the origin itself must not be contacted. */
+  isSealed(host: string): boolean
+  /** True if there is any source: the origin, or the bucket of a fleet. Otherwise only an import adds content. */
+  canFetch(host: string): boolean
+}
+
+/** The upstream for the providers of an allowed origin; undefined exactly if `Sources.isSealed`. */
+export type UpstreamFor = (hostname: Hostname) => ProviderUpstream | undefined
+
+/** The same for modules. */
+export type ModuleUpstreamFor = (hostname: Hostname) => ModuleUpstream | undefined
+
+/** Signs digests, by file name, with the mirror's own key. Undefined for an origin that the mirror does not sign for on request. */
+export type SignerFor = (
+  hostname: Hostname,
+) => ((digests: ReadonlyMap<string, string>) => Promise<SignedChecksums>) | undefined
+
+/** The error of a sealed mirror for something that is not cached. */
+export function notCached(item: string): MirrorError<'NOT_CACHED'> {
+  const message = `${item} is not cached, and this mirror is sealed: import it, or warm it while online`
+  return new MirrorError('NOT_CACHED', message, { item })
+}

@@ -1,0 +1,94 @@
+import { MirrorError } from '../../base/errors.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { ItemAddress, ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
+import type { Answer, Call } from './call.ts'
+
+/** What a caller may see: the first argument of every use case for clients. Only the entry of a use case looks at it. */
+export interface View {
+  /** Part of the key under which rendered documents are cached. */
+  readonly id: string
+  readonly allowsOrigin: (hostname: Hostname) => boolean
+  /** Undefined if no policy applies. */
+  readonly filter?: Filter | undefined
+}
+
+/** How to get a document with a list of versions, and how to take versions out of it. */
+export interface Listing<Document> {
+  readonly get: () => Promise<Answer<Document>>
+  readonly versionsOf: (document: Document) => readonly Version[]
+  /** `notices` tell users when versions that are too new will appear. */
+  readonly keep: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
+}
+
+/** The policies of a view at work. What they hide fails with the same error as what does not exist. */
+export interface Filter {
+  /** Whether anything can be hidden, or the policies only report. */
+  readonly isEnforced: boolean
+  list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>>
+  /** Runs `work` if the version is visible. Without `call`, no origin is asked about it. */
+  version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>>
+  allowsRepository(address: RepositoryAddress): boolean
+}
+
+/** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+export function assertOriginAllowed(view: View, hostname: Hostname): void {
+  if (view.allowsOrigin(hostname)) return
+  const remedy = `add the host to "origins"${view.filter?.isEnforced ? ', and to your policy' : ''}`
+  const message = `this mirror does not serve ${hostname}; its operator can ${remedy}`
+  throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
+}
+
+/** A hidden repository fails like one that is not configured. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+export function assertRepositoryVisible(view: View, address: RepositoryAddress): void {
+  if (view.filter?.allowsRepository(address) === false) throw repositoryNotServed(address)
+}
+
+/** The error for a repository that is not configured, or hidden. */
+export function repositoryNotServed({ host, path }: RepositoryAddress): MirrorError<'ORIGIN_NOT_ALLOWED'> {
+  const message = `this mirror does not serve ${host}/${path}; its operator can add it to "git"`
+  return new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: host })
+}
+
+/**
+ * A list with only the versions that a caller may see.
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if nothing of it is visible; what `listing.get` throws
+ */
+export async function listVisible<Document>(
+  view: View,
+  item: ItemAddress,
+  call: Call,
+  listing: Listing<Document>,
+): Promise<Answer<Document>> {
+  assertOriginAllowed(view, item.address.hostname)
+  return await (view.filter?.list(item, call, listing) ?? listing.get())
+}
+
+/**
+ * Runs `work` if a caller may see the version.
+ * @throws MirrorError `ORIGIN_NOT_ALLOWED`; a not-found code if it is hidden; what `work` throws
+ */
+export async function ifVisible<T>(
+  view: View,
+  item: ItemVersion,
+  call: Call | undefined,
+  work: () => Promise<Answer<T>>,
+): Promise<Answer<T>> {
+  assertOriginAllowed(view, item.address.hostname)
+  return await (view.filter?.version(item, call, work) ?? work())
+}
+
+/** As `ifVisible` for a look into the cache: what is hidden is not found. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+export async function findVisible<T>(
+  view: View,
+  item: ItemVersion,
+  find: () => Promise<T | undefined>,
+): Promise<T | undefined> {
+  try {
+    return (await ifVisible(view, item, undefined, async () => ({ value: await find(), outcome: 'hit' }))).value
+  } catch (error) {
+    if (error instanceof MirrorError && error.is('VERSION_NOT_FOUND', 'NOT_CACHED')) return undefined
+    throw error
+  }
+}

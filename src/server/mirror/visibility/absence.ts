@@ -1,0 +1,47 @@
+import { MirrorError } from '../../../base/errors.ts'
+import { formatItemAddress, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
+import { formatObjection, type Objection } from '../../policy/policy.ts'
+import { notCached, type Sources } from '../upstreams.ts'
+
+/*
+ * What callers are told about things that they do not get.
+ */
+
+const NOT_FOUND_CODES = { provider: 'PROVIDER_NOT_FOUND', module: 'MODULE_NOT_FOUND' } as const
+
+/** The cause of an error for an item that a policy hides. It is for operators, because it may name patterns and keys. */
+export class HiddenByPolicy extends Error {
+  readonly rule: Objection['rule']
+
+  constructor(objection: Objection) {
+    super(`hidden by ${formatObjection(objection)}`)
+    this.rule = objection.rule
+  }
+}
+
+/** The full address, with the version if there is one. */
+export function nameOf(item: ItemScope): string {
+  return item.version === undefined ? formatItemAddress(item) : `${formatItemAddress(item)} ${item.version}`
+}
+
+/** The one error for what is hidden and for what does not exist. Only the log shows the cause. */
+export function absent(item: ItemScope, cause: Error, { sources }: { sources: Sources }): MirrorError {
+  if (sources.isSealed(item.address.hostname)) return Object.assign(notCached(formatItemName(item)), { cause })
+  const message = `${nameOf(item)} is not available at this mirror; check its name, or give the operator the request id`
+  return notFound(item, message, cause)
+}
+
+/** The error with the code that fits an item. */
+export function notFound(item: ItemScope, message: string, cause?: Error): MirrorError {
+  const address = formatItemAddress(item)
+  const { kind, version } = item
+  if (version !== undefined) return new MirrorError('VERSION_NOT_FOUND', message, { address, version }, cause)
+  return new MirrorError(NOT_FOUND_CODES[kind], message, { address }, cause)
+}
+
+/** Says when a version appears. `until` is in milliseconds since 1970. */
+export function waitingNotice(item: ItemScope, until: number): string {
+  const time = new Date(until).toISOString()
+  const when = `on ${time.slice(0, 10)} at ${time.slice(11, 16)} UTC`
+  return `${nameOf(item)} is too new for the policy of this mirror. It becomes available ${when}.`
+}

@@ -1,0 +1,60 @@
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, isNotFound, isRefusal } from '../../../base/errors.ts'
+import { isPrerelease, type Version } from '../../../terraform/protocol/version.ts'
+import type { Call } from '../call.ts'
+
+/** Older release lines rarely get new versions. */
+const MAX_MAJORS = 3
+const MAX_PATCHED_MINORS = 8
+const MAX_STEPS = 25
+const AT_ONCE = 6
+/** Left for the document itself. */
+const RESERVE_MS = 1_000
+
+/**
+ * Researches the versions of a list that clients are likely to choose. A list names hundreds of versions without dates or
+ * signers, and each costs requests to the origin. But clients take the newest one that fits, so it is enough to go down
+ * each release line until one passes. `waiting` versions are researched too: the registry may know an earlier date.
+ *
+ * Both lists are ascending. Returns false if the origin failed or the time did not suffice.
+ */
+export async function researchLikelyChoices(
+  { candidates, waiting }: { candidates: readonly Version[]; waiting: readonly Version[] },
+  { deadline }: Call,
+  research: (version: Version) => Promise<'passes' | 'hidden'>,
+): Promise<boolean> {
+  const limit = new ConcurrencyLimit(AT_ONCE)
+  let hasFailed = false
+  const endsWalk = (version: Version): Promise<boolean> =>
+    limit.run(async () => {
+      try {
+        return hasFailed || deadline.signal.aborted || (await research(version)) === 'passes'
+      } catch (error) {
+        if (!isMirrorError(error)) throw error
+        hasFailed ||= !isNotFound(error) && !isRefusal(error)
+        return hasFailed
+      }
+    })
+  const walk = async (line: readonly Version[]): Promise<void> => {
+    const left = line.slice(-MAX_STEPS)
+    // The newest one usually passes. If not, a slow origin leaves no time to go down one by one.
+    for (let count = 1; left.length > 0; count = 3) {
+      if ((await Promise.all(left.splice(-count).map(endsWalk))).includes(true)) return
+    }
+  }
+  const work = Promise.all([...listLines(candidates).map(walk), ...waiting.slice(-MAX_STEPS).map(endsWalk)])
+  if (!(await settledWithin(work, deadline.remainingMs() - RESERVE_MS))) return false
+  await work
+  return !hasFailed
+}
+
+/** What constraints such as `~> 5.0` and `~> 5.1.0` choose from, newest first, and the pre-releases above all that. */
+function listLines(versions: readonly Version[]): Version[][] {
+  const stable = versions.filter((version) => !isPrerelease(version))
+  const lines = (parts: number) =>
+    [...Map.groupBy(stable, (version) => version.split('.', parts).join()).values()].reverse()
+  const patched = lines(2).filter((line) => line.length > 1)
+  const upcoming = versions.slice(versions.findLastIndex((version) => !isPrerelease(version)) + 1)
+  return [...lines(1).slice(0, MAX_MAJORS), ...patched.slice(0, MAX_PATCHED_MINORS), upcoming]
+}

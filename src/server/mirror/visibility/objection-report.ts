@@ -1,0 +1,43 @@
+import { LRUCache } from 'lru-cache'
+import type { Log } from '../../../base/log.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
+import type { PolicyObserver } from '../../cache/observer.ts'
+import { formatObjection, type Objection } from '../../policy/policy.ts'
+
+/** Every pipeline asks for the same lists, so the same objection is logged only once in this time. */
+const REPEAT_AFTER_MS = 3_600_000
+
+/** Tells operators what policies hide, or would hide: in the log and in the metrics. */
+export class ObjectionReport {
+  readonly #parts: { readonly observer: PolicyObserver; readonly now: () => number; readonly log: Log }
+  readonly #loggedAt = new LRUCache<string, number>({ max: 10_000 })
+  readonly #requestedAt = new LRUCache<string, number>({ max: 10_000 })
+
+  constructor(parts: { observer: PolicyObserver; now: () => number; log: Log }) {
+    this.#parts = parts
+  }
+
+  /** A caller asked for `item` itself. */
+  requested(item: string, objections: readonly Objection[]): void {
+    for (const objection of objections) this.#parts.observer.objected(objection)
+    if (objections.length > 0) this.#requestedAt.set(item, this.#parts.now())
+    this.listed(item, objections)
+  }
+
+  /** The items that were requested against an objection since the start, each with the last time. */
+  listRequested(): Iterable<readonly [string, number]> {
+    return this.#requestedAt.entries()
+  }
+
+  /** A caller asked for a list that has `item`. */
+  listed(item: string, objections: readonly Objection[]): void {
+    const { now, log } = this.#parts
+    for (const objection of objections) {
+      const reason = formatObjection(objection)
+      const key = `${item} ${objection.enforced} ${reason}`
+      if (isYoung(now() - (this.#loggedAt.get(key) ?? 0), REPEAT_AFTER_MS)) continue
+      this.#loggedAt.set(key, now())
+      log.info({ item, reason }, objection.enforced ? 'a policy hides this' : 'a policy would hide this')
+    }
+  }
+}

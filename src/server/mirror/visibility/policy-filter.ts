@@ -1,0 +1,219 @@
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import {
+  formatItemAddress,
+  type ItemAddress,
+  type ItemScope,
+  type ItemVersion,
+} from '../../../terraform/protocol/item-address.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import {
+  judgeAddress,
+  judgeRepository,
+  judgeVersion,
+  minimumAgeOf,
+  type Objection,
+  type Policy,
+  signerRules,
+  type VersionFacts,
+} from '../../policy/policy.ts'
+import type { Answer, Call } from '../call.ts'
+import type { Sources } from '../upstreams.ts'
+import type { Filter, Listing } from '../view.ts'
+import { absent, HiddenByPolicy, nameOf, notFound, waitingNotice } from './absence.ts'
+import { researchLikelyChoices } from './likely-choices.ts'
+import type { ObjectionReport } from './objection-report.ts'
+import type { Needs, VersionResearch } from './version-research.ts'
+
+/** What all filters share. */
+export interface PolicyFilterParts {
+  readonly research: VersionResearch
+  readonly report: ObjectionReport
+  readonly sources: Sources
+  readonly now: () => number
+}
+
+/** Lets pass what all of its policies let pass. Rules about names apply before anything is looked up. */
+export class PolicyFilter implements Filter {
+  readonly isEnforced: boolean
+  readonly #policies: readonly Policy[]
+  readonly #enforced: readonly Policy[]
+  readonly #parts: PolicyFilterParts
+
+  constructor(policies: readonly Policy[], parts: PolicyFilterParts) {
+    this.#enforced = policies.filter(({ enforce }) => enforce)
+    this.isEnforced = this.#enforced.length > 0
+    this.#policies = policies
+    this.#parts = parts
+  }
+
+  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>> {
+    const { research, report, now } = this.#parts
+    const ofAddress = this.judgeAddress(item)
+    this.#enforce(item, ofAddress)
+    report.requested(nameOf(item), ofAddress)
+    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, listing.get())
+    const versions = listing.versionsOf(answer.value)
+    const isResearched = answer.outcome !== 'stale' && (await this.#research(item, versions, call))
+    const isUnchanged = research.whileUnchanged()
+    const judged = await this.judgeVersions(item, versions)
+    for (const [version, objections] of judged) report.listed(nameOf({ ...item, version }), objections.filter(isNews))
+    const visible = versions.filter((version) => !judged.get(version)?.some(isEnforced))
+    const waiting = findWaiting(judged)
+    const notices = waiting.map(({ version, until }) => waitingNotice({ ...item, version }, until))
+    const [next] = waiting
+    if (visible.length === 0 && next !== undefined) {
+      const denied = { ...item, version: next.version }
+      const objections = judged.get(next.version) ?? []
+      report.requested(nameOf(denied), objections)
+      const objection = objections.find(isEnforced)
+      throw notFound(item, waitingNotice(denied, next.until), objection && new HiddenByPolicy(objection))
+    }
+    if (visible.length === 0) this.#enforce(item, [...judged.values()].at(-1) ?? [])
+    const value = listing.keep(answer.value, new Set(visible), notices)
+    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...answer, value }
+    const endsAt = Math.min(...waiting.map(({ until }) => until))
+    return { ...answer, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
+  }
+
+  async version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>> {
+    const { research, report, now } = this.#parts
+    const ofAddress = this.judgeAddress(item)
+    this.#enforce(item, [...ofAddress, ...this.#judge(item, { version: item.version })])
+    const needs = needsOf(this.#enforced, item)
+    if (needs !== undefined && call !== undefined) {
+      const facts = await this.#alikeIfAbsent(item, research.get(item, { ...needs, current: true }, call))
+      this.#enforce(item, this.#judge(item, facts))
+    }
+    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, work())
+    // No request waits or fails for facts that are only reported. The next one finds them.
+    if (call !== undefined && this.#enforced.length < this.#policies.length) void this.learn(item, call)
+    const isUnchanged = research.whileUnchanged()
+    try {
+      // The work may have fetched the release again, now with another signature.
+      const ofVersion = (await this.judgeVersions(item, [item.version])).get(item.version) ?? []
+      const objections = [...ofAddress, ...ofVersion]
+      this.#enforce(item, objections)
+      report.requested(nameOf(item), objections)
+      // A document that is answered from memory would not be reported again.
+      if (isCurrent === undefined || objections.length > 0) return answer
+      return { ...answer, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
+    } catch (error) {
+      await (answer.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
+      throw error
+    }
+  }
+
+  allowsRepository(address: RepositoryAddress): boolean {
+    const objections = this.judgeRepository(address)
+    this.#parts.report.requested(formatRepositoryAddress(address), objections)
+    return !objections.some(isEnforced)
+  }
+
+  /** Asks the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
+  async learn(item: ItemVersion, call: Call): Promise<void> {
+    const needs = needsOf(this.#policies, item)
+    if (needs !== undefined)
+      await settledWithin(this.#parts.research.get(item, needs, call), call.deadline.remainingMs())
+  }
+
+  /** The objections to a provider or module as a whole. Reports nothing. */
+  judgeAddress(item: ItemAddress): Objection[] {
+    return this.#policies.flatMap((policy) => judgeAddress(policy, item))
+  }
+
+  /** The objections to a git repository. Reports nothing. */
+  judgeRepository(address: RepositoryAddress): Objection[] {
+    return this.#policies.flatMap((policy) => judgeRepository(policy, address))
+  }
+
+  /**
+   * The objections to each version, besides those to the address, by what is known. Asks no origin and reports nothing.
+   * @throws MirrorError `STORAGE_FAILED`
+   */
+  async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
+    const known =
+      needsOf(this.#policies, wholeOf(item)) === undefined
+        ? versions.map((version) => ({ version }))
+        : await this.#parts.research.find(item, versions)
+    return new Map(known.map((facts) => [facts.version, this.#judge(item, facts)]))
+  }
+
+  /** The versions that pass a minimum age only because no date is known. @throws MirrorError `STORAGE_FAILED` */
+  async listUndated(item: ItemAddress, versions: readonly Version[]): Promise<Version[]> {
+    const dated = versions.filter((version) => needsOf(this.#policies, { ...item, version })?.age)
+    const known = dated.length > 0 ? await this.#parts.research.find(item, dated) : []
+    return known.filter(({ releasedAt }) => !releasedAt).map(({ version }) => version)
+  }
+
+  #judge(item: ItemAddress, facts: VersionFacts): Objection[] {
+    const address = formatItemAddress(item)
+    return this.#policies.flatMap((policy) => judgeVersion(policy, address, facts, this.#parts.now()))
+  }
+
+  /** False if the time did not suffice. */
+  async #research(item: ItemAddress, versions: readonly Version[], call: Call): Promise<boolean> {
+    const { research, sources } = this.#parts
+    if (needsOf(this.#enforced, wholeOf(item)) === undefined || sources.isSealed(item.address.hostname)) return true
+    const candidates = versions.filter((version) => !this.#judge(item, { version }).some(isEnforced))
+    const waiting = findWaiting(await this.judgeVersions(item, candidates)).map(({ version }) => version)
+    return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
+      const needs = needsOf(this.#enforced, { ...item, version })
+      const facts = needs === undefined ? { version } : await research.get({ ...item, version }, needs, call)
+      return this.#judge(item, facts).some(isEnforced) ? 'hidden' : 'passes'
+    })
+  }
+
+  #enforce(item: ItemScope, objections: readonly Objection[]): void {
+    const objection = objections.find(isEnforced)
+    if (objection === undefined) return
+    this.#parts.report.requested(nameOf(item), objections)
+    throw absent(item, new HiddenByPolicy(objection), this.#parts)
+  }
+
+  /** The words of an origin for what it does not have would tell that apart from what is hidden. */
+  async #alikeIfAbsent<T>(item: ItemScope, work: Promise<T>): Promise<T> {
+    try {
+      return await work
+    } catch (error) {
+      if (!this.isEnforced || !isMirrorError(error) || error.code === 'PLATFORM_NOT_FOUND') throw error
+      throw error.code === 'NOT_CACHED' || isNotFound(error) ? absent(item, error, this.#parts) : error
+    }
+  }
+}
+
+/** Undefined if the number of a version is enough to judge it. */
+function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefined {
+  const address = formatItemAddress(item)
+  const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
+  const signers = policies.some((policy) => signerRules(policy, address).length > 0)
+  return age || signers ? { age, signers } : undefined
+}
+
+/** Callers may pass an item with a version, and ask about other versions. */
+function wholeOf(item: ItemAddress): ItemScope {
+  return { ...item, version: undefined }
+}
+
+function isEnforced({ enforced }: Objection): boolean {
+  return enforced
+}
+
+/** What the other rules take out of a list follows from the configuration, and may be hundreds of versions. */
+function isNews({ rule }: Objection): boolean {
+  return rule === 'minimumAge' || rule === 'signers'
+}
+
+/** The versions that are hidden only by their age, and when each appears. */
+function findWaiting(judged: ReadonlyMap<Version, readonly Objection[]>): { version: Version; until: number }[] {
+  return [...judged].flatMap(([version, objections]) => {
+    const until = Math.max(...objections.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
+    return Number.isFinite(until) ? [{ version, until }] : []
+  })
+}
+
+/** A top-level function, so that the result does not keep the answer in memory. */
+function allUntil(conditions: readonly (() => boolean)[], endsAt: number, now: () => number): () => boolean {
+  return () => conditions.every((holds) => holds()) && now() < endsAt
+}

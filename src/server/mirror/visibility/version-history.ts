@@ -1,0 +1,130 @@
+import { isDeepStrictEqual } from 'node:util'
+import { LRUCache } from 'lru-cache'
+import { z } from 'zod'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { Log } from '../../../base/log.ts'
+import { findKind } from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { readStoredRecord } from '../../cache/stored-record.ts'
+import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import type { OriginList } from '../origin-lists.ts'
+import { SingleFlight } from '../single-flight.ts'
+
+/** The dates of the versions of one provider or module, in milliseconds since 1970. */
+export const History = z.object({
+  format: z.literal(1),
+  /** When each version was first seen in the origin's list; 0 for those of the first list. Missing before that list. */
+  appeared: z.record(z.string(), z.number()).optional(),
+  /** When the registry says that a version was published; null if it was asked and gives no date. */
+  published: z.record(z.string(), z.number().nullable()),
+})
+export type History = z.infer<typeof History>
+
+const NO_DATES: History = { format: 1, published: {} }
+
+/** The dates that the other replicas of a fleet know. */
+export interface FleetHistory {
+  /** True if the last exchange was long ago. */
+  isDue(key: RecordKey): boolean
+  /**
+   * Joins `own` with the dates in the bucket, applies `change`, and shares the result. If the bucket fails, `own` alone counts.
+   * @throws MirrorError `BUCKET_*` instead, with `isNeeded`
+   */
+  exchange(
+    key: RecordKey,
+    own: History,
+    how: { change: (history: History) => History; isNeeded: boolean },
+  ): Promise<History>
+}
+
+export interface VersionHistoryParts {
+  readonly records: RecordStore
+  /** Gives undefined without other replicas, and while no policy needs dates. */
+  readonly fleet?: () => FleetHistory | undefined
+  readonly now: () => number
+  readonly log: Log
+}
+
+/**
+ * Remembers when versions appeared and were published, by the full address of their provider or module. The dates outlive
+ * eviction and restarts, or a waiting time would start again.
+ */
+export class VersionHistory {
+  readonly #parts: VersionHistoryParts
+  readonly #loaded = new LRUCache<string, History>({ max: 1_000 })
+  readonly #serial = new SerialByKey()
+  readonly #exchanges = new SingleFlight<void>()
+  #revision = 0
+
+  constructor(parts: VersionHistoryParts) {
+    this.#parts = parts
+  }
+
+  /** Changes whenever a date is learned. */
+  get revision(): number {
+    return this.#revision
+  }
+
+  /** @throws MirrorError `STORAGE_FAILED`; `BUCKET_*` if a replica has never read the dates of its fleet, and cannot now */
+  async get(address: string): Promise<History> {
+    const name = nameOf(address)
+    if (this.#parts.fleet?.()?.isDue(keyOf(name)))
+      await this.#exchanges.run(name, () => this.#change(address, (same) => same)).done
+    return this.#loaded.get(name) ?? (await this.#serial.run(name, () => this.#load(name)))
+  }
+
+  /** Notes what is new in a list of the origin. `before` is the list that it replaces. @throws MirrorError `STORAGE_FAILED` */
+  observe(address: string, list: OriginList, before: OriginList | undefined): Promise<void> {
+    return this.#change(address, (history) => {
+      // What `before` has and the history lacks was listed while no policy needed dates.
+      const old = before ?? (history.appeared === undefined ? list : { versions: [], problems: [] })
+      const appeared = { ...datedAt(this.#parts.now(), list), ...datedAt(0, old), ...history.appeared }
+      const isKnown = history.appeared && Object.keys(appeared).length === Object.keys(history.appeared).length
+      return isKnown ? history : { ...history, appeared }
+    })
+  }
+
+  /** Notes the date that the registry gives, or that it gives none. @throws MirrorError `STORAGE_FAILED` */
+  setPublished(address: string, version: Version, at: number | null): Promise<void> {
+    return this.#change(address, (history) => ({ ...history, published: { ...history.published, [version]: at } }))
+  }
+
+  #change(address: string, change: (history: History) => History): Promise<void> {
+    const { records, log } = this.#parts
+    const name = nameOf(address)
+    return this.#serial.run(name, async () => {
+      const before = await this.#load(name)
+      const own = change(before)
+      // Without the dates of the fleet, a new replica would take its first list for old, and show versions that are too young.
+      const isNeeded = before === NO_DATES || (before.appeared === undefined && own.appeared !== undefined)
+      const history = (await this.#parts.fleet?.()?.exchange(keyOf(name), before, { change, isNeeded })) ?? own
+      if (before !== NO_DATES && isDeepStrictEqual(history, before)) return
+      this.#loaded.set(name, history)
+      this.#revision += 1
+      // Lists are served on a full disk too. The dates stay in memory, and are written with the next change.
+      await records.put(keyOf(name), history).catch((error: unknown) => {
+        log.warn({ address, err: error }, 'could not record the dates of versions')
+      })
+    })
+  }
+
+  async #load(name: string): Promise<History> {
+    const known = this.#loaded.get(name) ?? (await readStoredRecord(this.#parts, keyOf(name), History))
+    const history = known ?? NO_DATES
+    this.#loaded.set(name, history)
+    return history
+  }
+}
+
+/** Another spelling of a module must not get a first list of its own, in which everything is old. */
+function nameOf(address: string): string {
+  return address.toLowerCase()
+}
+
+function keyOf(name: string): RecordKey {
+  return ['history', `${findKind(name)}s`, ...name.split('/')]
+}
+
+function datedAt(at: number, { versions }: OriginList): Record<string, number> {
+  return Object.fromEntries(versions.map(({ version }) => [version, at]))
+}

@@ -1,0 +1,185 @@
+import { LRUCache } from 'lru-cache'
+import { createDeadline, settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
+import type { JsonObject } from '../../../base/json.ts'
+import { isYoung } from '../../../base/runtime/age.ts'
+import {
+  forAddress,
+  formatItemAddress,
+  type ItemAddress,
+  type ItemVersion,
+  type PerKind,
+} from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { readPublishedAt } from '../../../terraform/protocol/version-list.ts'
+import type { VersionFacts } from '../../policy/policy.ts'
+import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
+import type { Call } from '../call.ts'
+import type { OriginList, RememberedList } from '../origin-lists.ts'
+import { waitFor } from '../patience.ts'
+import type { Release } from '../providers/release-record.ts'
+import { SingleFlight } from '../single-flight.ts'
+import type { Sources } from '../upstreams.ts'
+import { nameOf } from './absence.ts'
+import type { VersionHistory } from './version-history.ts'
+
+/** How long a request for something cached waits for its date. */
+const GRACE_MS = 1_500
+const ASK_FOR_MS = 30_000
+/** How long others wait for it, if there is another date to go by. */
+const PATIENCE_MS = 3_000
+/** The pause after a registry failed to give a date. */
+const BACK_OFF_MS = 10_000
+
+/** What the origin and the cache know about the versions of one address. Policies do not apply here. */
+export interface KnownVersions {
+  rememberedList(): Promise<RememberedList<OriginList>>
+  /** As `OriginLists.getVersion`. */
+  getListed(version: Version, call: Call): Promise<{ readonly spelling: string }>
+  /** True if the files of this version can no longer change, because a copy was cached. */
+  isCached(version: Version): Promise<boolean>
+  /** The registry's description of a version; undefined if the origin is sealed. */
+  fetchDetails(spelling: string, request: UpstreamRequest): Promise<JsonObject> | undefined
+  /** Only for signed kinds: the recorded releases among these versions. */
+  findReleases?(versions: readonly Version[]): Promise<Map<Version, Release | undefined>>
+  /** Only for signed kinds: as `Releases.get`. */
+  getRelease?(version: Version, call: Call): Promise<Release>
+}
+
+export interface VersionResearchParts {
+  readonly history: VersionHistory
+  readonly kinds: PerKind<KnownVersions>
+  readonly sources: Sources
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+}
+
+/** Which facts the policies look at. */
+export interface Needs {
+  readonly age: boolean
+  readonly signers: boolean
+  /** A recorded release that may still change is checked with its origin. */
+  readonly current?: boolean
+}
+
+/** Finds out when versions were released and who signed them. */
+export class VersionResearch {
+  readonly #parts: VersionResearchParts
+  readonly #flights = new SingleFlight<MirrorError | undefined>()
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
+
+  constructor(parts: VersionResearchParts) {
+    this.#parts = parts
+  }
+
+  /** What is known without asking the origin, in the order of `versions`. @throws MirrorError `STORAGE_FAILED` */
+  async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionFacts[]> {
+    const dates = await this.#findDates(item)
+    const releases = await forAddress(this.#parts.kinds, item).findReleases?.(versions)
+    return versions.map((version) => factsOf(version, dates, releases?.get(version)))
+  }
+
+  /**
+   * The facts of one version. The origin is asked for those that are needed and not known yet.
+   * @throws MirrorError as `Releases.get` and `OriginLists.getVersion`; only `STORAGE_FAILED` if the version is cached
+   */
+  async get(item: ItemVersion, needs: Needs, call: Call): Promise<VersionFacts> {
+    const known = forAddress(this.#parts.kinds, item)
+    const isCached = await known.isCached(item.version)
+    let release = (await known.findReleases?.([item.version]))?.get(item.version)
+    const isSealed = this.#parts.sources.isSealed(item.address.hostname)
+    const asking = needs.age && !isSealed ? await this.#askForDate(item, call, isCached) : undefined
+    if (asking !== undefined) await settledWithin(asking.done, (isCached ? GRACE_MS : PATIENCE_MS) - asking.ageMs)
+    const dates = await this.#findDates(item)
+    const needsSignature = needs.signers || typeof dates.publishedAt(item.version) !== 'number'
+    if (needsSignature && (release === undefined || (needs.current && !isCached))) {
+      release = await known.getRelease?.(item.version, call)
+    }
+    const facts = factsOf(item.version, dates, release)
+    if (asking === undefined || isCached || facts.releasedAt !== 0) return facts
+    // With no date at all it would count as old, and an outage must not make it so.
+    const failure = await waitFor(asking.done, call.deadline.signal, {
+      name: nameOf(item),
+      hostname: item.address.hostname,
+    })
+    if (failure !== undefined) throw failure
+    return factsOf(item.version, await this.#findDates(item), release)
+  }
+
+  /** A function that is true until another date is learned. */
+  whileUnchanged(): () => boolean {
+    const { history } = this.#parts
+    const { revision } = history
+    return () => history.revision === revision
+  }
+
+  /** Waits until no origin is being asked. */
+  idle(): Promise<void> {
+    return this.#flights.idle()
+  }
+
+  /** Undefined if the registry has answered before. `done` gives the reason if it fails to answer. */
+  async #askForDate(item: ItemVersion, call: Call, isCached: boolean) {
+    const { kinds, now } = this.#parts
+    // A version that the last list did not have gets the time of its appearance here.
+    if (!isCached) await forAddress(kinds, item).getListed(item.version, call)
+    if ((await this.#findDates(item)).publishedAt(item.version) !== undefined) return undefined
+    const name = nameOf(item)
+    return this.#flights.run(name, async () => {
+      const failure = this.#failures.get(name)
+      if (failure !== undefined && isYoung(now() - failure.at, BACK_OFF_MS)) return failure.error
+      try {
+        await this.#fetchDate(item, call)
+        return undefined
+      } catch (error) {
+        if (!isMirrorError(error)) throw error
+        this.#failures.set(name, { at: now(), error })
+        return error
+      }
+    })
+  }
+
+  async #fetchDate(item: ItemVersion, { hops }: Call): Promise<void> {
+    const { history, kinds, shutdown } = this.#parts
+    const known = forAddress(kinds, item)
+    const deadline = createDeadline(ASK_FOR_MS)
+    const { spelling } = await known.getListed(item.version, { deadline, hops })
+    const request = { signal: AbortSignal.any([deadline.signal, shutdown]), hops }
+    const details = await known.fetchDetails(spelling, request)?.catch((error: unknown) => {
+      if (!hasNoDetails(error)) throw error
+    })
+    await history.setPublished(formatItemAddress(item), item.version, readPublishedAt(details ?? {}) ?? null)
+  }
+
+  async #findDates(item: ItemAddress): Promise<Dates> {
+    const { history, kinds } = this.#parts
+    const { found } = await forAddress(kinds, item).rememberedList()
+    const listed = found !== undefined && 'list' in found ? found.list.versions : []
+    const stated = new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
+    const { appeared = {}, published } = await history.get(formatItemAddress(item))
+    return { appeared, publishedAt: (version) => stated.get(version) ?? published[version] }
+  }
+}
+
+/** The protocols do not demand details. Registries without them answer 404, another 4xx, 501, or with their web page. */
+function hasNoDetails(error: unknown): boolean {
+  if (!isMirrorError(error)) return false
+  if (error.code === 'UPSTREAM_INVALID') return true
+  if (!error.is('UPSTREAM_STATUS')) return isNotFound(error)
+  return [400, 401, 403, 405, 410, 501].includes(error.fields.upstreamStatus)
+}
+
+interface Dates {
+  readonly appeared: Readonly<Record<string, number>>
+  /** Null if the registry gives no date; undefined if it has not answered yet. */
+  readonly publishedAt: (version: Version) => number | null | undefined
+}
+
+/** Without a date of the registry, the later of signature and appearance counts: a signer can backdate a signature. */
+function factsOf(version: Version, { appeared, publishedAt }: Dates, release: Release | undefined): VersionFacts {
+  const signers = Object.values(release?.platforms ?? {}).map(({ authentication }) =>
+    authentication.rule === 'signed-checksums' ? authentication.signer : undefined,
+  )
+  const signedAt = signers.map((signer) => (signer === undefined ? 0 : Date.parse(signer.signedAt)))
+  return { version, signers, releasedAt: publishedAt(version) ?? Math.max(appeared[version] ?? 0, ...signedAt) }
+}

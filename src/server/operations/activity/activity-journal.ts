@@ -1,0 +1,69 @@
+import type { Log } from '../../../base/log.ts'
+import type { StateStore } from '../../store/state-store.ts'
+import type { ActivityStore } from './activity.ts'
+import { ActivityLog, ActivityRecord, withoutCallers } from './activity-log.ts'
+
+const JOURNAL = 'activity'
+/** The journal is rewritten as one line when it has this many lines, or when that many entries were appended. */
+const MAX_LINES = 200
+const MAX_APPENDED = 20_000
+
+export interface ActivityJournalParts {
+  readonly state: StateStore
+  /** False: callers that were recorded earlier are deleted with the next write. */
+  readonly recordsCallers: boolean
+  readonly log: Log
+}
+
+/** The activity of a single mirror, in its state directory. On a full disk it stays in memory, and is written later. */
+export class ActivityJournal implements ActivityStore {
+  readonly #parts: ActivityJournalParts
+  #all: ActivityLog | undefined
+  #lines = 0
+  #appended = 0
+  #hasFailed = false
+
+  constructor(parts: ActivityJournalParts) {
+    this.#parts = parts
+  }
+
+  async add(batch: ActivityRecord): Promise<void> {
+    const all = (await this.#load()).add(batch)
+    this.#lines += 1
+    this.#appended += batch.fetches.length + batch.rejections.length
+    try {
+      await using journal = await this.#parts.state.journal(JOURNAL)
+      if (!this.#hasFailed && this.#lines < MAX_LINES && this.#appended < MAX_APPENDED)
+        return await journal.append(batch, 'written')
+      await journal.replace([all.toRecord()])
+      this.#lines = this.#appended = 0
+      this.#hasFailed = false
+    } catch (error) {
+      if (!this.#hasFailed) this.#parts.log.warn({ err: error }, 'could not save the history; trying again later')
+      this.#hasFailed = true
+    }
+  }
+
+  async read(): Promise<ActivityRecord> {
+    return (await this.#load()).toRecord()
+  }
+
+  async #load(): Promise<ActivityLog> {
+    if (this.#all !== undefined) return this.#all
+    const { state, recordsCallers, log } = this.#parts
+    const all = new ActivityLog()
+    let damaged = 0
+    await using journal = await state.journal(JOURNAL)
+    for await (const line of journal.read()) {
+      const record = ActivityRecord.safeParse(line).data
+      if (record === undefined) damaged += 1
+      else all.add(recordsCallers ? record : withoutCallers(record))
+      this.#lines += 1
+      this.#appended += record?.fetches.length ?? 0
+    }
+    if (damaged > 0) log.warn({ lines: damaged }, 'skipped damaged lines in the history')
+    if (!recordsCallers) this.#lines = MAX_LINES
+    this.#all = all
+    return all
+  }
+}

@@ -1,0 +1,140 @@
+import type { Fetch } from '../../../admin-api/usage.ts'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { Log } from '../../../base/log.ts'
+import type { ListPage } from '../../cache/list-page.ts'
+import type { Traffic } from '../statistics.ts'
+import {
+  ActivityLog,
+  type ActivityRecord,
+  HOUR_MS,
+  type Hour,
+  type Rejection,
+  type Requests,
+  withoutCallers,
+} from './activity-log.ts'
+import { type FetchQuery, selectFetches } from './fetch-query.ts'
+
+const SAVE_EVERY_MS = 60_000
+const MAX_MESSAGE_LENGTH = 600
+
+/** Where the activity is kept. Calls must not overlap. */
+export interface ActivityStore {
+  /** After a failure, it is called again with the same batch, which must then count only once. */
+  add(batch: ActivityRecord): Promise<void>
+  read(): Promise<ActivityRecord>
+}
+
+export interface ActivityParts {
+  readonly store: ActivityStore
+  /** Since the start of this process. */
+  readonly totals: () => Promise<Traffic & { readonly evictions: { readonly items: number; readonly bytes: number } }>
+  /** False: nothing is recorded about callers. */
+  readonly recordsCallers: boolean
+  readonly now: () => number
+  readonly log: Log
+}
+
+type Request = Pick<Requests, 'item' | 'caller' | 'project'>
+
+/** Records the history that operators see. It is collected in memory and saved once a minute, so a crash loses the last minute. */
+export class Activity {
+  readonly recordsCallers: boolean
+  readonly #parts: ActivityParts
+  readonly #serial = new SerialByKey()
+  readonly #timer = setInterval(() => void this.#saveOrWarn(), SAVE_EVERY_MS).unref()
+  #pending = new ActivityLog()
+  #unsaved: ActivityRecord | undefined
+  #counted: Omit<Hour, 'at'> = {
+    responses: 0,
+    hits: 0,
+    sentBytes: 0,
+    receivedBytes: 0,
+    evictedItems: 0,
+    evictedBytes: 0,
+  }
+  #isFailing = false
+
+  constructor(parts: ActivityParts) {
+    this.#parts = parts
+    this.recordsCallers = parts.recordsCallers
+  }
+
+  /** A caller got a version or a repository. */
+  fetched(request: Request): void {
+    if (this.recordsCallers) this.#pending.add({ fetches: [{ ...request, ...this.#once() }] })
+  }
+
+  /** A request failed, or an origin offered something that was rejected. */
+  rejected({ message, ...request }: Request & Pick<Rejection, 'code' | 'message' | 'rule' | 'requestId'>): void {
+    const who = this.recordsCallers ? {} : { caller: '', project: '' }
+    this.#pending.add({
+      rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#once() }],
+    })
+  }
+
+  /** Everything until now; in a fleet, up to the last save of the other replicas. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*` */
+  read(): Promise<ActivityRecord> {
+    return this.#serial.run('', async () => {
+      await this.#save()
+      const record = await this.#parts.store.read()
+      return this.recordsCallers ? record : withoutCallers(record)
+    })
+  }
+
+  /** Who fetched what. @throws MirrorError `CONSTRAINT_INVALID`; as `read` */
+  async listFetches(query: FetchQuery): Promise<ListPage<Fetch>> {
+    return selectFetches((await this.read()).fetches, query)
+  }
+
+  /** Saves for the last time. Never rejects. */
+  close(): Promise<void> {
+    clearInterval(this.#timer)
+    return this.#saveOrWarn()
+  }
+
+  #once(): Pick<Requests, 'firstAt' | 'lastAt' | 'count'> {
+    const now = this.#parts.now()
+    return { firstAt: now, lastAt: now, count: 1 }
+  }
+
+  async #saveOrWarn(): Promise<void> {
+    try {
+      await this.#serial.run('', () => this.#save())
+      this.#isFailing = false
+    } catch (error) {
+      if (!this.#isFailing) this.#parts.log.warn({ err: error }, 'could not save the history; trying again later')
+      this.#isFailing = true
+    }
+  }
+
+  async #save(): Promise<void> {
+    await this.#countTraffic()
+    const { store } = this.#parts
+    if (this.#unsaved !== undefined) await store.add(this.#unsaved)
+    this.#unsaved = this.#pending.isEmpty ? undefined : this.#pending.toRecord()
+    if (this.#unsaved === undefined) return
+    this.#pending = new ActivityLog()
+    await store.add(this.#unsaved)
+    this.#unsaved = undefined
+  }
+
+  /** Takes the traffic from the metrics, so that requests do no extra work for it. */
+  async #countTraffic(): Promise<void> {
+    const { answers, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
+    const responses = Object.values(answers).reduce((sum, count) => sum + count, 0)
+    const hits = (answers.hit ?? 0) + (answers.coalesced ?? 0)
+    const total = {
+      responses,
+      hits,
+      sentBytes,
+      receivedBytes,
+      evictedItems: evictions.items,
+      evictedBytes: evictions.bytes,
+    }
+    const hour = { ...total, at: Math.floor(this.#parts.now() / HOUR_MS) * HOUR_MS }
+    for (const key of Object.keys(total) as (keyof typeof total)[]) hour[key] -= this.#counted[key]
+    this.#counted = total
+    // Health checks alone must not cause writes.
+    if (hour.responses + hour.receivedBytes + hour.evictedItems > 0) this.#pending.add({ hours: [hour] })
+  }
+}

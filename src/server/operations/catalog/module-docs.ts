@@ -1,0 +1,129 @@
+import { posix } from 'node:path'
+import { text as readText } from 'node:stream/consumers'
+import { LRUCache } from 'lru-cache'
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
+import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import {
+  MAX_FILE_BYTES,
+  MAX_FILES,
+  MAX_TOTAL_BYTES,
+  readConfigurationFiles,
+  UnreadableArchive,
+} from '../../mirror/modules/configuration-files.ts'
+import type { ModuleCalls } from '../../mirror/modules/module-calls.ts'
+import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
+import type { ModuleCatalogue } from '../../mirror/modules/module-catalogue.ts'
+import type { ModuleState } from '../../mirror/modules/module-record.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
+
+/** Rendering more characters would delay other requests. */
+const MAX_README_LENGTH = 250_000
+const READ_LIMIT_MS = 20_000
+/** Short, because files in a directory can change, and the text of an unpublished version must not stay in memory. */
+const KEEP_MS = 60_000
+
+/** What a module's page shows of its files. */
+export interface ModuleDocs extends ModuleInterface {
+  /** Markdown; empty if there is none. */
+  readonly readme: string
+  /** Only for a version that is not cached. The row of a cached version has them. */
+  readonly calls?: ModuleCalls
+}
+
+export interface ModuleDocsParts {
+  readonly catalogue: Pick<ModuleCatalogue, 'read'>
+  readonly blobs: BlobStore
+  readonly calls: Pick<ModuleCallsReader, 'summarize'>
+  readonly upstreamFor: (id: ModuleId) => ModuleUpstream | undefined
+  /** In a fleet: copies a module from the bucket to this replica. */
+  readonly obtain: ((id: ModuleId, signal: AbortSignal) => Promise<void>) | undefined
+}
+
+type Texts = Map<string, string | undefined>
+
+/**
+ * Creates the reader of module documentation. It unpacks one archive at a time, and remembers the results. With `publishedAt`,
+ * it reads an in-house version without caching it, because a visitor must not freeze files that someone is still editing.
+ */
+export function createModuleDocsReader({ catalogue, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
+  const known = new LRUCache<string, ModuleDocs>({
+    maxSize: 8_000_000,
+    sizeCalculation: (docs) => JSON.stringify(docs).length,
+    ttl: KEEP_MS,
+    ttlAutopurge: true,
+  })
+  const limit = new ConcurrencyLimit(1)
+  const once = async (key: string, read: () => Promise<ModuleDocs>): Promise<ModuleDocs> => {
+    const load = async (): Promise<ModuleDocs> => {
+      const docs = await read().catch((error: unknown) => {
+        if (!(error instanceof UnreadableArchive)) throw error
+        const problem = `The files cannot be shown: ${error.message}.`
+        return { inputs: [], outputs: [], problems: [problem], readme: `The README cannot be shown: ${error.message}.` }
+      })
+      // The texts are slices that would keep whole files in memory.
+      known.set(key, structuredClone(docs))
+      return docs
+    }
+    return known.get(key) ?? (await limit.run(async () => known.get(key) ?? (await load())))
+  }
+  const readCached = async ({ digest, subfolder }: ModuleState, signal: AbortSignal): Promise<ModuleDocs> => {
+    await using blob = await blobs.open(digest)
+    if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
+    const root = joinPath('', subfolder)
+    const isWanted = (path: string) => parentOf(path) === root && (isReadme(path) || isConfiguration(path))
+    return await describe(await readConfigurationFiles(blob, signal, isWanted), root)
+  }
+  const readPublished = async (id: ModuleId, signal: AbortSignal): Promise<ModuleDocs> => {
+    const texts = await readAtOrigin(id, upstreamFor(id), signal)
+    return { ...(await describe(texts, '')), calls: await calls.summarize(texts, id) }
+  }
+  return async (id: ModuleId, publishedAt?: number): Promise<ModuleDocs | undefined> => {
+    const signal = AbortSignal.timeout(READ_LIMIT_MS)
+    if (publishedAt !== undefined)
+      return await once(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
+    if ((await catalogue.read(id)) === undefined) await obtain?.(id, signal)
+    const state = (await catalogue.read(id))?.state
+    return (
+      state && (await once(`${state.digest} ${state.subfolder} ${state.cachedAt}`, () => readCached(state, signal)))
+    )
+  }
+}
+
+/** With the limits of `readConfigurationFiles`. */
+async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, signal: AbortSignal): Promise<Texts> {
+  if (upstream === undefined) throw new UnreadableArchive('its origin is no longer configured')
+  const request = { signal, hops: [] }
+  await using tree = await upstream.open(await upstream.locate(id.address, id.version, request), request)
+  const texts: Texts = new Map()
+  let total = 0
+  for (const [path, { size, read }] of tree.files) {
+    if (!isConfiguration(path) && !(isReadme(path) && parentOf(path) === '')) continue
+    signal.throwIfAborted()
+    total += size > MAX_FILE_BYTES ? 0 : size
+    if (texts.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
+    texts.set(path, size > MAX_FILE_BYTES ? undefined : await readText(read()))
+  }
+  return texts
+}
+
+async function describe(texts: Texts, root: string): Promise<ModuleDocs> {
+  const own = [...texts].filter(([path]) => parentOf(path) === root)
+  const [, text = 'The README is too large to be shown.'] = own.find(([path]) => isReadme(path)) ?? ['', '']
+  const readme =
+    text.length > MAX_README_LENGTH
+      ? `${text.slice(0, MAX_README_LENGTH)}\n\n*The rest is too long to be shown.*`
+      : text
+  return { readme, ...(await readModuleInterface(new Map(own.map(([path, each]) => [posix.basename(path), each])))) }
+}
+
+function isReadme(path: string): boolean {
+  return /^readme(?:\.md|\.markdown)?$/i.test(posix.basename(path))
+}
+
+function isConfiguration(path: string): boolean {
+  return kindOfFile(posix.basename(path)) === 'module'
+}

@@ -1,0 +1,66 @@
+import { LRUCache } from 'lru-cache'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
+import { type CachedAddress, isCached, versionOf } from './cached-address.ts'
+
+/** The date and the signer of a cached version almost never change. */
+const KEEP_MS = 600_000
+const RETRY_MS = 30_000
+const MAX_ADDRESSES = 20_000
+/** For the dates and signers of the in-house versions of one address. */
+const LEARN_MS = 2_000
+
+interface Verdict {
+  /** Changes with the items. */
+  readonly state: string
+  readonly hidden: ReadonlySet<Version>
+  /** Milliseconds since 1970. */
+  readonly validUntil: number
+}
+
+/** Remembers which versions a policy hides, because judging them reads a record for each version. */
+export class Verdicts {
+  readonly #now: () => number
+  /** A reload creates new filters. */
+  readonly #known = new WeakMap<PolicyFilter, LRUCache<string, Verdict>>()
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** The last result of `judge`, if it still applies. */
+  find(filter: PolicyFilter, group: CachedAddress): ReadonlySet<Version> | undefined {
+    const verdict = this.#known.get(filter)?.get(group.address)
+    return verdict?.state === stateOf(group) && this.#now() < verdict.validUntil ? verdict.hidden : undefined
+  }
+
+  /** The hidden versions of a provider or module. Contacts only in-house origins. @throws MirrorError `STORAGE_FAILED` */
+  async judge(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
+    const item = parseFullAddress(group.address)
+    const call = { deadline: createDeadline(LEARN_MS), hops: [] }
+    const hidden = new Set<Version>()
+    // No client has requested these, so nothing is known about them yet, and a policy would let them pass.
+    const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
+    // The version list has all dates. Only signers must be looked up for each version.
+    for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {
+      if (call.deadline.remainingMs() > 0) await filter.learn({ ...item, version }, call)
+    }
+    // As in a client's version list, a version stays visible until its signer is known. The next verdict learns more.
+    let validUntil = this.#now() + (call.deadline.remainingMs() > 0 ? KEEP_MS : RETRY_MS)
+    for (const [version, objections] of await filter.judgeVersions(item, [...new Set(group.items.map(versionOf))])) {
+      for (const { until = Infinity } of objections.filter(({ enforced }) => enforced)) {
+        hidden.add(version)
+        validUntil = Math.min(validUntil, until)
+      }
+    }
+    const known = this.#known.get(filter) ?? new LRUCache<string, Verdict>({ max: MAX_ADDRESSES })
+    this.#known.set(filter, known.set(group.address, { state: stateOf(group), hidden, validUntil }))
+    return hidden
+  }
+}
+
+function stateOf({ items }: CachedAddress): string {
+  return `${items.length} ${items.reduce((sum, each) => sum + (isCached(each) ? each.cachedAt : each.publishedAt), 0)}`
+}

@@ -1,0 +1,142 @@
+import { MirrorError } from '../../../base/errors.ts'
+import type { Job, JobItem, JobOutcome, JobResult } from './job.ts'
+
+/** The most items that one job may have. */
+export const MAX_ITEMS = 100_000
+
+/** Which items to list. The outcome `failed` stands for every unsuccessful one. */
+export interface JobItemQuery {
+  readonly after?: string
+  readonly limit: number
+  readonly outcome?: JobOutcome
+}
+
+/** One page of a list. `next` is the `after` of the next page; without it, this is the last one. */
+export interface JobPage<T> {
+  readonly items: readonly T[]
+  readonly next?: string
+}
+
+/** The items of one job, in the order in which they were added, with their sums. */
+export class JobItems {
+  readonly #items: JobItem[] = []
+  readonly #places = new Map<string, number>()
+  readonly #outcomes: Record<JobOutcome, number> = { done: 0, held: 0, notPublished: 0, refused: 0, failed: 0 }
+  #bytes = 0
+  #totalBytes = 0
+  #sized = 0
+
+  get size(): number {
+    return this.#items.length
+  }
+
+  get outcomes(): Job['outcomes'] {
+    return { ...this.#outcomes }
+  }
+
+  get progress(): Job['progress'] {
+    const done = Object.values(this.#outcomes).reduce((sum, count) => sum + count, 0)
+    return { done, total: this.size, bytes: this.#bytes, totalBytes: this.#sized === 0 ? null : this.#totalBytes }
+  }
+
+  get(item: string): JobItem | undefined {
+    const place = this.#places.get(item)
+    return place === undefined ? undefined : this.#items[place]
+  }
+
+  all(): Iterable<JobItem> {
+    return this.#items.values()
+  }
+
+  /** False if the item exists already. @throws MirrorError `REQUEST_INVALID` beyond 100,000 items */
+  add({ item, totalBytes }: { readonly item: string; readonly totalBytes?: number }): boolean {
+    if (this.#places.has(item)) return false
+    this.#put({ item, outcome: null, bytes: 0, ...(totalBytes === undefined ? {} : { totalBytes }) })
+    return true
+  }
+
+  /** False if the item is unknown or has an outcome already. */
+  progressed(item: string, bytes: number, totalBytes?: number): boolean {
+    const before = this.get(item)
+    if (before === undefined || before.outcome !== null) return false
+    const total = totalBytes ?? before.totalBytes
+    this.#put({ item, outcome: null, bytes, ...(total === undefined ? {} : { totalBytes: total }) })
+    return true
+  }
+
+  /** Sets the outcome of an item, and adds it if needed; undefined if it had one before. @throws MirrorError as `add` */
+  settle(item: string, { bytes = 0, ...rest }: JobResult): JobItem | undefined {
+    const before = this.get(item)
+    if (before !== undefined && before.outcome !== null) return undefined
+    // The rest of a failed download is no longer expected, so it leaves the total.
+    const settled: JobItem = { item, ...rest, bytes, ...(bytes === 0 ? {} : { totalBytes: bytes }) }
+    this.#put(settled)
+    return settled
+  }
+
+  /** Turns a successful outcome into a failure; undefined if the item was not successful. */
+  lose(item: string, reason: string): JobItem | undefined {
+    const before = this.get(item)
+    if (before === undefined || !isHere(before)) return undefined
+    const lost: JobItem = { ...before, outcome: 'failed', reason }
+    this.#put(lost)
+    return lost
+  }
+
+  /** Restores an item from the journal. The last entry of an item counts. */
+  restore(item: JobItem): void {
+    this.#put(item)
+  }
+
+  /** An unknown `after` gives the first page. */
+  page({ after, limit, outcome }: JobItemQuery): JobPage<JobItem> {
+    const place = after === undefined ? undefined : this.#places.get(after)
+    const items: JobItem[] = []
+    for (let at = place === undefined ? 0 : place + 1; at < this.#items.length; at++) {
+      const item = this.#items[at]
+      if (item === undefined || !isPicked(item, outcome)) continue
+      const last = items.at(-1)
+      if (items.length === limit && last !== undefined) return { items, next: last.item }
+      items.push(item)
+    }
+    return { items }
+  }
+
+  #put(item: JobItem): void {
+    const place = this.#places.get(item.item)
+    if (place === undefined) {
+      if (this.size >= MAX_ITEMS) throw tooMany()
+      this.#places.set(item.item, this.size)
+      this.#items.push(item)
+    } else {
+      const before = this.#items[place]
+      if (before !== undefined) this.#count(before, -1)
+      this.#items[place] = item
+    }
+    this.#count(item, 1)
+  }
+
+  #count({ outcome, bytes, totalBytes }: JobItem, sign: 1 | -1): void {
+    if (outcome !== null) this.#outcomes[outcome] += sign
+    this.#bytes += sign * bytes
+    if (totalBytes === undefined) return
+    this.#totalBytes += sign * totalBytes
+    this.#sized += sign
+  }
+}
+
+/** True if the item is cached: the job fetched it, or found it. */
+export function isHere({ outcome }: Pick<JobItem, 'outcome'>): boolean {
+  return outcome === 'done' || outcome === 'held'
+}
+
+function isPicked({ outcome }: JobItem, wanted: JobOutcome | undefined): boolean {
+  if (wanted === undefined) return true
+  if (wanted === 'failed') return outcome !== null && !isHere({ outcome })
+  return outcome === wanted
+}
+
+function tooMany(): MirrorError<'REQUEST_INVALID'> {
+  const problem = `a job may have at most ${MAX_ITEMS} items; split the request`
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+}

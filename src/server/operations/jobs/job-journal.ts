@@ -1,0 +1,164 @@
+import { z } from 'zod'
+import type { Log } from '../../../base/log.ts'
+import type { Journal } from '../../store/journal.ts'
+import type { StateStore } from '../../store/state-store.ts'
+import { isFinal, type Job, type JobItem } from './job.ts'
+
+/*
+ * Each job has a journal. The first entry is the job, with its request until the job ends. The next entries record
+ * outcomes of items, the start and a cancellation. At the end, the final state and all items replace these entries.
+ */
+
+const PREFIX = 'jobs-'
+
+const count = z.int().nonnegative()
+const outcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
+const jobItem: z.ZodType<JobItem> = z.object({
+  item: z.string(),
+  outcome: outcome.nullable(),
+  reason: z.string().exactOptional(),
+  code: z.string().exactOptional(),
+  bytes: count,
+  totalBytes: count.exactOptional(),
+})
+/** An entry of a coverage report, as it is stored. */
+export const NotCoveredRecord = z.object({
+  file: z.string(),
+  line: count.exactOptional(),
+  reason: z.string(),
+  remedy: z.string(),
+  item: z.string().exactOptional(),
+})
+const coverage = z.object({
+  roots: z.array(z.object({ path: z.string(), clients: z.array(z.enum(['terraform', 'tofu'])) })),
+  rootCount: count,
+  notCovered: z.array(NotCoveredRecord),
+  notCoveredCount: count,
+  optionalFailures: count,
+})
+/** A job, as it is stored. */
+export const JobRecord: z.ZodType<Job> = z.object({
+  id: z.string(),
+  kind: z.enum(['warm', 'verify']),
+  state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
+  reason: z.string().exactOptional(),
+  createdAt: z.string(),
+  startedAt: z.string().exactOptional(),
+  finishedAt: z.string().exactOptional(),
+  progress: z.object({ done: count, total: count, bytes: count, totalBytes: count.nullable() }),
+  outcomes: z.record(outcome, count),
+  coverage: coverage.exactOptional(),
+})
+const head = z.object({ format: z.literal(1), job: JobRecord, request: z.unknown().optional() })
+const entry = z.union([
+  z.strictObject({ item: jobItem }),
+  z.strictObject({ startedAt: z.string() }),
+  z.strictObject({ cancelledAt: z.string() }),
+])
+
+/** An entry that is written while the job runs. */
+export type JobEntry = z.infer<typeof entry>
+
+/** A job, as read from its journal. */
+export interface StoredJob {
+  readonly job: Job
+  readonly request: unknown
+  readonly items: readonly JobItem[]
+  readonly startedAt: string | undefined
+  readonly cancelledAt: string | undefined
+}
+
+/** The job journals in the state store. An unreadable journal is logged and left in place; other jobs are not affected. */
+export class JobJournals {
+  readonly #store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
+  readonly #log: Log
+
+  constructor(store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>, log: Log) {
+    this.#store = store
+    this.#log = log
+  }
+
+  /** The ids of all jobs, in any order. @throws MirrorError `STORAGE_FAILED` */
+  async ids(): Promise<string[]> {
+    const names = await this.#store.journals()
+    return names.filter((name) => name.startsWith(PREFIX)).map(jobIdOf)
+  }
+
+  /** Only one caller at a time may open the journal of a job, and must dispose of it. @throws MirrorError `STORAGE_FAILED` */
+  open(id: string): Promise<Journal> {
+    return this.#store.journal(PREFIX + id)
+  }
+
+  /** Durable when it resolves. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  async create(created: Job, request: unknown): Promise<void> {
+    await using journal = await this.open(created.id)
+    await journal.append({ format: 1, job: created, request })
+  }
+
+  /** The job, with its items unless it is final; undefined if the journal cannot be read. */
+  async recall(id: string): Promise<Omit<StoredJob, 'request'> | undefined> {
+    try {
+      await using journal = await this.open(id)
+      return await readJob(journal, { until: (stored) => isFinal(stored.state) })
+    } catch (error) {
+      this.#log.error({ job: id, err: error }, 'cannot read the journal of a job: the job is lost')
+      return undefined
+    }
+  }
+
+  /** The items of a job that has ended. @throws MirrorError `STORAGE_FAILED` */
+  async items(id: string): Promise<readonly JobItem[]> {
+    await using journal = await this.open(id)
+    return (await readJob(journal)).items
+  }
+
+  /** Succeeds also if there is none. @throws MirrorError `STORAGE_FAILED` */
+  delete(id: string): Promise<void> {
+    return this.#store.deleteJournal(PREFIX + id)
+  }
+}
+
+/** The id of the job that a journal belongs to. */
+export function jobIdOf(journalName: string): string {
+  return journalName.slice(PREFIX.length)
+}
+
+/** The items in any part of a journal. */
+export function itemsIn(lines: readonly unknown[]): JobItem[] {
+  return lines.map((line) => entry.safeParse(line).data).flatMap((data) => (data && 'item' in data ? [data.item] : []))
+}
+
+/** Reads a whole journal, or its first entry alone if `until` says so. @throws Error if the first entry is damaged */
+export async function readJob(
+  journal: Journal,
+  { until = () => false }: { until?: (stored: Job) => boolean } = {},
+): Promise<StoredJob> {
+  let first: z.infer<typeof head> | undefined
+  const items: JobItem[] = []
+  const moments: { startedAt?: string; cancelledAt?: string } = {}
+  for await (const line of journal.read()) {
+    if (first === undefined) {
+      first = head.parse(line)
+      if (until(first.job)) break
+      continue
+    }
+    const { data } = entry.safeParse(line)
+    // The job repeats an item whose outcome is unreadable.
+    if (data === undefined) continue
+    if ('item' in data) items.push(data.item)
+    else Object.assign(moments, data)
+  }
+  if (first === undefined) throw new Error('the journal is empty')
+  const { startedAt, cancelledAt } = moments
+  return { job: first.job, request: first.request, items, startedAt, cancelledAt }
+}
+
+/** Replaces all entries by the final state of the job. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+export async function writeEnd(journal: Journal, ended: Job, items: Iterable<JobItem>): Promise<void> {
+  await journal.replace(endEntries(ended, items))
+}
+
+function* endEntries(ended: Job, items: Iterable<JobItem>): Generator<unknown> {
+  yield { format: 1, job: ended }
+  for (const item of items) yield { item }
+}

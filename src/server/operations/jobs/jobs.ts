@@ -1,0 +1,233 @@
+import { randomInt } from 'node:crypto'
+import { MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { JobObserver } from '../../cache/observer.ts'
+import type { ClientWork } from '../../mirror/client-work.ts'
+import type { StateStore } from '../../store/state-store.ts'
+import { EndedJobs } from './ended-jobs.ts'
+import { isFinal, type Job, type JobEvent, type JobItem, type JobKindName } from './job.ts'
+import { isHere, type JobItemQuery, type JobItems, type JobPage } from './job-items.ts'
+import { JobJournals } from './job-journal.ts'
+import type { JobKind } from './job-kind.ts'
+import { JobQueue } from './job-queue.ts'
+import { type JobHead, LiveJob } from './live-job.ts'
+
+const MAX_WAITING = 100
+/** An id begins with its creation time, written in this many digits of base 36. */
+const TIME_DIGITS = 9
+
+export interface JobsParts {
+  /** Where the journals are. */
+  readonly store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
+  readonly clientWork: ClientWork
+  readonly observer?: JobObserver
+  readonly now: () => number
+  readonly log: Log
+}
+
+/**
+ * Work in the background. Each job has a journal, so the next process resumes what this one did not finish, and skips
+ * items that have an outcome. Ended jobs are kept for 30 days, 200 at most.
+ */
+export class Jobs {
+  readonly #now: () => number
+  readonly #observer: JobObserver | undefined
+  readonly #journals: JobJournals
+  readonly #queue: JobQueue
+  readonly #kinds = new Map<JobKindName, JobKind<unknown>>()
+  readonly #live = new Map<string, LiveJob>()
+  readonly #ended: EndedJobs
+  readonly #closing = new AbortController()
+  #lastIdAt = 0
+  /** Jobs whose journals are being created. They count as queued. */
+  #creating = 0
+
+  constructor({ store, clientWork, observer, now, log }: JobsParts) {
+    const journals = new JobJournals(store, log)
+    this.#now = now
+    this.#observer = observer
+    this.#journals = journals
+    this.#ended = new EndedJobs({ journals, now, log })
+    const kindOf = (name: JobKindName) => this.#kinds.get(name)
+    this.#queue = new JobQueue({ journals, kindOf, clientWork, onEnd: (live) => this.#keep(live), now, log })
+  }
+
+  /** Adds a kind. Must be called before a job of that kind starts or resumes. */
+  register<Request>(kind: JobKind<Request>): void {
+    // Safe: `run` gets what the schema of the kind has parsed.
+    this.#kinds.set(kind.kind, kind as JobKind<unknown>)
+  }
+
+  /**
+   * Starts or queues a job. It is durable when this resolves.
+   * @throws MirrorError what the kind's `check` throws; `TOO_MANY_JOBS`, `SHUTTING_DOWN`, `STORAGE_*`
+   */
+  async start<Request>(kind: JobKind<Request>, request: Request): Promise<Job> {
+    await kind.check?.(request)
+    this.#closing.signal.throwIfAborted()
+    if (this.#queue.waiting + this.#creating >= MAX_WAITING) throw tooManyJobs()
+    const createdAt = new Date(this.#now()).toISOString()
+    const head: JobHead = { id: this.#newId(), kind: kind.kind, state: 'queued', createdAt }
+    const { job } = new LiveJob(head)
+    this.#creating += 1
+    try {
+      await this.#journals.create(job, request)
+    } finally {
+      this.#creating -= 1
+    }
+    const live = new LiveJob(head, this.#observer)
+    this.#live.set(live.id, live)
+    this.#queue.add(live)
+    return job
+  }
+
+  /** Resumes unfinished jobs of the previous process. Unreadable jobs are logged and skipped. @throws MirrorError `STORAGE_FAILED` */
+  async resumeAll(): Promise<void> {
+    for (const id of (await this.#journals.ids()).sort()) await this.resume(id)
+    await this.#ended.prune()
+  }
+
+  /** Resumes one job from its journal, unless it has ended. An unreadable job is logged and skipped. */
+  async resume(id: string): Promise<void> {
+    this.#lastIdAt = Math.max(this.#lastIdAt, timeOfId(id))
+    const stored = this.#live.has(id) ? undefined : await this.#journals.recall(id)
+    if (stored === undefined) return
+    const { progress: _, outcomes: __, ...head } = stored.job
+    if (isFinal(head.state)) {
+      this.#ended.add(stored.job)
+      return
+    }
+    const { startedAt, cancelledAt } = stored
+    const live = new LiveJob({ ...head, ...(startedAt === undefined ? {} : { startedAt }) }, this.#observer)
+    for (const item of stored.items) live.items.restore(item)
+    if (cancelledAt !== undefined) {
+      live.change({ state: 'cancelled', finishedAt: cancelledAt })
+      this.#ended.add(live.job)
+      return
+    }
+    this.#live.set(id, live)
+    this.#queue.add(live)
+  }
+
+  /** Stops a job and forgets it, without writing to its journal: somebody else continues it. */
+  async abandon(id: string): Promise<void> {
+    const live = this.#live.get(id)
+    if (live === undefined) return
+    await this.#queue.interrupt(live)
+    // Ends its event streams, and its count in the metrics.
+    live.change({ state: 'cancelled' })
+    this.#live.delete(id)
+  }
+
+  /** A job that is queued or running. */
+  findUnfinished(id: string): Job | undefined {
+    return this.#live.get(id)?.job
+  }
+
+  /** Newest first. `after` is the `next` of the previous page. */
+  list({ after, limit }: { readonly after?: string; readonly limit: number }): JobPage<Job> {
+    const all = [...this.#ended.all(), ...Array.from(this.#live.values(), ({ job }) => job)]
+    return pageOfJobs(all, { after, limit })
+  }
+
+  /** @throws MirrorError `ITEM_NOT_FOUND` */
+  get(id: string): Job {
+    const job = this.#live.get(id)?.job ?? this.#ended.get(id)
+    if (job === undefined) throw unknownJob(id)
+    return job
+  }
+
+  /** The items of a job, in the order in which they were added. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  async items(id: string, query: JobItemQuery): Promise<JobPage<JobItem>> {
+    return (await this.#itemsOf(id)).page(query)
+  }
+
+  /** The names of all items that a job fetched or found cached. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  async itemsOf(id: string): Promise<string[]> {
+    const items = [...(await this.#itemsOf(id)).all()]
+    return items.filter(isHere).map(({ item }) => item)
+  }
+
+  /**
+   * The current state of the job, then its changes, until it ends, the signal aborts or the process stops. A slow reader
+   * gets fewer events, but never outdated ones. @throws MirrorError `ITEM_NOT_FOUND` before the first event
+   */
+  events(id: string, signal: AbortSignal): AsyncIterable<JobEvent> {
+    const live = this.#live.get(id)
+    if (live !== undefined) return live.events(AbortSignal.any([signal, this.#closing.signal]))
+    return onlyEvent({ event: 'job', data: this.get(id) })
+  }
+
+  /**
+   * Cancels a job for good. When this resolves, all its work has stopped, except downloads that clients wait for too. An
+   * ended job stays as it is. @throws MirrorError `ITEM_NOT_FOUND`, `SHUTTING_DOWN`, `STORAGE_*`
+   */
+  async cancel(id: string): Promise<Job> {
+    const live = this.#live.get(id)
+    if (live === undefined) return this.get(id)
+    this.#closing.signal.throwIfAborted()
+    await this.#queue.cancel(live)
+    return this.get(id)
+  }
+
+  /** Stops all jobs and event streams. The next process resumes the jobs. */
+  async close(): Promise<void> {
+    this.#closing.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is shutting down', {}))
+    await this.#queue.close()
+  }
+
+  async #itemsOf(id: string): Promise<JobItems> {
+    const live = this.#live.get(id)
+    if (live !== undefined) return live.items
+    this.get(id)
+    return await this.#ended.items(id)
+  }
+
+  #keep(live: LiveJob): void {
+    this.#ended.add(live.job)
+    this.#live.delete(live.id)
+    void this.#ended.prune()
+  }
+
+  /** Later ids are greater, even if the clock is set back. */
+  #newId(): string {
+    this.#lastIdAt = Math.max(this.#now(), this.#lastIdAt + 1)
+    return `${this.#lastIdAt.toString(36).padStart(TIME_DIGITS, '0')}-${randomInt(36 ** 4)
+      .toString(36)
+      .padStart(4, '0')}`
+  }
+}
+
+/** One page of jobs, newest first. */
+export function pageOfJobs(
+  all: readonly Job[],
+  { after, limit }: { after?: string | undefined; limit: number },
+): JobPage<Job> {
+  const items = all
+    .filter(({ id }) => after === undefined || id < after)
+    .sort((a, b) => (a.id < b.id ? 1 : -1))
+    .slice(0, limit + 1)
+  const last = items[limit - 1]
+  return items.length <= limit || last === undefined ? { items } : { items: items.slice(0, limit), next: last.id }
+}
+
+async function* onlyEvent(event: JobEvent): AsyncGenerator<JobEvent, void, undefined> {
+  yield event
+}
+
+/** Zero if this is not an id of a job. */
+function timeOfId(id: string): number {
+  return /^[0-9a-z]{9}-/.test(id) ? Number.parseInt(id.slice(0, TIME_DIGITS), 36) : 0
+}
+
+/** The error for an id that no job has. */
+export function unknownJob(id: string): MirrorError<'ITEM_NOT_FOUND'> {
+  return new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id.slice(0, 80))}`, {
+    item: id.slice(0, 80),
+  })
+}
+
+function tooManyJobs(): MirrorError<'TOO_MANY_JOBS'> {
+  const message = `${MAX_WAITING} jobs are already queued; cancel some, or try again later`
+  return new MirrorError('TOO_MANY_JOBS', message, { max: MAX_WAITING })
+}

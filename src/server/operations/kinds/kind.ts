@@ -1,0 +1,71 @@
+import type { RefreshResult } from '../../../admin-api/changes.ts'
+import type { Fact } from '../../../admin-api/explain.ts'
+import type { CachedModule, CachedPackage } from '../../../admin-api/stock.ts'
+import type { Addresses, ItemKind, ItemScope, ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import type { Call } from '../../mirror/call.ts'
+import type { OriginList } from '../../mirror/origin-lists.ts'
+import type { View } from '../../mirror/view.ts'
+import type { KnownVersions } from '../../mirror/visibility/version-research.ts'
+import type { ExplainedVersion } from '../maintenance/explanation-summary.ts'
+import type { Fetched } from '../prefetch/prefetch.ts'
+import type { OutgoingItem, RecordReader } from '../transfer/exported-item.ts'
+
+/** One version of an address, or one platform of that version. */
+export type Part = Pick<ItemVersion, 'version' | 'platform'>
+
+/** A purge in progress. */
+export interface Purging {
+  readonly forget: boolean
+  /** Removes the items that are not pinned. Returns true if some stay. */
+  remove(items: readonly CachedItem[]): Promise<boolean>
+}
+
+/** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
+export interface AddressOperations extends KnownVersions {
+  /** As `OriginLists.fetch`. */
+  fetchList(call: Call): Promise<OriginList>
+  /** The versions that clients can install from the cache, ascending. */
+  cachedVersions(): Promise<Version[]>
+  /** Facts about the address itself, which every explanation includes. */
+  explainAddress?(): Promise<Fact[]>
+  explainVersion(version: Version): Promise<Omit<ExplainedVersion, 'list'>>
+  /** Allows rejected archives to be downloaded again. */
+  forgetRefusals?(version: Version | undefined): void
+  /** Compares a version with its origin. Errors are those of `Refresh.refresh`. */
+  refresh(version: Version, options: { accept: boolean }): Promise<Omit<RefreshResult, 'address' | 'version'>>
+  /** Passes the items in the scope to `purging.remove`. Returns true if there was anything to forget. */
+  purge(scope: Pick<ItemScope, 'version' | 'platform'>, purging: Purging): Promise<boolean>
+  /** Each spelling under which a version is recorded, with the digests of its archives, cached or not. */
+  findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
+  /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */
+  restore(part: Part, leaving: AbortSignal): Promise<void>
+  /** Fetches what policies need to check an item before it is prefetched. */
+  preparePrefetch?(part: Part, call: Call): Promise<void>
+  /** As `PrefetchSource.fetch`. */
+  prefetch(part: Part, options: { maxBytes: number; shutdown: AbortSignal }): Promise<Fetched>
+  /** `isFirst`: the export has no other item of this version yet. Undefined if a record or file is missing. */
+  export(part: Part, options: { isFirst: boolean }): Promise<OutgoingItem | undefined>
+}
+
+/** The row that the admin API lists for each kind. */
+export interface Rows {
+  provider: CachedPackage
+  module: CachedModule
+}
+
+export type UsageOf = (name: string) => Pick<Rows[ItemKind], 'lastUsedAt' | 'hits' | 'pins'>
+
+/** One kind of item. Shared operations keep their policy, and leave the rest to this. */
+export interface Kind<K extends ItemKind> {
+  at(address: Addresses[K]): AddressOperations
+  /** The rows of these items, in their order, without items that were removed meanwhile. */
+  describe(items: readonly CachedItem[], usageOf: UsageOf): Promise<Rows[K][]>
+  /** Creates the reader for one import. */
+  startImport(view: View, signal: AbortSignal): RecordReader
+}
+
+/** The table of kinds; `server/startup/kinds.ts` fills it. */
+export type Kinds = { readonly [K in ItemKind]: Kind<K> }

@@ -1,0 +1,63 @@
+import type { Fact } from '../../../../admin-api/explain.ts'
+import type { ModuleId } from '../../../cache/item-name.ts'
+import type { ModuleArchives } from '../../../mirror/modules/module-archives.ts'
+import type { ModuleCatalogue } from '../../../mirror/modules/module-catalogue.ts'
+import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
+import type { Sources } from '../../../mirror/upstreams.ts'
+import type { BlobStore } from '../../../store/blob-store.ts'
+import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
+import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+
+/** What a module is explained from. */
+export interface ExplainModuleParts {
+  readonly sources: Sources
+  readonly moduleCatalogue: ModuleCatalogue
+  readonly moduleArchives: Pick<ModuleArchives, 'remembered'>
+  readonly blobs: Pick<BlobStore, 'stat'>
+  readonly now: () => number
+}
+
+/** What is known of one version of a module. @throws MirrorError `STORAGE_FAILED` */
+export async function explainModuleVersion(
+  id: ModuleId,
+  parts: ExplainModuleParts,
+): Promise<Omit<ExplainedVersion, 'list'>> {
+  const record = await parts.moduleCatalogue.read(id)
+  const isSealed = parts.sources.isSealed(id.address.hostname)
+  const cached = record === undefined ? 0 : 1
+  const facts =
+    record === undefined ? [notCachedFact('archive', isSealed)] : await explainModuleRecord(record, parts, isSealed)
+  return { cached, known: cached, facts: [...facts, ...explainSource(id, parts)] }
+}
+
+async function explainModuleRecord(
+  { state }: ModuleRecord,
+  { blobs }: ExplainModuleParts,
+  isSealed: boolean,
+): Promise<Fact[]> {
+  const { revision, source, digest, size, cachedAt } = state
+  const from = revision.kind === 'commit' ? `commit ${revision.commit}` : `an archive with SHA-256 ${revision.digest}`
+  const stat = await blobs.stat(digest)
+  return [
+    { about: 'release', verdict: 'ok', text: `It came from ${source}, ${from}.`, at: cachedAt },
+    stat?.size === size
+      ? { about: 'archive', verdict: 'ok', text: `Cached, ${size} bytes.`, at: cachedAt }
+      : { about: 'archive', verdict: 'damaged', text: `The file ${digest} is missing: ${describeRepair(isSealed)}.` },
+  ]
+}
+
+function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts): Fact[] {
+  const { checkedAt, failure, movedTag } = moduleArchives.remembered(id)
+  const facts: Fact[] = []
+  if (movedTag !== undefined) {
+    const text =
+      `The tag now points to commit ${movedTag.offered} at its origin. The cached files stay; ` +
+      'only a refresh with `accept` replaces them.'
+    facts.push({ about: 'origin', verdict: 'changed', text, at: new Date(movedTag.at).toISOString() })
+  } else if (checkedAt !== undefined && failure === undefined) {
+    const text = `The source was checked ${ago(checkedAt, now())}.`
+    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
+  }
+  if (failure !== undefined) facts.push(factOf('origin', failure.error, failure.at))
+  return facts
+}

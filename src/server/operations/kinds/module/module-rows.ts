@@ -1,0 +1,52 @@
+import type { CachedModule } from '../../../../admin-api/stock.ts'
+import { inBatches } from '../../../../base/concurrency/in-batches.ts'
+import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
+import { formatModuleName, type ModuleId, parseItemName } from '../../../cache/item-name.ts'
+import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
+import type { ModuleCatalogue } from '../../../mirror/modules/module-catalogue.ts'
+import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
+import type { UsageOf } from '../kind.ts'
+
+/** As `Kind.describe`. */
+export async function describeModules(
+  parts: { moduleCatalogue: ModuleCatalogue; calls: Pick<ModuleCallsReader, 'read'> },
+  items: readonly CachedItem[],
+  usageOf: UsageOf,
+): Promise<CachedModule[]> {
+  const rows = inBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
+    const id = parseItemName(name)
+    if (id?.kind !== 'module') return undefined
+    const record = await parts.moduleCatalogue.read(id)
+    if (record === undefined) return undefined
+    const calls = await parts.calls.read(record)
+    return {
+      ...moduleRow(id, record),
+      calls: calls && {
+        modules: [...calls.modules],
+        otherSources: [...calls.otherSources],
+        providers: [...calls.providers],
+      },
+      ...usageOf(name),
+    }
+  })
+  return (await Array.fromAsync(rows)).filter((row) => row !== undefined)
+}
+
+/** The part of a row that the record has. */
+export function moduleRow(id: ModuleId, { state, earlier }: ModuleRecord) {
+  const { digest, size, source, revision, cachedAt } = state
+  return {
+    item: formatModuleName(id),
+    origin: id.address.hostname,
+    namespace: id.address.namespace,
+    name: id.address.name,
+    targetSystem: id.address.targetSystem,
+    version: id.version,
+    size,
+    digest,
+    source,
+    revision: revision.kind === 'commit' ? revision.commit : revision.digest,
+    firstSeenAt: earlier.at(-1)?.cachedAt ?? cachedAt,
+    cachedAt,
+  }
+}

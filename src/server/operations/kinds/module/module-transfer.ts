@@ -1,0 +1,81 @@
+import { isDeepStrictEqual } from 'node:util'
+import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
+import type { ModuleId } from '../../../cache/item-name.ts'
+import { type ModuleCatalogue, recordKey } from '../../../mirror/modules/module-catalogue.ts'
+import { assertUnchanged, type Offered } from '../../../mirror/modules/module-change.ts'
+import { ModuleRecord, type ModuleState, statesOf } from '../../../mirror/modules/module-record.ts'
+import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
+import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
+import type { BlobStore } from '../../../store/blob-store.ts'
+import type { ModuleRevision, ModuleTree } from '../../../upstream/module-upstream.ts'
+import type { JobOutcome } from '../../jobs/job.ts'
+import {
+  type BlobEntry,
+  damagedArchive,
+  type OutgoingItem,
+  parseRecord,
+  type RecordReader,
+} from '../../transfer/exported-item.ts'
+
+/** Opens a module that another mirror has packed. The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
+export type OpenPackedModule = (
+  packed: { readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>; readonly revision: ModuleRevision },
+  signal: AbortSignal,
+) => Promise<ModuleTree>
+
+export interface ModuleTransferParts {
+  readonly moduleCatalogue: ModuleCatalogue
+  readonly moduleRecorder: ModuleRecorder
+  readonly blobs: Pick<BlobStore, 'stat'>
+  readonly openPackedModule: OpenPackedModule
+}
+
+/** As `AddressOperations.export`. Earlier states of a branch are left out. */
+export async function exportModule(
+  id: ModuleId,
+  { moduleCatalogue }: ModuleTransferParts,
+): Promise<OutgoingItem | undefined> {
+  const record = await moduleCatalogue.read(id)
+  return record && { key: recordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
+}
+
+export function startModuleImport(run: { view: View; signal: AbortSignal }, parts: ModuleTransferParts): RecordReader {
+  return (entry) => {
+    if (entry.key[0] !== 'modules') return undefined
+    const record = parseRecord(entry, ModuleRecord)
+    const { address, version, state } = record
+    return { address, version, digest: state.digest, take: ({ bytes }) => takeModule(record, { ...run, bytes }, parts) }
+  }
+}
+
+async function takeModule(
+  record: ModuleRecord,
+  { view, signal, bytes }: { view: View; signal: AbortSignal; bytes: BlobEntry['bytes'] },
+  { moduleCatalogue, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
+): Promise<JobOutcome> {
+  const { version, spelling, tieOrder, state: exported } = record
+  const id: ModuleId = { address: parseModuleAddressText(record.address), version }
+  assertOriginAllowed(view, id.address.hostname)
+  const cached = await moduleCatalogue.find(id)
+  const isStored = cached !== undefined && (await blobs.stat(cached.state.digest)) !== undefined
+  if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
+  const before = cached ?? (await moduleCatalogue.recall(id))
+  const judge = (offered: Offered): void => {
+    const { tarDigest: expected, source: filename } = exported
+    if (offered.tarDigest !== expected) throw damagedArchive({ filename, expected, actual: offered.tarDigest })
+    if (before !== undefined) assertUnchanged(id, before.state, offered)
+  }
+  const { source, subfolder, revision } = exported
+  const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
+  using kept = new DisposableStack()
+  const state = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, kept, signal })
+  const recorded = await moduleRecorder.keep(id, { spelling, tieOrder, state, before, earlier: statesOf(before) })
+  // Another replica may have been first.
+  assertUnchanged(id, recorded.state, state)
+  return 'done'
+}
+
+/** True for an earlier state of a branch. An old export must not replace a newer state. */
+function isOutdated({ revision }: ModuleState, { earlier }: ModuleRecord): boolean {
+  return earlier.some((state) => isDeepStrictEqual(state.revision, revision))
+}

@@ -1,0 +1,129 @@
+import type { Fact } from '../../../../admin-api/explain.ts'
+import { parsePlatformName } from '../../../../terraform/protocol/platform.ts'
+import type { ReleaseId } from '../../../cache/item-name.ts'
+import type { Archives } from '../../../mirror/providers/archives.ts'
+import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import type { CachedVersion } from '../../../mirror/providers/provider-records.ts'
+import type { ChangedFile } from '../../../mirror/providers/release-growth.ts'
+import type { Release, TrustRecord } from '../../../mirror/providers/release-record.ts'
+import type { Releases } from '../../../mirror/providers/releases.ts'
+import { showAuthentication } from '../../../mirror/providers/shown-authentication.ts'
+import type { Sources } from '../../../mirror/upstreams.ts'
+import type { BlobStore } from '../../../store/blob-store.ts'
+import type { CheckedBlobStore } from '../../../store/checked-blob-store.ts'
+import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
+import { ago, counted, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+
+/** What a release is explained from. */
+export interface ExplainReleaseParts {
+  readonly sources: Sources
+  readonly catalogue: ProviderCatalogue
+  readonly releases: Pick<Releases, 'remembered'>
+  readonly archives: Pick<Archives, 'failureOf'>
+  readonly blobs: Pick<BlobStore, 'stat'>
+  readonly checked: Pick<CheckedBlobStore, 'checkedAt'>
+  readonly now: () => number
+}
+
+/** What is known of one version of a provider, and of its platforms. @throws MirrorError `STORAGE_FAILED` */
+export async function explainRelease(
+  id: ReleaseId,
+  parts: ExplainReleaseParts,
+): Promise<Omit<ExplainedVersion, 'list'>> {
+  const cached = await parts.catalogue.read(id)
+  const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
+  for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
+    facts.push({
+      about: `platform ${name}`,
+      verdict: 'ok',
+      text: `${filename} has SHA-256 ${digest}.`,
+      authentication: showAuthentication(authentication),
+    })
+    facts.push(...(await explainArchive({ id, name, cached }, parts)))
+  }
+  return { cached: cached.archives.size, known: Object.keys(cached.release?.platforms ?? {}).length, facts }
+}
+
+function explainRecord(release: Release | undefined): Fact {
+  if (release === undefined) {
+    const text = 'There is no record of this version: no client has requested it, or all of it was rejected.'
+    return { about: 'release', verdict: 'missing', text }
+  }
+  const { generation, firstSeenAt, files, platforms, complete, spelling } = release
+  const gaps = complete ? '' : ' Some platforms that the origin lists are missing.'
+  const text =
+    `Recorded as ${spelling}, first seen ${firstSeenAt}, generation ${generation}: ` +
+    `${counted(files.length, 'file')}, ${counted(Object.keys(platforms).length, 'platform')}.${gaps}`
+  return { about: 'release', verdict: 'ok', text, at: release.recordedAt }
+}
+
+function explainFreeze({ frozen }: CachedVersion): Fact[] {
+  if (frozen === undefined) return []
+  const text =
+    `An archive of generation ${frozen.generation} is or was cached, so no file of this version may change. ` +
+    'Only a refresh with `accept` replaces them.'
+  return [{ about: 'first copy', verdict: 'ok', text, at: frozen.pinnedAt }]
+}
+
+function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Fact[] {
+  const { check, failure } = releases.remembered(id)
+  const facts: Fact[] = failure === undefined ? [] : [factOf('origin', failure.error, failure.at)]
+  if (check === undefined) return facts
+  if (check.failure !== undefined) {
+    if (failure === undefined) facts.push(factOf('origin', check.failure, check.at))
+  } else {
+    const text = `The origin was last checked for this version ${ago(check.at, now())}.`
+    facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(check.at).toISOString() })
+  }
+  if (check.changed?.adopted === false) facts.push(explainChange(check.changed.files, check.at))
+  for (const [name, problem] of check.known.problems) facts.push(factOf(`platform ${name}`, problem, check.at))
+  for (const [name, { digest }] of check.known.inferred) {
+    const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
+    facts.push({ about: `platform ${name}`, verdict: 'stale', text })
+  }
+  if (check.known.unanswered !== undefined) facts.push(factOf('release', check.known.unanswered, check.at))
+  return facts
+}
+
+function explainChange(files: readonly ChangedFile[], at: number): Fact {
+  const [first] = files
+  const more = files.length > 1 ? ` (and ${files.length - 1} more files)` : ''
+  const text =
+    `The origin has republished this version with different content: ${first?.filename} is ${first?.held} here, and ` +
+    `${first?.offered ?? 'not listed'} there${more}. The cached files stay; only a refresh with \`accept\` replaces them.`
+  return { about: 'release', verdict: 'changed', text, code: 'RELEASE_CHANGED', at: new Date(at).toISOString() }
+}
+
+async function explainArchive(
+  { id, name, cached }: { id: ReleaseId; name: string; cached: CachedVersion },
+  { sources, archives, blobs, checked, now }: ExplainReleaseParts,
+): Promise<Fact[]> {
+  const isSealed = sources.isSealed(id.address.hostname)
+  const about = `archive ${name}`
+  const platform = parsePlatformName(name)
+  const failure = platform && archives.failureOf({ ...id, platform })
+  const failed = failure === undefined ? [] : [factOf(about, failure.error, failure.at)]
+  const archive = cached.archives.get(name)
+  if (archive === undefined) return failed.length > 0 ? failed : [notCachedFact(about, isSealed)]
+  const { digest, size, cachedAt } = archive
+  const stat = await blobs.stat(digest)
+  if (stat?.size !== size) {
+    const problem = stat === undefined ? 'is missing' : 'has the wrong size'
+    const text = `Recorded, but the file ${digest} ${problem}: ${describeRepair(isSealed)}.`
+    return [{ about, verdict: 'damaged', text, at: cachedAt }, ...failed]
+  }
+  const checkedAt = checked.checkedAt(digest)
+  const check = checkedAt === undefined ? 'not verified since the start' : `verified ${ago(checkedAt, now())}`
+  const text = `Cached, ${size} bytes, ${check}.`
+  return [
+    { about, verdict: 'ok', text, at: cachedAt, authentication: showAuthentication(archive.authentication) },
+    ...failed,
+  ]
+}
+
+export function explainTrust(trust: TrustRecord | undefined): Fact[] {
+  if (trust === undefined) return []
+  const { keyId, version, signedSince: at } = trust
+  const text = `Version ${version} was signed by key ${keyId}, so unsigned releases of this provider are rejected.`
+  return [{ about: 'trust', verdict: 'ok', text, at }]
+}

@@ -1,0 +1,102 @@
+import { redactUrl } from '../../../../base/errors.ts'
+import { parseDownloadDocument } from '../../../../terraform/protocol/download-document.ts'
+import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
+import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
+import type { ChecksumsClaim, PublishedPlatform, ReleaseClaim } from '../../../../terraform/protocol/release-claim.ts'
+import { checksumsOf, type Release, type ReleasePackage } from '../../../mirror/providers/release-record.ts'
+import { invalidExport } from '../../../store/folder-entry.ts'
+
+/** A release in an export, with every blob that `evidenceFor` names. */
+export interface ExportedRelease {
+  readonly release: Release
+  readonly evidence: ReadonlyMap<Sha256, Uint8Array>
+}
+
+/**
+ * The part of a release that other mirrors may see: what proves it. Secrets are removed from links. Unsigned hashes, and
+ * checksums that only clients of this mirror may still request, are left out.
+ */
+export function withoutSecrets({ outdatedChecksums: _, ...release }: Release): Release {
+  const platforms = Object.entries(release.platforms).map(([name, { packages: _, ...platform }]) => {
+    const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
+    const { archiveUrl, sumsUrl, signatureUrl } = parseDownloadDocument(platform.document, source)
+    const { protocols, os, arch, filename, shasum } = platform.document
+    const links = { download_url: archiveUrl, shasums_url: sumsUrl, shasums_signature_url: signatureUrl }
+    const shown = Object.entries(links).flatMap(([key, url]) => (url === undefined ? [] : [[key, redactUrl(url)]]))
+    const facts = Object.entries({ protocols, os, arch, filename, shasum }).filter(([, value]) => value !== undefined)
+    return [
+      name,
+      {
+        ...platform,
+        statedHashes: [],
+        archiveUrl: redactUrl(archiveUrl),
+        documentUrl: redactUrl(platform.documentUrl),
+        document: Object.fromEntries([...facts, ...shown]),
+      },
+    ]
+  })
+  return { ...release, platforms: Object.fromEntries(platforms) }
+}
+
+/** The blobs that prove a release: SHA256SUMS, signatures and keys. */
+export function evidenceFor({ platforms }: Release): Set<Sha256> {
+  const named = Object.values(platforms).flatMap((platform) => {
+    const { sums, signature } = checksumsOf(platform)
+    return [sums, signature, platform.signingKeys]
+  })
+  return new Set(named.filter((digest) => digest !== undefined))
+}
+
+/**
+ * Restores the answer of the origin that the exporting mirror received, so that it can be verified again. Leaves out
+ * platforms that `cached` has already.
+ * @throws MirrorError `REQUEST_INVALID`, `UPSTREAM_INVALID`
+ */
+export function claimOf({ release, evidence }: ExportedRelease, cached: Release | undefined): ReleaseClaim {
+  const checksums = new Map<string, ChecksumsClaim>()
+  const platforms: PublishedPlatform[] = []
+  for (const [name, platform] of Object.entries(release.platforms)) {
+    if (isKnown(platform, cached?.platforms[name])) continue
+    const source = { documentUrl: platform.documentUrl, platform: parsePlatform(name) }
+    // Unsigned hashes count only if they come from the origin itself.
+    const { packages: _, ...facts } = platform.document
+    const document = { ...facts, signing_keys: readKeys(platform, evidence) }
+    const { sumsUrl, signatureUrl, ...published } = parseDownloadDocument(document, source)
+    if (sumsUrl === undefined) {
+      platforms.push({ ...published, checksums: undefined })
+      continue
+    }
+    const { sums, signature } = checksumsOf(platform)
+    const pair = `${sums} ${signature}`
+    if (!checksums.has(pair)) {
+      const signed = signature && { signatureUrl, signature: find(evidence, signature) }
+      const unsigned = { signatureUrl: undefined, signature: undefined }
+      checksums.set(pair, { sumsUrl, sums: find(evidence, sums), ...(signed ?? unsigned) })
+    }
+    platforms.push({ ...published, checksums: [...checksums.keys()].indexOf(pair) })
+  }
+  return { platforms, checksums: [...checksums.values()] }
+}
+
+/** The cached record of the same file may have more details, so it wins, unless only the exported one is signed. */
+function isKnown(exported: ReleasePackage, cached: ReleasePackage | undefined): boolean {
+  const isSigned = ({ authentication }: ReleasePackage): boolean => authentication.rule === 'signed-checksums'
+  return cached !== undefined && cached.digest === exported.digest && (isSigned(cached) || !isSigned(exported))
+}
+
+/** Missing keys are an error, because a release without keys has to meet fewer conditions. */
+function readKeys({ signingKeys }: ReleasePackage, evidence: ExportedRelease['evidence']) {
+  if (signingKeys === undefined) return undefined
+  try {
+    return JSON.parse(Buffer.from(find(evidence, signingKeys)).toString('utf8'))
+  } catch (error) {
+    throw invalidExport(`its signing keys ${signingKeys} are not JSON`, error)
+  }
+}
+
+function find(evidence: ExportedRelease['evidence'], digest: Sha256 | undefined): Uint8Array {
+  const bytes = digest && evidence.get(digest)
+  if (bytes === undefined)
+    throw invalidExport(`the verification file ${digest ?? '(without digest)'} of a release is missing`)
+  return bytes
+}

@@ -1,0 +1,166 @@
+import { isMirrorError, MirrorError, redactUrl } from '../../../../base/errors.ts'
+import type { Reloadable } from '../../../../base/runtime/reloadable.ts'
+import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
+import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'
+import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
+import { formatPackageName, type PackageId } from '../../../cache/item-name.ts'
+import type { Archives } from '../../../mirror/providers/archives.ts'
+import type { KnownRelease } from '../../../mirror/providers/known-release.ts'
+import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import { archiveKey, releaseKey } from '../../../mirror/providers/provider-records.ts'
+import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
+import type { Releases } from '../../../mirror/providers/releases.ts'
+import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
+import type { BlobStore } from '../../../store/blob-store.ts'
+import { sha256 } from '../../../store/digest.ts'
+import { type FolderEntry, invalidExport } from '../../../store/folder-entry.ts'
+import type { ArchivePiece, ArchiveStream } from '../../../upstream/provider-upstream.ts'
+import type { JobOutcome } from '../../jobs/job.ts'
+import {
+  type BlobEntry,
+  damagedArchive,
+  type IncomingItem,
+  type OutgoingItem,
+  parseRecord,
+  type RecordReader,
+} from '../../transfer/exported-item.ts'
+import { claimOf, type ExportedRelease, evidenceFor, withoutSecrets } from './exported-release.ts'
+
+/** Limit for the evidence of one release, which is kept in memory. Real releases have some hundred kilobytes. */
+const MAX_EVIDENCE_BYTES = 32_000_000
+
+export interface PackageTransferParts {
+  readonly catalogue: ProviderCatalogue
+  readonly releases: Releases
+  readonly archives: Archives
+  readonly blobs: BlobStore
+  /** Larger archives are rejected. */
+  readonly maxArchiveBytes: Reloadable<number>
+}
+
+type Problems = KnownRelease['problems']
+type CollectedRelease = ExportedRelease & { readonly evidence: Map<Sha256, Uint8Array>; problems?: Promise<Problems> }
+
+/** As `AddressOperations.export`. The first package of a version is preceded by its release and the evidence. */
+export async function exportPackage(
+  id: PackageId,
+  { isFirst }: { isFirst: boolean },
+  { catalogue, blobs }: PackageTransferParts,
+): Promise<OutgoingItem | undefined> {
+  const { release, archives } = await catalogue.read(id)
+  const record = archives.get(formatPlatform(id.platform))
+  if (record === undefined || release === undefined) return undefined
+  const before: FolderEntry[] = isFirst
+    ? [{ kind: 'record', key: releaseKey(id), document: withoutSecrets(release) }]
+    : []
+  for (const digest of isFirst ? evidenceFor(release) : []) {
+    const bytes = await blobs.read(digest)
+    if (bytes === undefined) return undefined
+    before.push({ kind: 'blob', digest, size: bytes.length, bytes: [bytes] })
+  }
+  return { before, key: archiveKey(id), record, digest: record.digest }
+}
+
+/** Keeps one release with its evidence in memory, and verifies it when its first package arrives. */
+export function startPackageImport(view: View, parts: PackageTransferParts): RecordReader {
+  let last: CollectedRelease | undefined
+  return (entry) => {
+    if (entry.key[0] !== 'providers') return undefined
+    if (entry.key.at(-1) === 'release') {
+      const of: CollectedRelease = { release: parseRecord(entry, Release), evidence: new Map() }
+      last = of
+      return { collect: (blob) => collect(of, blob) }
+    }
+    if (entry.key.at(-2) !== 'archives') return undefined
+    const record = parseRecord(entry, ArchiveRecord)
+    const { address, version, platform, digest } = record
+    const of = last
+    if (of?.release.address !== address || of.release.version !== version)
+      throw invalidExport(`the checksums and signatures for ${address} ${version} do not precede it in the export`)
+    const take: IncomingItem['take'] = async (blob) => {
+      of.problems ??= takeRelease(view, of, parts)
+      const problem = (await of.problems).get(platform)
+      if (problem !== undefined) throw problem
+      return await takePackage(record, blob, parts)
+    }
+    return { address, version, platform, digest, take }
+  }
+}
+
+/** False if the release does not name this blob. */
+async function collect(of: CollectedRelease, { digest, size, bytes }: BlobEntry): Promise<boolean> {
+  const named = [...evidenceFor(of.release)].find((each) => each === digest)
+  if (named === undefined) return false
+  const collected = [...of.evidence.values()].reduce((sum, { length }) => sum + length, 0)
+  if (collected + size > MAX_EVIDENCE_BYTES)
+    throw invalidExport(
+      `the verification file ${digest} is too large: the limit is ${MAX_EVIDENCE_BYTES} bytes per release`,
+    )
+  const whole = Buffer.concat(await Array.fromAsync(bytes))
+  if (sha256(whole) !== digest) throw invalidExport(`the verification file ${digest} is damaged`)
+  of.evidence.set(named, whole)
+  return true
+}
+
+/** Returns the problems of single platforms. @throws MirrorError if the whole release is refused */
+async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
+  const { catalogue, releases } = parts
+  const { address: name, version, spelling } = of.release
+  const address = parseProviderAddressText(name)
+  assertOriginAllowed(view, address.hostname)
+  const { release: cached, frozen } = await catalogue.find({ address, version })
+  if (cached !== undefined) await restoreEvidence(cached, of, parts)
+  // A release that is not frozen may be replaced as a whole.
+  const claim = claimOf(of, frozen && cached)
+  if (claim.platforms.length === 0) return new Map()
+  const listed = { version, spelling, protocols: [], platforms: claim.platforms.map(({ platform }) => platform) }
+  return (await releases.accept(address, listed, claim)).problems
+}
+
+/** Repairs lost evidence of a cached release. A sealed mirror has no other source for it. */
+async function restoreEvidence(
+  cached: Release,
+  { evidence }: ExportedRelease,
+  { blobs }: PackageTransferParts,
+): Promise<void> {
+  for (const [digest, bytes] of evidence) {
+    if (evidenceFor(cached).has(digest) && (await blobs.stat(digest)) === undefined) await blobs.put(bytes)
+  }
+}
+
+async function takePackage(
+  record: ArchiveRecord,
+  { size, bytes }: BlobEntry,
+  { archives, maxArchiveBytes }: PackageTransferParts,
+): Promise<JobOutcome> {
+  const address = parseProviderAddressText(record.address)
+  const id: PackageId = { address, version: record.version, platform: parsePlatform(record.platform) }
+  const open = async (): Promise<ArchiveStream> => {
+    if (size > maxArchiveBytes()) throw tooLarge(id, record, maxArchiveBytes())
+    return toStream(size, bytes)
+  }
+  try {
+    return (await archives.accept(id, open)).outcome === 'hit' ? 'held' : 'done'
+  } catch (error) {
+    // The original message blames the origin, but the export is damaged.
+    if (isMirrorError(error) && error.is('CHECKSUM_MISMATCH')) throw damagedArchive(error.fields, error)
+    throw error
+  }
+}
+
+function toStream(size: number, bytes: BlobEntry['bytes']): ArchiveStream {
+  return {
+    size,
+    async *[Symbol.asyncIterator](): AsyncGenerator<ArchivePiece> {
+      for await (const { buffer, byteOffset, length } of bytes) {
+        yield { kind: 'bytes', bytes: Buffer.from(buffer, byteOffset, length) }
+      }
+    },
+  }
+}
+
+function tooLarge(id: PackageId, { archiveUrl }: ArchiveRecord, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
+  const message = `the archive of ${formatPackageName(id)} is larger than the limit of ${maxBytes} bytes`
+  const { hostname: host } = id.address
+  return new MirrorError('UPSTREAM_TOO_LARGE', message, { host, upstreamUrl: redactUrl(archiveUrl), maxBytes })
+}

@@ -1,0 +1,107 @@
+import { createDeadline } from '../../../../base/concurrency/deadline.ts'
+import { DOCUMENT_LIMIT_MS } from '../../../../terraform/protocol/document-limit.ts'
+import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../../../terraform/protocol/version.ts'
+import type { PackageId } from '../../../cache/item-name.ts'
+import type { Archives } from '../../../mirror/providers/archives.ts'
+import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
+import type { ProviderLists } from '../../../mirror/providers/provider-lists.ts'
+import type { Release } from '../../../mirror/providers/release-record.ts'
+import type { Releases } from '../../../mirror/providers/releases.ts'
+import type { UpstreamFor } from '../../../mirror/upstreams.ts'
+import type { BlobStore } from '../../../store/blob-store.ts'
+import type { Fetched } from '../../prefetch/prefetch.ts'
+import { originCall } from '../../warm/origin-call.ts'
+import type { AddressOperations, Kind, Part } from '../kind.ts'
+import { type ExplainReleaseParts, explainRelease, explainTrust } from './explain-release.ts'
+import { describePackages } from './package-rows.ts'
+import { exportPackage, type PackageTransferParts, startPackageImport } from './package-transfer.ts'
+import { purgeProvider } from './purge-provider.ts'
+import { refreshRelease } from './refresh-release.ts'
+
+export interface ProviderKindParts extends ExplainReleaseParts, PackageTransferParts {
+  readonly providerLists: ProviderLists
+  readonly releases: Releases
+  readonly archives: Archives
+  readonly blobs: BlobStore
+  readonly hashes: PackageHashes
+  readonly upstreamFor: UpstreamFor
+}
+
+/** Providers. An item is a package: one version for one platform. */
+export function createProviderKind(parts: ProviderKindParts): Kind<'provider'> {
+  return {
+    at: (address) => providerOperations(address, parts),
+    describe: (items, usageOf) => describePackages(parts, items, usageOf),
+    startImport: (view) => startPackageImport(view, parts),
+  }
+}
+
+function providerOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
+  const { catalogue, providerLists, releases, archives, upstreamFor } = parts
+  const packageOf = ({ version, platform }: Part): PackageId => {
+    if (platform === undefined) throw new Error('a package needs a platform')
+    return { address, version, platform }
+  }
+  return {
+    rememberedList: () => providerLists.remembered(address),
+    fetchList: (call) => providerLists.fetch(address, call),
+    getListed: (version, call) => providerLists.getVersion({ address, version }, call),
+    cachedVersions: () => catalogue.installableVersions(address),
+    isCached: async (version) => (await catalogue.find({ address, version })).frozen !== undefined,
+    fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
+    getRelease: async (version, call) => (await releases.get({ address, version }, call)).value.release,
+    async findReleases(versions) {
+      const found = new Map<Version, Release | undefined>()
+      // Of the hundreds of versions in a list, few have a record.
+      const recorded = new Set(versions.length > 1 ? await catalogue.records.versions(address) : versions)
+      for (const version of versions) {
+        if (recorded.has(version)) found.set(version, (await catalogue.find({ address, version })).release)
+      }
+      return found
+    },
+    explainAddress: async () => explainTrust(await catalogue.findTrust(address)),
+    explainVersion: (version) => explainRelease({ address, version }, parts),
+    forgetRefusals: (version) => archives.forgetRefusals({ address, ...(version && { version }) }),
+    refresh: (version, options) => refreshRelease({ address, version }, options, parts),
+    purge: (scope, purging) => purgeProvider({ ...scope, address }, purging, parts),
+    async findRecorded(version) {
+      const id = { kind: 'provider', address, version } as const
+      const { release, frozen, archives } = await catalogue.read(id)
+      const files = [...Object.values(release?.platforms ?? {}), ...archives.values()]
+      return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
+    },
+    async restore({ version, platform }, leaving) {
+      const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [], leaving }
+      if (platform !== undefined)
+        return await (await archives.open({ address, version, platform }, call)).value[Symbol.asyncDispose]()
+      const { reason } = await releases.refresh({ address, version }, call)
+      if (reason !== undefined) throw reason
+    },
+    // This records the release, without which policies cannot check its signer.
+    preparePrefetch: async (part, call) => void (await archives.getDigest(packageOf(part), call)),
+    prefetch: (part, options) => prefetchPackage(packageOf(part), options, archives),
+    export: (part, options) => exportPackage(packageOf(part), options, parts),
+  }
+}
+
+/** Leaving ends the download only if no client has joined it. */
+async function prefetchPackage(
+  id: PackageId,
+  { maxBytes, shutdown }: { maxBytes: number; shutdown: AbortSignal },
+  archives: Archives,
+): Promise<Fetched> {
+  const tooLarge = new AbortController()
+  const call = originCall(AbortSignal.any([shutdown, tooLarge.signal]))
+  let bytes = 0
+  const onSize = (size: number): void => {
+    bytes = size
+    if (size > maxBytes) tooLarge.abort()
+  }
+  try {
+    return await archives.get(id, { call, onSize })
+  } catch (error) {
+    if (!tooLarge.signal.aborted) throw error
+    return { outcome: 'too large', bytes }
+  }
+}

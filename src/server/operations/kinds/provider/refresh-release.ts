@@ -1,0 +1,50 @@
+import type { RefreshResult } from '../../../../admin-api/changes.ts'
+import { MirrorError } from '../../../../base/errors.ts'
+import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
+import type { ReleaseId } from '../../../cache/item-name.ts'
+import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import type { Releases } from '../../../mirror/providers/releases.ts'
+
+/** As `AddressOperations.refresh`. */
+export async function refreshRelease(
+  id: ReleaseId,
+  { accept }: { accept: boolean },
+  { catalogue, releases }: { catalogue: ProviderCatalogue; releases: Releases },
+): Promise<Omit<RefreshResult, 'address' | 'version'>> {
+  const { release: before } = await catalogue.find(id)
+  const { known, changed, unsaved } = await reviewed(releases.review(id, { hops: [], replace: accept }))
+  if (unsaved !== undefined) throw unsaved.error
+  const changes = changed?.files.map(({ filename, held, offered = null }) => ({ filename, held, offered })) ?? []
+  if (changed?.adopted === false) throw acceptRequired(formatProviderAddress(id.address), id.version, changes)
+  const added = Object.keys(known.release.platforms).filter((name) => before?.platforms[name] === undefined)
+  return {
+    outcome: changes.length > 0 ? 'replaced' : added.length > 0 ? 'grown' : 'unchanged',
+    added: added.sort(),
+    changes,
+  }
+}
+
+/** If the record of a release was lost, only the first changed file is known. */
+async function reviewed(review: ReturnType<Releases['review']>): ReturnType<Releases['review']> {
+  try {
+    return await review
+  } catch (error) {
+    if (!(error instanceof MirrorError) || !error.is('RELEASE_CHANGED')) throw error
+    const { address, version, filename, held, offered } = error.fields
+    const change = { filename, held, offered: offered === 'not listed' ? null : offered }
+    throw acceptRequired(address, version, [change])
+  }
+}
+
+function acceptRequired(
+  address: string,
+  version: string,
+  changes: MirrorError<'ACCEPT_REQUIRED'>['fields']['changes'],
+): MirrorError<'ACCEPT_REQUIRED'> {
+  const [first] = changes
+  const more = changes.length > 1 ? `, and ${changes.length - 1} more files` : ''
+  const message =
+    `${address} ${version} was republished with different content: ${first?.filename} was ${first?.held}, ` +
+    `and is now ${first?.offered ?? 'not listed'}${more}; the cached files stay, unless you accept the change`
+  return new MirrorError('ACCEPT_REQUIRED', message, { address, version, changes })
+}

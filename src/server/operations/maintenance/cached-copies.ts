@@ -1,0 +1,83 @@
+import type { Removal } from '../../../admin-api/publish.ts'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { forAddress, ITEM_KINDS, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { Kinds, Purging } from '../kinds/kind.ts'
+
+export interface CachedCopiesParts {
+  readonly kinds: Kinds
+  readonly inventory: Inventory
+  readonly removal: ItemRemoval
+  readonly blobs: Pick<BlobStore, 'stat'>
+  /** True if the quarantine had this blob. */
+  readonly deleteQuarantined: (digest: Sha256) => Promise<boolean>
+  readonly shutdown: AbortSignal
+}
+
+/** Everything that this mirror's data directory has of a version, in any spelling, pinned or not. Methods throw MirrorError `STORAGE_*`. */
+export class CachedCopies {
+  readonly #parts: CachedCopiesParts
+
+  constructor(parts: CachedCopiesParts) {
+    this.#parts = parts
+  }
+
+  /** The names of the cached items of an origin. */
+  namesAt(origin: Hostname): string[] {
+    const { inventory } = this.#parts
+    return ITEM_KINDS.flatMap((kind) => inventory.page({ kind, origin, limit: Infinity }).items.map(({ name }) => name))
+  }
+
+  /** The digests of its archives, also of evicted ones. */
+  async findDigests(item: ItemVersion): Promise<Sha256[]> {
+    return (await forAddress(this.#parts.kinds, item).findRecorded(item.version)).flatMap(({ digests }) => digests)
+  }
+
+  /** Deletes its records, after which it is no longer served. Returns the names of the items that were cached. */
+  async forget(item: ItemVersion): Promise<string[]> {
+    const { kinds, removal } = this.#parts
+    const names: string[] = []
+    const remove: Purging['remove'] = async (items) => {
+      for (const each of items) await removal.remove(each)
+      names.push(...items.map(({ name }) => name))
+      return false
+    }
+    for (const { id } of await forAddress(kinds, item).findRecorded(item.version)) {
+      await forAddress(kinds, id).purge({ version: item.version }, { forget: true, remove })
+    }
+    return names
+  }
+
+  /** Deletes archives whose records are gone. Waits until the inventory is complete. */
+  async deleteArchives(digests: readonly Sha256[]): Promise<Removal> {
+    const { inventory, removal, blobs, deleteQuarantined, shutdown } = this.#parts
+    const result: Removal = { removed: [], remaining: [] }
+    await inventory.whenComplete(shutdown)
+    for (const digest of digests) {
+      await removal.removeBlob(digest)
+      if (await deleteQuarantined(digest)) result.removed.push(`quarantine/${digest} in the cache`)
+      if ((await blobs.stat(digest)) === undefined) continue
+      const owners = inventory.ownersOf(digest).map(({ name }) => name)
+      const reason =
+        owners.length > 0
+          ? `it is also the content of ${owners.join(', ')}; unpublish or purge that too`
+          : 'it is in use; run this command again'
+      result.remaining.push({ place: `the archive ${digest} in the cache`, reason })
+    }
+    return result
+  }
+
+  /** Replaces the remembered version list, and with it the cached responses. */
+  async refreshList(item: ItemVersion): Promise<void> {
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
+    // It fails if this was the last version. Whatever the reason, the old list expires within seconds.
+    await forAddress(this.#parts.kinds, item)
+      .fetchList(call)
+      .catch(() => undefined)
+  }
+}

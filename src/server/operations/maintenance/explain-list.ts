@@ -1,0 +1,42 @@
+import type { Fact } from '../../../admin-api/explain.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { OriginList, RememberedList } from '../../mirror/origin-lists.ts'
+import { ago, counted, factOf } from './fact.ts'
+
+/** Whether an origin lists a version, as far as that is known. */
+type Listing = 'listed' | 'notListed' | 'unknown'
+
+/** What the remembered list of an origin says. */
+export interface ExplainedList {
+  readonly listing: Listing
+  /** The next request asks the origin for a new list. */
+  readonly isStale: boolean
+  readonly facts: readonly Fact[]
+}
+
+/** Explains a remembered list, and whether `version` is in it. Times in milliseconds. */
+export function explainList(
+  { found, failure }: RememberedList<OriginList>,
+  version: Version | undefined,
+  { now, freshForMs }: { now: number; freshForMs: number },
+): ExplainedList {
+  const failed = failure === undefined ? [] : [factOf('origin', failure.error, failure.at)]
+  if (found === undefined) {
+    const text = 'No list of versions is cached: the next request fetches it from the origin.'
+    return { listing: 'unknown', isStale: true, facts: [{ about: 'list', verdict: 'missing', text }, ...failed] }
+  }
+  const at = new Date(found.at).toISOString()
+  const isStale = now - found.at >= freshForMs || failure !== undefined
+  if ('absent' in found) {
+    return { listing: 'notListed', isStale, facts: [factOf('list', found.absent, found.at), ...failed] }
+  }
+  const { versions, problems } = found.list
+  const isListed = version !== undefined && versions.some((listed) => listed.version === version)
+  const listing: Listing = version === undefined || isListed ? 'listed' : 'notListed'
+  const age = `The list is from ${ago(found.at, now)}${isStale ? '; the next request fetches a new one' : ''}.`
+  const has = version === undefined ? '' : isListed ? `, including ${version}` : `, but not ${version}`
+  const text = `The origin lists ${counted(versions.length, 'version')}${has}. ${age}`
+  const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
+  const odd = problems.map((problem): Fact => ({ about: 'list', verdict: 'refused', text: problem }))
+  return { listing, isStale, facts: [{ about: 'list', verdict, text, at }, ...odd.slice(0, 10), ...failed] }
+}

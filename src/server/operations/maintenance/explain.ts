@@ -1,0 +1,99 @@
+import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import {
+  assertItemVersion,
+  forAddress,
+  formatItemAddress,
+  type ItemAddress,
+  parseItemAddress,
+} from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import type { View } from '../../mirror/view.ts'
+import type { Kinds } from '../kinds/kind.ts'
+import { type ExplainedList, explainList } from './explain-list.ts'
+import { summarizeAddress, summarizeVersion } from './explanation-summary.ts'
+import { nameVersions } from './fact.ts'
+
+/** The list of a sealed origin is never used. The text speaks of this origin only, because in-house origins are not sealed. */
+const SEALED: ExplainedList = {
+  listing: 'unknown',
+  isStale: false,
+  facts: [
+    {
+      about: 'policy',
+      verdict: 'ok',
+      text: 'This mirror is sealed: it does not contact this origin, and serves only its cached versions.',
+    },
+  ],
+}
+
+export interface ExplainParts {
+  /** Where the content of an origin comes from; undefined for a registry. */
+  readonly describeSource?: (hostname: Hostname) => string | undefined
+  readonly kinds: Kinds
+  readonly sources: Sources
+  readonly defaultHost: Hostname
+  readonly now: () => number
+  /** How long a list is used without asking the origin. Milliseconds. */
+  readonly freshForMs: Reloadable<number>
+}
+
+/** Explains why a client sees what it sees, from what is known: no origin is asked. */
+export class Explain {
+  readonly #parts: ExplainParts
+
+  constructor(parts: ExplainParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Explains a provider or module, or one version of it. The host of the address is optional.
+   * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `STORAGE_FAILED`
+   */
+  async explain(view: View, addressText: string, versionText?: string): Promise<Explanation> {
+    const item = parseItemAddress(addressText, this.#parts.defaultHost)
+    const version = versionText === undefined ? undefined : assertItemVersion(item.kind, versionText)
+    const address = formatItemAddress(item)
+    const subject = { address, version: version ?? null }
+    const { hostname } = item.address
+    if (!view.allowsOrigin(hostname)) {
+      const text = `${address} is hidden: this mirror does not serve ${hostname}; its operator can add the host to \`origins\`.`
+      return {
+        ...subject,
+        summary: text,
+        findings: [{ about: 'policy', verdict: 'hidden', text, code: 'ORIGIN_NOT_ALLOWED' }],
+      }
+    }
+    const policy: Fact = { about: 'policy', verdict: 'ok', text: `This mirror serves the origin ${hostname}.` }
+    const name = version === undefined ? address : `${address} ${version}`
+    const { summary, facts } = await this.#explainServed(item, version)
+    const text = this.#parts.describeSource?.(hostname)
+    const source: Fact[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
+    return { ...subject, summary: `${name} ${summary}.`, findings: [policy, ...source, ...facts] }
+  }
+
+  async #explainServed(item: ItemAddress, version: Version | undefined): Promise<{ summary: string; facts: Fact[] }> {
+    const { kinds, sources, now, freshForMs } = this.#parts
+    const operations = forAddress(kinds, item)
+    const isSealed = sources.isSealed(item.address.hostname)
+    const list = isSealed
+      ? SEALED
+      : explainList(await operations.rememberedList(), version, { now: now(), freshForMs: freshForMs() })
+    const general = (await operations.explainAddress?.()) ?? []
+    if (version === undefined) {
+      const cached = await operations.cachedVersions()
+      const summary = summarizeAddress(list, cached.length, isSealed)
+      return { summary, facts: [...list.facts, ...general, explainVersions(cached)] }
+    }
+    const explained = await operations.explainVersion(version)
+    const summary = summarizeVersion({ list, ...explained }, isSealed)
+    return { summary, facts: [...list.facts, ...explained.facts, ...general] }
+  }
+}
+
+function explainVersions(cached: readonly Version[]): Fact {
+  if (cached.length === 0) return { about: 'archive', verdict: 'missing', text: 'No version is cached.' }
+  return { about: 'archive', verdict: 'ok', text: `Cached: ${nameVersions(cached)}.` }
+}

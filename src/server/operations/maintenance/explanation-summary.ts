@@ -1,0 +1,87 @@
+import type { Fact } from '../../../admin-api/explain.ts'
+import type { ExplainedList } from './explain-list.ts'
+import { counted, describeRepair } from './fact.ts'
+
+/** What the summary of one version is made from. */
+export interface ExplainedVersion {
+  readonly list: ExplainedList
+  /** How many of its archives are cached. */
+  readonly cached: number
+  /** How many platforms have accepted evidence; for a module, 1 if it is cached. */
+  readonly known: number
+  readonly facts: readonly Fact[]
+}
+
+/** Summarizes a provider or module of which `cached` versions are cached. Continues a sentence that begins with its name. */
+export function summarizeAddress(
+  { listing, isStale, facts }: ExplainedList,
+  cached: number,
+  isSealed: boolean,
+): string {
+  const has = cached === 0 ? 'no version is cached' : `${countedAre(cached, 'version')} cached`
+  if (isSealed) {
+    return cached === 0 ? 'is not available: it is not cached, and this mirror is sealed' : `is served: ${has}`
+  }
+  if (listing === 'notListed') return `does not exist at its origin; ${has}`
+  if (listing === 'unknown') return `was not requested recently, or its origin did not respond; ${has}`
+  const outage = facts.find(({ about }) => about === 'origin')
+  if (outage !== undefined)
+    return `is listed from a stale version list, because its origin cannot be reached (${outage.code}); ${has}`
+  return `is listed${isStale ? ', and the next request fetches a new list' : ''}; ${has}`
+}
+
+/** Summarizes one version, the most serious problem first. Continues a sentence that begins with its name. */
+export function summarizeVersion({ list, cached, known, facts }: ExplainedVersion, isSealed: boolean): string {
+  const isRefused = ({ verdict }: Fact): boolean => verdict === 'refused'
+  const refused = facts.find(isRefused)
+  if (facts.some(({ verdict }) => verdict === 'damaged')) {
+    return `is recorded, but one of its files is missing or damaged; ${describeRepair(isSealed)}`
+  }
+  if (isSealed) {
+    return cached === 0
+      ? 'is not available: it is not cached, and this mirror is sealed'
+      : `is served from the cache: ${counted(cached, 'archive')}`
+  }
+  if (facts.some(({ verdict }) => verdict === 'changed')) {
+    return 'is served as it was first installed; its origin now offers different content, which is rejected until an operator accepts it'
+  }
+  if (refused !== undefined) {
+    return known === 0
+      ? `is rejected (${refused.code ?? 'policy'}): ${refused.text.replace(/\.$/, '')}`
+      : `is served, but ${facts.filter(isRefused).length} of its platforms or archives are rejected (${refused.code})`
+  }
+  if (list.listing === 'notListed') {
+    return cached === 0
+      ? 'is not available: its origin does not list it'
+      : 'is served from the cache, although its origin does not list it anymore'
+  }
+  return summarizeAvailable({ list, cached, known, facts })
+}
+
+function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): string {
+  const outage = findOutage([...list.facts, ...facts], cached)
+  if (outage !== undefined) {
+    return cached === 0
+      ? `may not be available: it is not cached, and its origin cannot be reached (${outage.code})`
+      : `is served from the cache, because its origin cannot be reached (${outage.code})`
+  }
+  const isListed = list.listing === 'listed'
+  if (known === 0)
+    return isListed ? 'is listed, but no client has requested it yet' : 'is unknown: no client has requested it'
+  if (cached === 0) return 'is known, but not cached: its archives are fetched when clients request them'
+  return `is ${isListed ? 'listed and ' : ''}served; ${countedAre(cached, 'archive')} cached`
+}
+
+/** If nothing is cached, clients depend on the origin, so a failed download counts as an outage too. */
+function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
+  return facts.find(
+    ({ about, verdict, code }) =>
+      (about === 'origin' || (cached === 0 && about.startsWith('archive '))) &&
+      verdict === 'stale' &&
+      code?.startsWith('UPSTREAM_'),
+  )
+}
+
+function countedAre(count: number, noun: string): string {
+  return `${counted(count, noun)} ${count === 1 ? 'is' : 'are'}`
+}

@@ -1,0 +1,64 @@
+import type { Fact } from '../../../admin-api/explain.ts'
+import type { MirrorError } from '../../../base/errors.ts'
+
+/** The fact that an error states. `at` is in milliseconds since 1970. */
+export function factOf(about: string, error: MirrorError, at?: number): Fact {
+  const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
+  return {
+    about,
+    verdict: verdictOf(error),
+    text: error.message,
+    code: error.code,
+    ...(typeof upstreamUrl === 'string' && upstreamUrl !== '' ? { upstreamUrl } : {}),
+    ...(at === undefined ? {} : { at: new Date(at).toISOString() }),
+  }
+}
+
+/** An outage hides nothing: it only makes the answer stale. */
+function verdictOf(error: MirrorError): Fact['verdict'] {
+  if (error.code.endsWith('_NOT_FOUND') || error.is('NO_PROVIDER_SERVICE', 'NO_MODULE_SERVICE', 'NOT_CACHED')) {
+    return 'missing'
+  }
+  if (error.is('RELEASE_CHANGED')) return 'changed'
+  if (error.is('ORIGIN_NOT_ALLOWED')) return 'hidden'
+  if (/^(?:UPSTREAM|STORAGE)_/.test(error.code) && !error.is('UPSTREAM_REFUSED')) return 'stale'
+  return 'refused'
+}
+
+/** For people: `3 minutes ago`. A time in the future counts as now. */
+export function ago(at: number, now: number): string {
+  const seconds = Math.max(0, Math.round((now - at) / 1_000))
+  if (seconds === 1) return '1 second ago'
+  if (seconds < 120) return `${seconds} seconds ago`
+  if (seconds < 7_200) return `${Math.round(seconds / 60)} minutes ago`
+  if (seconds < 172_800) return `${Math.round(seconds / 3_600)} hours ago`
+  return `${Math.round(seconds / 86_400)} days ago`
+}
+
+/** The fact that an archive is not cached, and what happens when a client requests it. */
+export function notCachedFact(about: string, isSealed: boolean): Fact {
+  const then = isSealed
+    ? 'clients cannot install it. Import it, or warm it while online'
+    : 'the mirror fetches it when the first client requests it'
+  return { about, verdict: 'missing', text: `Not cached: ${then}.` }
+}
+
+/** What replaces a damaged or lost file. */
+export function describeRepair(isSealed: boolean): string {
+  return isSealed
+    ? 'import it again, because a sealed mirror fetches nothing'
+    : 'it is fetched again on the next request'
+}
+
+/** `1 version`, `2 versions`. */
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`
+}
+
+const MAX_NAMED_VERSIONS = 10
+
+/** Names the newest of ascending versions, and counts the others. */
+export function nameVersions(versions: readonly string[]): string {
+  const older = versions.length - MAX_NAMED_VERSIONS
+  return `${versions.slice(-MAX_NAMED_VERSIONS).join(', ')}${older > 0 ? ` and ${older} older` : ''}`
+}

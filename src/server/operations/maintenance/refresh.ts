@@ -1,0 +1,66 @@
+import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import {
+  assertItemVersion,
+  forAddress,
+  formatItemAddress,
+  parseItemAddress,
+} from '../../../terraform/protocol/item-address.ts'
+import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { listedVersions } from '../../mirror/origin-lists.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import { assertOriginAllowed, type View } from '../../mirror/view.ts'
+import type { Kinds } from '../kinds/kind.ts'
+
+export interface RefreshParts {
+  readonly kinds: Kinds
+  readonly sources: Sources
+  readonly view: View
+  readonly defaultHost: Hostname
+}
+
+/** Asks origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
+export class Refresh {
+  readonly #parts: RefreshParts
+
+  constructor(parts: RefreshParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Fetches a list, or every document of one version. Refused archives of the provider, or of that version, may then be
+   * downloaded again. Files that changed since they were first installed are replaced only with `accept`, and only if the new
+   * ones are authentic.
+   * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file: then nothing was replaced;
+   *   `REQUEST_INVALID` if this mirror is sealed; `INVALID_ADDRESS`, `HOSTILE_INPUT`, `ORIGIN_NOT_ALLOWED`, `*_NOT_FOUND`,
+   *   `ITEM_NOT_FOUND` for a module version that is not cached, verification codes, `UPSTREAM_*`, `STORAGE_*`
+   */
+  async refresh(request: Omit<RefreshRequest, 'accept'>, { accept }: { accept: boolean }): Promise<RefreshResult> {
+    const { kinds, sources, view, defaultHost } = this.#parts
+    const item = parseItemAddress(request.address, defaultHost)
+    const version = request.version === undefined ? undefined : assertItemVersion(item.kind, request.version)
+    assertOriginAllowed(view, item.address.hostname)
+    if (sources.isSealed(item.address.hostname)) throw sealed()
+    const address = formatItemAddress(item)
+    const operations = forAddress(kinds, item)
+    const fetchList = () => operations.fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
+    operations.forgetRefusals?.(version)
+    if (version !== undefined) {
+      await fetchList()
+      return { address, version, ...(await operations.refresh(version, { accept })) }
+    }
+    const known = new Set(listedVersions(await operations.rememberedList()) ?? (await operations.cachedVersions()))
+    const added = sortVersions(
+      (await fetchList()).versions.map((each) => each.version).filter((each) => !known.has(each)),
+    )
+    return { address, version: null, outcome: added.length > 0 ? 'grown' : 'unchanged', added, changes: [] }
+  }
+}
+
+function sealed(): MirrorError<'REQUEST_INVALID'> {
+  const problem = 'this mirror is sealed: it contacts no origin, so there is nothing to refresh'
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+}

@@ -1,0 +1,62 @@
+import { isMirrorError, isNotFound, type MirrorError } from '../../../base/errors.ts'
+import { forAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { CachedFile } from '../../cache/inventory/item-records.ts'
+import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { Kinds } from '../kinds/kind.ts'
+
+export interface RestorationParts {
+  readonly kinds: Kinds
+  readonly sources: Sources
+  readonly blobs: Pick<BlobStore, 'stat'>
+  readonly removal: Pick<ItemRemoval, 'remove'>
+}
+
+/** What became of a lost file. */
+export type Restored =
+  | { readonly restored: true }
+  /** `isGone`: the origin does not have these bytes any more, so the item was removed. */
+  | { readonly restored: false; readonly isGone: boolean; readonly reason: string; readonly code?: string }
+
+/** Fetches lost files from their origins again, and verifies them as always. */
+export class Restoration {
+  readonly #parts: RestorationParts
+
+  constructor(parts: RestorationParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Fetches a file again. If the origin cannot be reached, the record stays, because there may be another copy of the file
+   * somewhere. If the origin does not have the file any more, or has another one, the item is removed.
+   * @throws MirrorError `STORAGE_*`; the reason of `signal`
+   */
+  async restore({ digest, use }: CachedFile, signal: AbortSignal): Promise<Restored> {
+    const { sources, blobs, removal } = this.#parts
+    if (!sources.canFetch(use.id.address.hostname)) {
+      return { restored: false, isGone: false, reason: 'this mirror is sealed: import it again' }
+    }
+    try {
+      await this.fetch(use.id, signal)
+    } catch (error) {
+      signal.throwIfAborted()
+      if (!isMirrorError(error)) throw error
+      const isGone = isWithdrawn(error) && use.kind === 'item'
+      if (isGone) await removal.remove(use.item)
+      return { restored: false, isGone, reason: error.message, code: error.code }
+    }
+    if ((await blobs.stat(digest)) !== undefined) return { restored: true }
+    return { restored: false, isGone: false, reason: 'the origin has a different file now' }
+  }
+
+  /** Fetches the files of an item, or the evidence of a version. @throws MirrorError as `Archives.open`, `ModuleArchives.get` */
+  async fetch(id: ItemVersion, leaving: AbortSignal): Promise<void> {
+    await forAddress(this.#parts.kinds, id).restore(id, leaving)
+  }
+}
+
+/** True if the origin answered, but does not have these bytes any more. */
+function isWithdrawn(error: MirrorError): boolean {
+  return isNotFound(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
+}

@@ -1,0 +1,72 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { z } from 'zod'
+import type { Log } from '../../../base/log.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+
+/** Clocks jump and machines sleep, so the time is checked at least this often. */
+const MAX_WAIT_MS = 3_600_000
+/** No verification begins earlier after a start, which has enough to do, even if one is overdue. */
+const AFTER_START_MS = 600_000
+
+const Schedule = z.object({ format: z.literal(1), lastAt: z.iso.datetime() })
+
+export interface VerifyScheduleParts {
+  /** The state of this instance. The schedule is in the record `verify-schedule`. */
+  readonly records: RecordStore
+  /** Milliseconds. */
+  readonly every: number
+  /** Starts a verification of everything. */
+  readonly begin: () => Promise<unknown>
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+  readonly log: Log
+}
+
+/**
+ * Starts a verification of everything at regular intervals, counted from the last one, or in a new folder from the first start.
+ * Restarts do not change the schedule.
+ */
+export class VerifySchedule {
+  readonly #parts: VerifyScheduleParts
+
+  constructor(parts: VerifyScheduleParts) {
+    this.#parts = parts
+  }
+
+  /** Runs until the process stops. Never rejects. */
+  async run(): Promise<void> {
+    const { shutdown, now, log } = this.#parts
+    let startedAt = now()
+    while (!shutdown.aborted) {
+      let waitMs = MAX_WAIT_MS
+      // The clock may be set back meanwhile.
+      startedAt = Math.min(startedAt, now())
+      try {
+        waitMs = Math.min(MAX_WAIT_MS, Math.max(await this.#dueInMs(), startedAt + AFTER_START_MS - now()))
+        if (waitMs <= 0) {
+          await this.#parts.begin()
+          await this.#remember()
+          continue
+        }
+      } catch (error) {
+        log.warn({ err: error }, 'could not start the regular verification; trying again in an hour')
+      }
+      await delay(waitMs, undefined, { signal: shutdown, ref: false }).catch(() => undefined)
+    }
+  }
+
+  async #dueInMs(): Promise<number> {
+    const { records, every, now } = this.#parts
+    const lastAt = Schedule.safeParse(await records.get(['verify-schedule'])).data?.lastAt
+    const sinceMs = lastAt === undefined ? Number.NEGATIVE_INFINITY : now() - Date.parse(lastAt)
+    if (sinceMs >= 0) return every - sinceMs
+    // There was no verification yet, or the clock was set back. That must not delay the next one until the old time is reached.
+    await this.#remember()
+    return every
+  }
+
+  async #remember(): Promise<void> {
+    const lastAt = new Date(this.#parts.now()).toISOString()
+    await this.#parts.records.put(['verify-schedule'], { format: 1, lastAt })
+  }
+}

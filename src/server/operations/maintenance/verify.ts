@@ -1,0 +1,314 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { z } from 'zod'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError, MirrorError, redactInput } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { CachedFile, FileGroup, ItemRecords, RecordSchemas } from '../../cache/inventory/item-records.ts'
+import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import type { ScrubObserver } from '../../cache/observer.ts'
+import type { BlobLeases } from '../../store/blob-leases.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { CheckedBlobStore } from '../../store/checked-blob-store.ts'
+import type { RecordStore } from '../../store/record-store.ts'
+import type { JobResult } from '../jobs/job.ts'
+import type { JobContext, JobKind } from '../jobs/job-kind.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import { HashingPace } from './hashing-pace.ts'
+import { checkRecords, type RecordTrouble } from './record-check.ts'
+import type { Restoration } from './restoration.ts'
+
+/** The extra items of a full verification. Scripts and job journals identify them by these names, so they must not change. */
+const ORPHANS = 'files that no record names'
+const RECORDS = 'records'
+/** A younger file without a record may be about to get one, or an operator may be copying files. */
+const ORPHAN_AGE_MS = 3_600_000
+/** A job has at most 100,000 items. If there are more versions than this, they are grouped by provider and module. */
+const MAX_GROUPS = 50_000
+/** After this many files or records, other work may use the disk. */
+const CHECKS_AT_ONCE = 100
+const REST_MS = 20
+
+/** What to verify. */
+export const VerifyRequest = z.object({
+  /** Only items whose name begins with this. If empty, everything is verified, including records and orphans. */
+  prefix: z.string(),
+  repair: z.boolean(),
+  /** Bytes per second. Default: the configured rate. */
+  rate: z.number().positive().optional(),
+})
+export type VerifyRequest = z.infer<typeof VerifyRequest>
+
+/** What a verification repairs in the bucket of a fleet. Both methods throw MirrorError `BUCKET_*`. */
+export interface FleetRepair {
+  /** Makes sure that the bucket has a cached item. */
+  publish(id: ItemVersion): Promise<void>
+  /** Signs all records with the first key if there are several, deletes unneeded archives, and applies the limits. */
+  maintain(signal: AbortSignal): Promise<void>
+}
+
+export interface VerifyParts {
+  /** One for each kind of item. */
+  readonly itemRecords: readonly (ItemRecords & RecordSchemas)[]
+  readonly inventory: Inventory
+  readonly removal: Pick<ItemRemoval, 'removeBlob'>
+  readonly records: RecordStore
+  readonly blobs: Pick<BlobStore, 'list'>
+  readonly checked: Pick<CheckedBlobStore, 'recheck'>
+  readonly leases: Pick<BlobLeases, 'isLeased'>
+  readonly restoration: Restoration
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
+  /** Undefined without other replicas. */
+  readonly fleet?: FleetRepair | undefined
+  /** Bytes per second. */
+  readonly rate: Reloadable<number>
+  readonly observer?: ScrubObserver
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** A problem of a file or record, and whether it was repaired. */
+interface Trouble {
+  readonly item: string
+  readonly isRepaired: boolean
+  readonly text: string
+  readonly code?: string | undefined
+}
+
+interface Run {
+  readonly repair: boolean
+  readonly pace: HashingPace
+  readonly job: JobContext
+  /** Intact files. Many versions share keys and checksums, which are hashed once in a run. */
+  readonly intact: Set<Sha256>
+  dangling: number
+}
+
+/**
+ * Hashes all cached files again, at a rate that clients do not notice. Damaged files are moved to the quarantine. Damaged and
+ * missing files are fetched again, if that is wanted and possible. A verification of everything also finds files without a
+ * record, and records that are unreadable or not needed.
+ */
+export class Verify implements JobKind<VerifyRequest> {
+  readonly kind = 'verify'
+  readonly request = VerifyRequest
+  readonly #parts: VerifyParts
+
+  constructor(parts: VerifyParts) {
+    this.#parts = parts
+  }
+
+  /** @throws MirrorError `ITEM_NOT_FOUND` if nothing that is cached has a name with this prefix; `STORAGE_FAILED` */
+  async check({ prefix }: VerifyRequest): Promise<void> {
+    if (prefix === '' || (await this.#parts.repositories?.all(prefix))?.length) return
+    for await (const group of this.#files(prefix)) if ((await group.files()).length > 0) return
+    const message = `nothing is cached whose name begins with ${JSON.stringify(redactInput(prefix))}; \`terramirror list\` shows the names`
+    throw new MirrorError('ITEM_NOT_FOUND', message, { item: redactInput(prefix) })
+  }
+
+  /** @throws MirrorError `STORAGE_FAILED`; the reason of the job's signal */
+  async run({ prefix, repair, rate }: VerifyRequest, job: JobContext): Promise<void> {
+    const { inventory, observer, now } = this.#parts
+    await inventory.whenReconciled(job.signal)
+    const pace = new HashingPace(rate ?? this.#parts.rate(), job.signal)
+    const run: Run = { repair, pace, job, intact: new Set(), dangling: 0 }
+    const groups = await this.#groups(prefix)
+    const sizes = this.#sizes()
+    job.add([...groups].map(([item, versions]) => ({ item, totalBytes: sum(versions, ({ name }) => sizes.get(name)) })))
+    if (prefix === '') job.add([{ item: RECORDS }, { item: ORPHANS }])
+    const open = [...groups].filter(([item]) => !job.settled.has(item))
+    await job.each(open, ([item, versions]) => this.#versions(item, versions, run))
+    await this.#repositories(prefix, run)
+    if (prefix !== '') return
+    if (!job.settled.has(RECORDS)) await this.#records(run)
+    if (repair) await this.#parts.fleet?.maintain(job.signal)
+    const orphans = job.settled.has(ORPHANS) ? 0 : await this.#orphans(run)
+    observer?.scrubEnded({ at: now(), orphans, dangling: run.dangling })
+  }
+
+  async #groups(prefix: string): Promise<Map<string, FileGroup[]>> {
+    const all = await Array.fromAsync(this.#files(prefix))
+    return Map.groupBy(all, ({ name }) => (all.length > MAX_GROUPS ? name.replace(/ .*/, '') : name))
+  }
+
+  async *#files(prefix: string): AsyncIterable<FileGroup> {
+    for (const records of this.#parts.itemRecords) yield* records.files(prefix)
+  }
+
+  /** The size of all items of each version. */
+  #sizes(): Map<string, number> {
+    const sizes = new Map<string, number>()
+    for (const { name, size } of this.#parts.inventory.all()) {
+      const version = name.split(' ', 2).join(' ')
+      sizes.set(version, (sizes.get(version) ?? 0) + size)
+    }
+    return sizes
+  }
+
+  async #versions(item: string, versions: readonly FileGroup[], run: Run): Promise<void> {
+    const troubles: Trouble[] = []
+    let bytes = 0
+    for (const group of versions) {
+      for (const file of await group.files()) {
+        const trouble = await this.#file(file, group, run, (count) => {
+          bytes += count
+          run.job.progress(item, bytes)
+        })
+        if (trouble !== undefined) troubles.push(trouble)
+        else if (run.repair) troubles.push(...(await this.#publish(file, run)))
+      }
+    }
+    for (const trouble of troubles.filter((each) => each.item !== item)) {
+      run.job.settle(trouble.item, resultOf([trouble]))
+    }
+    run.job.settle(item, { ...resultOf(troubles), bytes })
+  }
+
+  async #publish({ use, isRequired }: CachedFile, { job }: Run): Promise<Trouble[]> {
+    const { fleet } = this.#parts
+    if (fleet === undefined || use.kind !== 'item' || !isRequired) return []
+    try {
+      await untilAborted(fleet.publish(use.id), job.signal)
+      return []
+    } catch (error) {
+      if (!isMirrorError(error) || job.signal.aborted) throw error
+      return [{ item: use.item.name, isRepaired: false, text: error.message, code: error.code }]
+    }
+  }
+
+  /** Undefined if the file is intact. */
+  async #file(
+    file: CachedFile,
+    group: FileGroup,
+    run: Run,
+    onBytes: (count: number) => void,
+  ): Promise<Trouble | undefined> {
+    const { checked, observer, log } = this.#parts
+    const { digest, use, isRequired } = file
+    const { pace, intact, job, repair } = run
+    if (intact.has(digest)) return undefined
+    const item = use.kind === 'item' ? use.item.name : group.name
+    const what = use.kind === 'item' ? 'its archive' : 'a verification file (SHA256SUMS, signature or keys)'
+    try {
+      const found = await checked.recheck(digest, async (count) => {
+        onBytes(count)
+        await pace.after(count)
+      })
+      if (found.verdict === 'sound') {
+        intact.add(digest)
+        observer?.scrubbed({ bytes: found.size, result: 'good' })
+        return undefined
+      }
+      if (found.verdict === 'missing' && !(isRequired && (await isStillNamed(file, group)))) return undefined
+      const damaged = found.verdict === 'damaged'
+      if (!damaged) run.dangling += 1
+      observer?.scrubbed({ bytes: damaged ? found.size : 0, result: found.verdict })
+      const text = damaged
+        ? `${what} was damaged: its SHA-256 is ${found.actual}, not ${digest}; the damaged file is in the quarantine directory`
+        : `${what} is missing: ${digest} is recorded, and there is no such file`
+      log.error({ item, digest, ...(damaged ? { actual: found.actual } : {}) }, `verification: ${text}`)
+      if (!isRequired) return { item, isRepaired: true, text }
+      if (!repair) return { item, isRepaired: false, text }
+      const result = await this.#parts.restoration.restore(file, job.signal)
+      if (result.restored) return { item, isRepaired: true, text: `${text}; it was fetched again` }
+      const end = result.isGone
+        ? 'it was removed, because its origin does not have it anymore'
+        : 'it cannot be fetched again'
+      return { item, isRepaired: false, text: `${text}; ${end}: ${result.reason}`, code: result.code }
+    } catch (error) {
+      job.signal.throwIfAborted()
+      if (!isMirrorError(error)) throw error
+      return { item, isRepaired: false, text: `${what} cannot be read: ${error.message}`, code: error.code }
+    }
+  }
+
+  async #repositories(prefix: string, { repair, pace, job }: Run): Promise<void> {
+    const { repositories, observer } = this.#parts
+    if (repositories === undefined) return
+    const open = (await repositories.all(prefix)).filter(({ name }) => !job.settled.has(name))
+    job.add(open.map(({ name, bytes }) => ({ item: name, totalBytes: bytes })))
+    const options = { repair, observer, signal: job.signal, onBytes: (count: number) => pace.after(count) }
+    await job.each(open, async (copy) => job.settle(copy.name, await repositories.verify(copy, options)))
+  }
+
+  async #records({ repair, job }: Run): Promise<void> {
+    const { inventory } = this.#parts
+    const troubles: Trouble[] = []
+    const isCached = (digest: Sha256): boolean => inventory.needs(digest) || inventory.pending.has(digest)
+    let checks = 0
+    for await (const trouble of checkRecords(this.#parts, isCached)) {
+      if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
+      job.signal.throwIfAborted()
+      troubles.push(await this.#record(trouble, repair, job.signal))
+    }
+    for (const trouble of troubles.filter(({ isRepaired }) => !isRepaired))
+      job.settle(trouble.item, resultOf([trouble]))
+    job.settle(RECORDS, resultOf(troubles))
+  }
+
+  async #record({ key, problem, use }: RecordTrouble, repair: boolean, signal: AbortSignal): Promise<Trouble> {
+    const { records, restoration, log } = this.#parts
+    const item = `record ${key.join('/')}`
+    if (problem === 'needless') {
+      if (repair) await records.delete(key)
+      return { item, isRepaired: true, text: `${item} belongs to an archive that is not cached` }
+    }
+    const text = `${item} cannot be read`
+    log.error({ record: key.join('/') }, 'verification: a record cannot be read')
+    if (!repair || use === undefined) return { item, isRepaired: false, text }
+    try {
+      await restoration.fetch(use, signal)
+      return { item, isRepaired: true, text: `${text}; it was fetched again` }
+    } catch (error) {
+      signal.throwIfAborted()
+      if (!isMirrorError(error)) throw error
+      return { item, isRepaired: false, text: `${text}, nor fetched again: ${error.message}`, code: error.code }
+    }
+  }
+
+  /** Finds files without a record, and deletes them with `repair`. Returns how many there were. */
+  async #orphans({ repair, job }: Run): Promise<number> {
+    const { inventory, leases, blobs, removal, now } = this.#parts
+    // Only the comparison shows which evidence is outdated.
+    await inventory.reconcile(job.signal)
+    let [files, bytes, checks] = [0, 0, 0]
+    for await (const { digest: name, size, modifiedAt } of blobs.list()) {
+      if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
+      job.signal.throwIfAborted()
+      const digest = assertSha256(name)
+      if (inventory.needs(digest) || inventory.pending.has(digest) || leases.isLeased(digest)) continue
+      if (now() - modifiedAt < ORPHAN_AGE_MS) continue
+      if (repair) await removal.removeBlob(digest)
+      files += 1
+      bytes += size
+    }
+    const reason = `${files} files (${bytes} bytes) had no record${repair ? ' and were removed' : ''}`
+    job.settle(ORPHANS, { outcome: 'done', bytes, ...(files === 0 ? {} : { reason }) })
+    return files
+  }
+}
+
+/** False if the file was removed or replaced in the meantime. */
+async function isStillNamed({ digest }: CachedFile, group: FileGroup): Promise<boolean> {
+  return (await group.files()).some((file) => file.digest === digest && file.isRequired)
+}
+
+/** One sentence for all problems. Those that could not be repaired come first. */
+function resultOf(troubles: readonly Trouble[]): JobResult {
+  const [first, ...more] = troubles.toSorted((a, b) => Number(a.isRepaired) - Number(b.isRepaired))
+  if (first === undefined) return { outcome: 'done' }
+  const reason = more.length === 0 ? first.text : `${first.text} (and ${more.length} more)`
+  return {
+    outcome: first.isRepaired ? 'done' : 'failed',
+    reason,
+    ...(first.code === undefined ? {} : { code: first.code }),
+  }
+}
+
+function sum<T>(values: readonly T[], of: (value: T) => number | undefined): number {
+  return values.reduce((total, value) => total + (of(value) ?? 0), 0)
+}

@@ -1,0 +1,214 @@
+import type { Explanation, Fact } from '../../admin-api/explain.ts'
+import type { HiddenItem } from '../../admin-api/policy.ts'
+import { createDeadline } from '../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../base/errors.ts'
+import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
+import {
+  assertItemVersion,
+  forAddress,
+  type ItemAddress,
+  parseFullAddress,
+} from '../../terraform/protocol/item-address.ts'
+import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { sortVersions, type Version } from '../../terraform/protocol/version.ts'
+import type { ListPage } from '../cache/list-page.ts'
+import type { Call } from '../mirror/call.ts'
+import { listedVersions } from '../mirror/origin-lists.ts'
+import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
+import { formatObjection, type Objection } from '../policy/policy.ts'
+import type { Kinds } from './kinds/kind.ts'
+import { nameVersions } from './maintenance/fact.ts'
+
+export interface PolicyReviewParts {
+  /** The current view of each named policy, and under `undefined` that of the common one. */
+  readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
+  readonly kinds: Kinds
+  /** The names of what clients asked for, each with the last time in milliseconds since 1970. */
+  readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
+  readonly now: () => number
+}
+
+/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may ask an origin. */
+export class PolicyReview {
+  readonly #parts: PolicyReviewParts
+
+  constructor(parts: PolicyReviewParts) {
+    this.#parts = parts
+  }
+
+  /** Adds what the callers of a policy see to an explanation. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  async explain(explanation: Explanation, policy: string | undefined): Promise<Explanation> {
+    const filter = this.#filterOf(policy)
+    if (filter === undefined) return explanation
+    const { address, version, summary, findings } = explanation
+    const name = version === null ? address : `${address} ${version}`
+    const objections = await judge(filter, name)
+    const facts = objections.map((objection) => factOf(objection))
+    const hiding = objections.find(({ enforced }) => enforced)
+    if (hiding !== undefined) {
+      return { address, version, summary: `${name} ${verdictOf(hiding)}.`, findings: [...facts, ...findings] }
+    }
+    const callers = policy === undefined ? 'Callers without a named policy' : `Callers with the policy ${policy}`
+    if (version === null && !isRepositoryName(address)) {
+      const list = await this.#explainList(filter, address, callers)
+      const said = list.hidesAll ? `Every version of ${address} is hidden by a policy.` : summary
+      return { address, version, summary: said, findings: [...facts, ...list.facts, ...findings] }
+    }
+    facts.push({ about: 'policy', verdict: 'ok', text: `${callers} may see it.` })
+    if (!isRepositoryName(address)) {
+      const item = parseFullAddress(address)
+      const known = (await this.#findVersions(item)).filter((each) => each === version)
+      facts.push(...(await explainUndated(filter, item, known)))
+    }
+    return { address, version, summary, findings: [...facts, ...findings] }
+  }
+
+  /**
+   * What a policy hides, or would hide, of all that any client asked for in the last days. Sorted by name.
+   * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
+   */
+  async listHidden(query: {
+    policy?: string | undefined
+    days: number
+    after?: string
+    limit: number
+  }): Promise<ListPage<HiddenItem>> {
+    const { policy, days, after = '', limit } = query
+    const filter = this.#filterOf(policy)
+    if (filter === undefined) {
+      const [first] = this.#names()
+      const advice = first === undefined ? '' : `, so name one, as in "terramirror policy ${first}"`
+      throw this.#unknown(`no global policy is configured${advice}`)
+    }
+    const since = this.#parts.now() - days * 86_400_000
+    const requested = new Map<string, number>()
+    for (const [name, at] of await this.#parts.listRequested()) {
+      // Policies do not look at platforms.
+      const item = name.split(' ', 2).join(' ')
+      if (item > after && at >= (requested.get(item) ?? since)) requested.set(item, at)
+    }
+    const items: HiddenItem[] = []
+    for (const [item, at] of [...requested].sort(([a], [b]) => (a < b ? -1 : 1))) {
+      const objections = await judge(filter, item)
+      if (objections.length === 0) continue
+      if (items.length === limit) return { items, next: items.at(-1)?.item }
+      const enforced = objections.some((each) => each.enforced)
+      items.push({
+        item,
+        lastRequestedAt: new Date(at).toISOString(),
+        enforced,
+        reasons: objections.map(formatObjection),
+      })
+    }
+    return { items }
+  }
+
+  /** Says why the common policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
+  async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
+    const filter = this.#filterOf(undefined)
+    const [objection] =
+      filter === undefined
+        ? []
+        : await judge(filter, name, asksOrigin ? { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] } : undefined)
+    return objection && `it ${verdictOf(objection)}`
+  }
+
+  /**
+   * Warnings about the policies that hide a version that was just published. A named policy that leaves out the whole address
+   * usually belongs to another team, so it is mentioned only if all of them do. @throws MirrorError `STORAGE_FAILED`
+   */
+  async reviewPublished(address: string, version: string): Promise<string[]> {
+    const name = `${address} ${version}`
+    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
+    const views = [...this.#parts.views()]
+    const judged = await Promise.all(
+      views.map(async ([policy, { filter }]) => {
+        const all = filter === undefined ? [] : await judge(filter, name, call)
+        const own = policy === undefined ? all : all.filter((each) => each.policy === `policies.${policy}`)
+        const isOutside = policy !== undefined && own.some(({ rule }) => rule === 'providers' || rule === 'modules')
+        return { policy, own, isOutside }
+      }),
+    )
+    const named = judged.filter(({ policy }) => policy !== undefined)
+    const warnings = judged
+      .flatMap(({ own, isOutside }) => (isOutside ? [] : own))
+      .map((objection) => {
+        const remedy = `; to release it now, add "${name}": 0s to ${objection.policy}.minimumAgeFor`
+        return `${name} ${verdictOf(objection)}${objection.rule === 'minimumAge' ? remedy : ''}`
+      })
+    const isInNoPolicy = named.length > 0 && named.every(({ isOutside }) => isOutside)
+    return isInNoPolicy ? [...warnings, `no named policy includes ${address}`] : warnings
+  }
+
+  async #explainList(
+    filter: PolicyFilter,
+    address: string,
+    callers: string,
+  ): Promise<{ hidesAll: boolean; facts: Fact[] }> {
+    const item = parseFullAddress(address)
+    const judged = [...(await filter.judgeVersions(item, await this.#findVersions(item)))]
+    const visible = judged
+      .filter(([, objections]) => !objections.some(({ enforced }) => enforced))
+      .map(([version]) => version)
+    const all = judged.flatMap(([version, objections]) => objections.map((objection) => ({ version, objection })))
+    const hidden = [...Map.groupBy(all, ({ objection }) => formatObjection(objection)).values()].flatMap((alike) =>
+      alike.slice(0, 1).map(({ objection }) => factOf(objection, nameVersions(alike.map(({ version }) => version)))),
+    )
+    const hidesAll = judged.length > 0 && visible.length === 0
+    const seen: Fact = hidesAll
+      ? { about: 'policy', verdict: 'hidden', text: `${callers} see no version of it.` }
+      : { about: 'policy', verdict: 'ok', text: `${callers} may see ${nameVersions(visible) || 'it'}.` }
+    return { hidesAll, facts: [seen, ...hidden, ...(await explainUndated(filter, item, visible))] }
+  }
+
+  /** The versions that are cached or in the last list of the origin, ascending. */
+  async #findVersions(item: ItemAddress): Promise<Version[]> {
+    const versions = forAddress(this.#parts.kinds, item)
+    const listed = listedVersions(await versions.rememberedList()) ?? []
+    return sortVersions(new Set([...listed, ...(await versions.cachedVersions())]))
+  }
+
+  #filterOf(policy: string | undefined): PolicyFilter | undefined {
+    const view = this.#parts.views().get(policy)
+    if (view === undefined) throw this.#unknown(`there is no policy ${policy}`)
+    return view.filter
+  }
+
+  #names(): string[] {
+    return [...this.#parts.views().keys()].filter((name) => name !== undefined)
+  }
+
+  #unknown(problem: string): MirrorError {
+    const names = this.#names().join(', ')
+    return new MirrorError('ITEM_NOT_FOUND', `${problem}; named policies: ${names || 'none'}`, { item: 'policy' })
+  }
+}
+
+/** `name` is a full address, with or without a version. With `call`, the origin is asked for missing facts. */
+async function judge(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
+  const [address = '', version] = name.split(' ')
+  if (isRepositoryName(address)) return filter.judgeRepository(parseRepositoryName(address))
+  const item = parseFullAddress(address)
+  if (version !== undefined && call !== undefined)
+    await filter.learn({ ...item, version: assertItemVersion(item.kind, version) }, call)
+  const judged =
+    version === undefined ? [] : (await filter.judgeVersions(item, [assertItemVersion(item.kind, version)])).values()
+  return [filter.judgeAddress(item), ...judged].flat()
+}
+
+async function explainUndated(filter: PolicyFilter, item: ItemAddress, versions: readonly Version[]): Promise<Fact[]> {
+  const undated = await filter.listUndated(item, versions)
+  if (undated.length === 0) return []
+  const text = `No date is known for ${nameVersions(undated)}. For minimumAge, a version counts as old until the mirror learns its date.`
+  return [{ about: 'policy', verdict: 'ok', text }]
+}
+
+function verdictOf(objection: Objection): string {
+  return `${objection.enforced ? 'is' : 'would be'} hidden by ${formatObjection(objection)}`
+}
+
+function factOf(objection: Objection, versions?: string): Fact {
+  const reason = `${formatObjection(objection)}${versions === undefined ? '' : ` (${versions})`}`
+  const text = objection.enforced ? reason : `It would be hidden by ${reason}`
+  return { about: 'policy', verdict: objection.enforced ? 'hidden' : 'ok', text: `${text}.` }
+}

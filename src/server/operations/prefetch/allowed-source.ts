@@ -1,0 +1,73 @@
+import { forAddress, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { View } from '../../mirror/view.ts'
+import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
+import type { Objection } from '../../policy/policy.ts'
+import type { Kinds } from '../kinds/kind.ts'
+import { originCall } from '../warm/origin-call.ts'
+import type { Fetched, PrefetchSource } from './prefetch.ts'
+import type { ListedVersion } from './watch-list.ts'
+
+/** No client waits, so a slow origin gets more time than clients give it. */
+const DOCUMENT_MS = 120_000
+
+type JudgingView = View & { readonly filter?: PolicyFilter }
+
+export interface AllowedSourceParts {
+  /** The views that callers can have now. */
+  readonly views: () => readonly JudgingView[]
+  readonly kinds: Kinds
+  /** Undefined without other replicas. */
+  readonly fleet: { isPurged(id: ItemVersion): Promise<boolean> } | undefined
+  readonly shutdown: AbortSignal
+}
+
+/** Gets from the origins what at least one caller may install, now or when it has reached its minimum age. */
+export class AllowedSource implements PrefetchSource {
+  readonly #parts: AllowedSourceParts
+
+  constructor(parts: AllowedSourceParts) {
+    this.#parts = parts
+  }
+
+  async versions(item: ItemAddress): Promise<readonly ListedVersion[]> {
+    const { kinds, shutdown } = this.#parts
+    if (this.#viewsOf(item).length === 0) return []
+    const { versions } = await forAddress(kinds, item).fetchList(originCall(shutdown, DOCUMENT_MS))
+    return await this.#allowed(item, versions)
+  }
+
+  async approve(id: ItemVersion): Promise<boolean> {
+    const { kinds, fleet, shutdown } = this.#parts
+    if (await fleet?.isPurged(id)) return false
+    await forAddress(kinds, id).preparePrefetch?.(id, originCall(shutdown, DOCUMENT_MS))
+    return (await this.#allowed(id, [id])).length > 0
+  }
+
+  async fetch(id: ItemVersion, maxBytes: number): Promise<Fetched> {
+    const { kinds, shutdown } = this.#parts
+    return await forAddress(kinds, id).prefetch(id, { maxBytes, shutdown })
+  }
+
+  async #allowed(
+    item: ItemAddress,
+    listed: readonly { version: Version; platforms?: ListedVersion['platforms'] }[],
+  ): Promise<ListedVersion[]> {
+    const versions = listed.map(({ version }) => version)
+    const verdicts = await Promise.all(this.#viewsOf(item).map(({ filter }) => filter?.judgeVersions(item, versions)))
+    return listed.flatMap(({ version, platforms = [] }) => {
+      const allObject = (counts: (objection: Objection) => boolean): boolean =>
+        verdicts.every((objections) => objections?.get(version)?.some(counts))
+      return allObject(forbids) ? [] : { version, platforms, isWaiting: allObject(({ enforced }) => enforced) }
+    })
+  }
+
+  #viewsOf(item: ItemAddress): JudgingView[] {
+    const views = this.#parts.views().filter(({ allowsOrigin }) => allowsOrigin(item.address.hostname))
+    return views.filter(({ filter }) => !filter?.judgeAddress(item).some(forbids))
+  }
+}
+
+function forbids({ enforced, rule }: Objection): boolean {
+  return enforced && rule !== 'minimumAge'
+}

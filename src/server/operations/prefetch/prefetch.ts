@@ -1,0 +1,141 @@
+import { setTimeout as delay } from 'node:timers/promises'
+import { LRUCache } from 'lru-cache'
+import { isNotFound } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import {
+  formatItemAddress,
+  formatItemName,
+  type ItemAddress,
+  type ItemVersion,
+} from '../../../terraform/protocol/item-address.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { Usage } from '../../cache/inventory/usage.ts'
+import type { CacheOutcome } from '../../mirror/call.ts'
+import type { ClientWork } from '../../mirror/client-work.ts'
+import type { PrefetchShare } from './prefetch-share.ts'
+import type { PrefetchedItems } from './prefetched-items.ts'
+import { type ListedVersion, likelyUpgrades, type UsedItem, type Watched, watchList } from './watch-list.ts'
+
+/** A start has enough to do. */
+const AFTER_START_MS = 60_000
+/** How long each step waits for the fetches of clients. A mirror that is always busy still prefetches. */
+const GIVE_WAY_MS = 60_000
+
+/** How a fetch ended. Only `miss` means that nobody else was faster. `bytes` is the least that the archive has. */
+export type Fetched = { readonly outcome: CacheOutcome } | { readonly outcome: 'too large'; readonly bytes: number }
+
+/** The origins, as far as policies allow them. All methods throw what a client would get. */
+export interface PrefetchSource {
+  /** The allowed versions that the origin lists now. */
+  versions(item: ItemAddress): Promise<readonly ListedVersion[]>
+  /** Verifies the release of an item. False if a policy forbids it after all, or if the fleet has purged it. */
+  approve(id: ItemVersion): Promise<boolean>
+  /** Verifies and caches an item. Gives up on a package of more than `maxBytes`; the size of a module shows only afterwards. */
+  fetch(id: ItemVersion, maxBytes: number): Promise<Fetched>
+}
+
+export interface PrefetchParts {
+  readonly usedWithinMs: number
+  readonly everyMs: number
+  readonly share: PrefetchShare
+  readonly source: PrefetchSource
+  readonly prefetched: PrefetchedItems
+  readonly inventory: Inventory
+  readonly usage: Usage
+  readonly clientWork: ClientWork
+  readonly shutdown: AbortSignal
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** Fetches new versions of what clients use before they ask: one at a time, and after the fetches of clients. */
+export class Prefetch {
+  readonly #parts: PrefetchParts
+  /** The bytes of archives that turned out larger than expected. */
+  readonly #sizes = new LRUCache<string, number>({ max: 1_000 })
+
+  constructor(parts: PrefetchParts) {
+    this.#parts = parts
+  }
+
+  /** Runs until the shutdown. Never rejects: what fails is logged, and tried again at the next check. */
+  async run(): Promise<void> {
+    const { prefetched, everyMs, shutdown } = this.#parts
+    await using _removals = prefetched.watchRemovals()
+    for (let waitMs = Math.min(everyMs, AFTER_START_MS); !shutdown.aborted; waitMs = everyMs) {
+      await delay(waitMs, undefined, { signal: shutdown, ref: false }).catch(() => undefined)
+      await this.#step({}, () => this.#checkAll())
+    }
+  }
+
+  async #checkAll(): Promise<void> {
+    const { inventory, usage, prefetched, share, usedWithinMs, now, log } = this.#parts
+    if (!inventory.isComplete || !usage.isLoaded) return
+    const since = now() - usedWithinMs
+    prefetched.reconcile(since)
+    await share.trim()
+    const hitsOf = ({ name }: CachedItem): number => usage.of(name).hits
+    const used = inventory.all().filter((item) => hitsOf(item) > 0 && (usage.of(item.name).lastUsedAt ?? 0) >= since)
+    // If the space does not suffice for all, the most used come first.
+    const watched = await watchList(used.sort((a, b) => hitsOf(b) - hitsOf(a)))
+    for (const each of watched) await this.#step({ item: formatItemAddress(each.item) }, () => this.#check(each))
+    await prefetched.save()
+    log.debug({ watched: watched.length }, 'checked for versions to prefetch')
+  }
+
+  async #check({ item, used }: Watched): Promise<void> {
+    const { source, inventory, prefetched } = this.#parts
+    const listed = await source.versions(item)
+    const wanted = new Map<string, { id: ItemVersion; from: UsedItem }>()
+    for (const from of used)
+      for (const id of likelyUpgrades(from.id, listed)) wanted.set(formatItemName(id), { id, from })
+    for (const [name, { id, from }] of wanted) {
+      // An operator may purge the version in use while this check waits.
+      const isMissing = (): boolean =>
+        inventory.has(formatItemName(from.id)) && !inventory.has(name) && !prefetched.excludes(name)
+      if (!isMissing()) continue
+      await this.#step({ item: name }, async () => {
+        if (isMissing() && (await source.approve(id))) await this.#fetch(id, from.size, wanted)
+      })
+    }
+  }
+
+  /** Registries do not state sizes. If the estimate was too low, a second attempt makes room for the real size. */
+  async #fetch(id: ItemVersion, estimatedBytes: number, wanted: ReadonlyMap<string, unknown>): Promise<void> {
+    const { source, share, prefetched, log } = this.#parts
+    const name = formatItemName(id)
+    for (let attempt = 0; attempt < 2; attempt++) {
+      if (!(await share.makeRoom(id, this.#sizes.get(name) ?? estimatedBytes, wanted))) break
+      using _running = await prefetched.begin(name)
+      const fetched = await source.fetch(id, share.freeBytes)
+      if (fetched.outcome === 'miss') await this.#keep(id, wanted)
+      if (fetched.outcome !== 'too large') return
+      this.#sizes.set(name, fetched.bytes)
+    }
+    log.info({ item: name }, 'no room to prefetch; a larger prefetch.maxPercent would allow it')
+  }
+
+  async #keep(id: ItemVersion, wanted: ReadonlyMap<string, unknown>): Promise<void> {
+    const { inventory, share, prefetched, log } = this.#parts
+    const item = inventory.get(formatItemName(id))
+    if (item === undefined) return
+    await prefetched.add(item)
+    if (await share.makeRoom(id, 0, wanted)) log.info({ item: item.name, bytes: item.size }, 'prefetched')
+    else await share.trim()
+  }
+
+  /** Gives way to clients first. A failure ends only this step. */
+  async #step(about: { item?: string }, work: () => Promise<void>): Promise<void> {
+    const { clientWork, shutdown, log } = this.#parts
+    try {
+      await clientWork.giveWay({ maxMs: GIVE_WAY_MS, signal: shutdown })
+      await work()
+    } catch (error) {
+      if (shutdown.aborted) return
+      // Not every list says that a new release has dropped a platform.
+      const level = isNotFound(error) ? 'debug' : 'warn'
+      log[level]({ ...about, err: error }, 'could not prefetch; trying again at the next check')
+    }
+  }
+}

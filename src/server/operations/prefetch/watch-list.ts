@@ -1,0 +1,87 @@
+import { setImmediate } from 'node:timers/promises'
+import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import { compareVersions, isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import { parseItemName } from '../../cache/item-name.ts'
+
+/** Requests get a turn after this many items. */
+const ITEMS_AT_ONCE = 500
+
+/** A package or module version that clients have downloaded. */
+export interface UsedItem {
+  readonly id: ItemVersion
+  /** In bytes. */
+  readonly size: number
+}
+
+/** A provider or module in use. */
+export interface Watched {
+  readonly item: ItemAddress
+  /** The newest used version of each series. */
+  readonly used: readonly UsedItem[]
+}
+
+/** A version that an origin lists and a policy allows. */
+export interface ListedVersion {
+  readonly version: Version
+  /** Empty for modules, and if the origin does not say. */
+  readonly platforms: readonly Platform[]
+  /** Nobody may install it yet, because of its minimum age. */
+  readonly isWaiting: boolean
+}
+
+/** Groups used items by their provider or module, and keeps their order. */
+export async function watchList(items: readonly CachedItem[]): Promise<Watched[]> {
+  const watched = new Map<string, { item: ItemAddress; newest: Map<string, UsedItem> }>()
+  for (const [index, { name, size }] of items.entries()) {
+    if (index % ITEMS_AT_ONCE === 0) await setImmediate()
+    const id = parseItemName(name)
+    if (id === undefined) continue
+    const { version: _, platform: __, ...item } = id
+    const entry = watched.get(formatItemAddress(item)) ?? { item, newest: new Map<string, UsedItem>() }
+    watched.set(formatItemAddress(item), entry)
+    const other = entry.newest.get(seriesOf(id))
+    if (other === undefined || supersedes(id, other.id)) entry.newest.set(seriesOf(id), { id, size })
+  }
+  return Array.from(watched.values(), ({ item, newest }) => ({ item, used: [...newest.values()] }))
+}
+
+/**
+ * What users of an item upgrade to: the newest release of its major version, and the newest of all. First come those that they
+ * can install today, then those that still wait. No pre-releases.
+ */
+export function likelyUpgrades(used: ItemVersion, listed: readonly ListedVersion[]): ItemVersion[] {
+  const newer = listed.filter(
+    (each) =>
+      !isPrerelease(each.version) && compareVersions(each.version, used.version) > 0 && hasPlatformOf(used, each),
+  )
+  const upgrades = [newer.filter(({ isWaiting }) => !isWaiting), newer].flatMap((choices) => {
+    const sorted = sortVersions(choices.map(({ version }) => version))
+    return [sorted.findLast((each) => majorOf(each) === majorOf(used.version)), sorted.at(-1)]
+  })
+  return [...new Set(upgrades)].flatMap((version) => (version === undefined ? [] : { ...used, version }))
+}
+
+function hasPlatformOf(id: ItemVersion, { platforms }: ListedVersion): boolean {
+  return (
+    id.platform === undefined ||
+    platforms.length === 0 ||
+    platforms.map(formatPlatform).includes(formatPlatform(id.platform))
+  )
+}
+
+/** True if `id` is a newer version of the same series. */
+export function supersedes(id: ItemVersion, other: ItemVersion): boolean {
+  return seriesOf(id) === seriesOf(other) && compareVersions(id.version, other.version) > 0
+}
+
+/** A series is one major version of a module, or of a provider for one platform. */
+function seriesOf(id: ItemVersion): string {
+  const platform = id.platform === undefined ? '' : formatPlatform(id.platform)
+  return `${formatItemAddress(id)} ${majorOf(id.version)} ${platform}`
+}
+
+function majorOf(version: Version): string {
+  return version.slice(0, version.indexOf('.'))
+}

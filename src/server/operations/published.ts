@@ -1,0 +1,76 @@
+import type { UncachedItem } from '../../admin-api/stock.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import { type ItemQuery, selectItems } from '../cache/inventory/item-index.ts'
+import type { ListPage } from '../cache/list-page.ts'
+
+/** A package or module version that an in-house origin serves, whether it is cached or not. */
+export interface PublishedItem {
+  /** As in `item-name.ts`. */
+  readonly name: string
+  readonly kind: ItemKind
+  /** Of its files at the origin, in bytes. A module has another size once it is packed for clients. */
+  readonly size: number
+  /** Milliseconds since 1970. */
+  readonly publishedAt: number
+}
+
+/** What all in-house origins serve. */
+export interface Published {
+  readonly items: readonly PublishedItem[]
+  /** One sentence for each origin that could not be read. */
+  readonly warnings: readonly string[]
+}
+
+/** Never rejects. Without `isCurrent`, the result may be a few seconds old. */
+export type ListPublished = (options: { readonly waitMs: number; readonly isCurrent?: boolean }) => Promise<Published>
+
+/** The cached items and the published ones that are not among them, sorted by name. The catalog, listings and exports all use it. */
+export function withPublished<Cached extends { readonly name: string }>(
+  cached: readonly Cached[],
+  published: readonly PublishedItem[],
+): readonly (Cached | PublishedItem)[] {
+  if (published.length === 0) return cached
+  const names = new Set(cached.map(({ name }) => name))
+  return [...cached, ...published.filter(({ name }) => !names.has(name))].sort((a, b) => (a.name < b.name ? -1 : 1))
+}
+
+/** Adds the published items that match `query` to its page of cached rows. */
+export function pageWithPublished<Row extends { readonly item: string }>(
+  page: ListPage<Row>,
+  query: ItemQuery,
+  parts: { published: readonly PublishedItem[]; pinsOf: (name: string) => readonly string[] },
+): ListPage<Row> & { uncached: UncachedItem[] } {
+  const { namespace, name, limit } = query
+  // An in-house origin serves a module in every spelling, and lists it in lowercase.
+  const matching = selectItems(parts.published, {
+    ...query,
+    namespace: namespace?.toLowerCase(),
+    name: name?.toLowerCase(),
+  }).filter((each) => page.next === undefined || each.name <= page.next)
+  const cached = page.items.map((row) => ({ name: row.item, row }))
+  const all = withPublished(cached, matching)
+  const shown = all.slice(0, limit)
+  return {
+    items: shown.flatMap((each) => ('row' in each ? [each.row] : [])),
+    uncached: shown.flatMap((each) => ('row' in each ? [] : rowOf(each, parts.pinsOf(each.name)))),
+    next: all.length > limit ? shown.at(-1)?.name : page.next,
+  }
+}
+
+function rowOf({ name: item, kind, size, publishedAt }: PublishedItem, pins: readonly string[]): UncachedItem {
+  const [address = '', version = '', platform = ''] = item.split(' ')
+  const [origin = '', namespace = '', name = '', targetSystem = ''] = address.split('/')
+  return {
+    item,
+    origin,
+    namespace,
+    ...(kind === 'provider' ? { type: name, platform } : { name, targetSystem }),
+    version,
+    size,
+    publishedAt: new Date(publishedAt).toISOString(),
+    cachedAt: null,
+    lastUsedAt: null,
+    hits: 0,
+    pins: [...pins],
+  }
+}

@@ -1,0 +1,102 @@
+import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import { repositoryNotServed } from '../../mirror/view.ts'
+import type { MovedTag } from '../../upstream/repository-copies.ts'
+import { ago, counted, factOf, notCachedFact } from '../maintenance/fact.ts'
+
+const LOOK_UP_MS = 30_000
+const NOT_AT_REPLICA: Fact = {
+  about: 'repository',
+  verdict: 'missing',
+  text: 'Not cached at this replica: clients get it if the bucket has it.',
+}
+
+/** Explains a repository, or one tag, branch or commit of it. Asks no origin. @throws MirrorError `STORAGE_FAILED` */
+export async function explainRepository(
+  parts: RepositoryParts,
+  address: RepositoryAddress,
+  ref: string | undefined,
+): Promise<Explanation> {
+  if (!parts.isAllowed(address)) return explainNotIncluded(address, ref)
+  const findings: Fact[] = [
+    { about: 'policy', verdict: 'ok', text: 'The `git` section of the configuration includes this repository.' },
+    ...(await parts.space.use(address, () => explainCopy(parts, address, ref))),
+    ...explainOrigin(parts, address, ref),
+    ...explainRename(await parts.renames.read(address)),
+  ]
+  const name = formatRepositoryAddress(address)
+  const summary = `${ref === undefined ? name : `${name} ${ref}`} ${summarize(findings, !parts.sources.canFetch(address.host))}.`
+  return { address: name, version: ref ?? null, summary, findings }
+}
+
+async function explainCopy(
+  { space, copies, tags, sources }: RepositoryParts,
+  address: RepositoryAddress,
+  ref: string | undefined,
+): Promise<Fact[]> {
+  const isSealed = sources.isSealed(address.host)
+  const copy = await space.find(address)
+  if (copy === undefined || !(await copies.has(address)))
+    return [isSealed && sources.canFetch(address.host) ? NOT_AT_REPLICA : notCachedFact('repository', isSealed)]
+  const releases = await tags.read(address)
+  const text = `Cached, ${copy.bytes} bytes, with ${counted(releases.size, 'release tag')}.`
+  const cached: Fact = { about: 'repository', verdict: 'ok', text, at: new Date(copy.changedAt).toISOString() }
+  if (ref === undefined) return [cached]
+  const commit = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
+  if (commit === undefined)
+    return [cached, { about: 'ref', verdict: 'missing', text: 'No such tag, branch or commit is cached.' }]
+  const rule = releases.has(ref) ? ' This is a release tag, so it stays at that commit.' : ''
+  return [cached, { about: 'ref', verdict: 'ok', text: `Clients get commit ${commit}.${rule}` }]
+}
+
+function explainOrigin({ updates, sources, now }: RepositoryParts, address: RepositoryAddress, ref?: string): Fact[] {
+  const isSealed = sources.isSealed(address.host)
+  const last = updates.last(address)
+  const moved = last?.moved.filter(({ tag }) => ref === undefined || tag === ref) ?? []
+  const moves = moved.map((move) => explainMove(move, isSealed))
+  if (isSealed)
+    return [{ about: 'origin', verdict: 'ok', text: 'This mirror is sealed: it contacts no origin.' }, ...moves]
+  if (last === undefined) return []
+  const { at, overruled, failure } = last
+  const checked: Fact = { about: 'origin', verdict: 'ok', text: `Checked for changes ${ago(at, now())}.` }
+  const text = 'It is not updated from the origin, because its name conflicts with a release tag.'
+  const conflicts = overruled
+    .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
+    .map((about): Fact => ({ about, verdict: 'refused', text }))
+  return [failure === undefined ? checked : factOf('origin', failure, at), ...moves, ...conflicts]
+}
+
+function explainRename(to: RepositoryAddress | undefined): Fact[] {
+  if (to === undefined) return []
+  const text = `It was renamed to ${formatRepositoryAddress(to)}. A client's policy must allow both names.`
+  return [{ about: 'policy', verdict: 'ok', text }]
+}
+
+function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fact {
+  const there = offered === undefined ? 'The origin deleted this tag.' : `The origin moved this tag to ${offered}.`
+  const here =
+    cached === undefined ? 'Its original commit is lost, so the tag is not served.' : `Clients still get ${cached}.`
+  const way = isSealed
+    ? 'purge the repository with `forget` and import it again'
+    : 'refresh the repository with `accept`'
+  const advice = offered === undefined ? '' : ` To accept the move, ${way}.`
+  return { about: `tag ${tag}`, verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
+}
+
+function summarize(findings: readonly Fact[], isSealed: boolean): string {
+  const failure = findings.find(({ about }) => about === 'origin')?.code
+  const outage = failure === undefined ? '' : `; its last update failed (${failure})`
+  if (findings.some(({ about, verdict }) => about !== 'origin' && verdict === 'missing'))
+    return isSealed ? 'is not available: it is not cached, and this mirror is sealed' : `is not cached${outage}`
+  const moved = findings.filter(({ verdict }) => verdict === 'changed').length
+  if (moved > 0) return `is served as it was first seen, although its origin moved ${counted(moved, 'release tag')}`
+  return `is served from the cache${outage}`
+}
+
+/** Explains a repository that the section `git` of the configuration does not include. */
+export function explainNotIncluded(address: RepositoryAddress, ref: string | undefined): Explanation {
+  const name = formatRepositoryAddress(address)
+  const fact = factOf('policy', repositoryNotServed(address))
+  return { address: name, version: ref ?? null, summary: `${name} is hidden: ${fact.text}.`, findings: [fact] }
+}

@@ -1,0 +1,41 @@
+import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { repositoryNotFound } from '../../mirror/repositories/repository-errors.ts'
+import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+
+/**
+ * Asks the origin of a repository again. With `accept`, a release tag that the origin has moved follows it.
+ * @throws MirrorError `ITEM_NOT_FOUND` if the repository is not cached; `ACCEPT_REQUIRED` if the tag was moved, without
+ *   `accept`; as `RepositoryUpdates.fetch`
+ */
+export async function refreshRepository(
+  { copies, tags, source, updates, spellings, sources }: RepositoryParts,
+  { address: text, version: tag }: Omit<RefreshRequest, 'accept'>,
+  { accept }: { accept: boolean },
+): Promise<RefreshResult> {
+  const address = await spellings.resolve(parseRepositoryName(text))
+  const name = formatRepositoryAddress(address)
+  const before = await tags.read(address)
+  const isKnown = before.size > 0 || (await copies.has(address)) || (await source.isShared?.(address))
+  if (!isKnown) throw repositoryNotFound(address)
+  if (sources.isSealed(address.host))
+    throw new MirrorError('NOT_CACHED', `this mirror is sealed: import ${name} to update it`, { item: name })
+  const { releases, moved } = await updates.fetch(address, { by: 'operator', accepted: accept ? tag : undefined })
+  const result = { address: name, version: tag ?? null, changes: [] }
+  if (tag === undefined) {
+    const added = [...releases.keys()].filter((each) => !before.has(each))
+    return { ...result, outcome: added.length > 0 ? 'grown' : 'unchanged', added }
+  }
+  const change = moved.find((each) => each.tag === tag)
+  if (change !== undefined) {
+    const commits = `${change.cached ?? 'nothing'} is cached, ${change.offered ?? 'nothing'} is offered`
+    const message = `${name}: the tag ${tag} was moved at its origin: ${commits}. It stays unless you accept the change`
+    throw new MirrorError('ACCEPT_REQUIRED', message, { address: name, version: tag, changes: [] })
+  }
+  const now = releases.get(tag)
+  if (now === undefined || now === before.get(tag)) return { ...result, outcome: 'unchanged', added: [] }
+  return before.has(tag)
+    ? { ...result, outcome: 'replaced', added: [`commit ${now}`] }
+    : { ...result, outcome: 'grown', added: [tag] }
+}

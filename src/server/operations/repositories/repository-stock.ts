@@ -1,0 +1,62 @@
+import type { CachedRepository } from '../../../admin-api/stock.ts'
+import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import type { ListPage } from '../../cache/list-page.ts'
+import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
+
+/** Selects repositories. `q` may be anywhere in the name, in upper or lower case. */
+export interface RepositoryQuery {
+  readonly address?: string | undefined
+  readonly origin?: string | undefined
+  readonly q?: string | undefined
+  /** Only repositories whose names come after this one. */
+  readonly after?: string
+  readonly limit: number
+}
+
+/** One page of repositories, sorted by name. @throws MirrorError `INVALID_ADDRESS`, `STORAGE_FAILED` */
+export async function listRepositories(
+  parts: RepositoryParts,
+  query: RepositoryQuery,
+): Promise<ListPage<CachedRepository>> {
+  const address =
+    query.address &&
+    formatRepositoryAddress(await parts.spellings.resolve(parseRepositoryName(query.address), { isLookup: true }))
+  const page = pageOfRepositories(await parts.space.list(), { ...query, address })
+  const items: CachedRepository[] = []
+  for (const copy of page.items) items.push(await toRow(parts, copy))
+  return { ...page, items }
+}
+
+/** Selects from repositories that are sorted by name. @throws MirrorError `INVALID_ADDRESS` */
+export function pageOfRepositories<Copy extends NamedCopy>(
+  copies: readonly Copy[],
+  { address, origin, q = '', after = '', limit }: RepositoryQuery,
+): ListPage<Copy> {
+  const wanted = address === undefined ? undefined : formatRepositoryAddress(parseRepositoryName(address))
+  const matching = copies
+    .filter(({ name }) => name > after && name.toLowerCase().includes(q.toLowerCase()))
+    .filter(({ name, address: { host } }) => name === (wanted ?? name) && host === (origin ?? host))
+  const items = matching.slice(0, limit)
+  return { items, next: matching.length > limit ? items.at(-1)?.name : undefined }
+}
+
+async function toRow(
+  { tags, updates, usage, pins }: RepositoryParts,
+  { name, address, bytes, changedAt }: NamedCopy,
+): Promise<CachedRepository> {
+  const { lastUsedAt, hits } = usage.of(name)
+  const moved = updates.last(address)?.moved ?? []
+  return {
+    item: name,
+    origin: address.host,
+    path: address.path,
+    size: bytes,
+    releaseTags: (await tags.read(address)).size,
+    movedTags: moved.map(({ tag, cached = null, offered = null }) => ({ tag, cached, offered })),
+    cachedAt: new Date(changedAt).toISOString(),
+    lastUsedAt: lastUsedAt === undefined ? null : new Date(lastUsedAt).toISOString(),
+    hits,
+    pins: pins.setsOf(name),
+  }
+}

@@ -1,0 +1,45 @@
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import type { ScrubObserver } from '../../cache/observer.ts'
+import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
+import type { CheckOptions } from '../../upstream/repository-copies.ts'
+import type { JobResult } from '../jobs/job.ts'
+import { describeRepair } from '../maintenance/fact.ts'
+
+const DAMAGED = 'its files were damaged'
+
+/** How to verify a repository. */
+export interface VerificationOptions extends CheckOptions {
+  /** Clones a damaged repository again, if there is an origin or a bucket; copies to the bucket what it lacks. */
+  readonly repair: boolean
+  readonly observer?: ScrubObserver | undefined
+}
+
+/** Checks a repository for damage. @throws the reason of the signal */
+export async function verifyRepository(
+  { copies, space, source, updates, sources, log }: RepositoryParts,
+  { name, address, bytes }: NamedCopy,
+  { repair, observer, ...check }: VerificationOptions,
+): Promise<JobResult> {
+  const isIntact = await space.use(address, () => copies.isIntact(address, check))
+  // It may have been evicted or purged since it was listed.
+  if ((await space.find(address)) === undefined) return { outcome: 'done' }
+  observer?.scrubbed({ bytes, result: isIntact ? 'good' : 'damaged' })
+  if (isIntact) {
+    const warn = (err: unknown): void => log.warn({ item: name, err }, 'could not copy a git repository to the bucket')
+    if (repair && source.publish !== undefined) await untilAborted(updates.publish(address).catch(warn), check.signal)
+    return { outcome: 'done', bytes }
+  }
+  log.error({ item: name }, `verification: ${DAMAGED}`)
+  if (!repair) return { outcome: 'failed', reason: DAMAGED }
+  if (!sources.canFetch(address.host)) return { outcome: 'failed', reason: `${DAMAGED}; ${describeRepair(true)}` }
+  try {
+    await untilAborted(updates.repair(address), check.signal)
+    return { outcome: 'done', bytes, reason: `${DAMAGED}; it was fetched again` }
+  } catch (error) {
+    check.signal.throwIfAborted()
+    if (!isMirrorError(error)) throw error
+    return { outcome: 'failed', reason: `${DAMAGED}; it cannot be fetched again: ${error.message}`, code: error.code }
+  }
+}

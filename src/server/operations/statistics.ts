@@ -1,0 +1,86 @@
+import type { Statistics as StatisticsDocument } from '../../admin-api/stock.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import type { Inventory } from '../cache/inventory/inventory.ts'
+import type { Usage } from '../cache/inventory/usage.ts'
+import type { SpaceFigures } from '../cache/space/space.ts'
+import type { RepositoryOperations } from './repositories/repository-operations.ts'
+
+/** How many of the most used items the statistics name. */
+export const TOP_ITEMS = 20
+
+/** The answers since the start. */
+export interface Traffic {
+  /** Answers by outcome, such as `hit`. Answers without an outcome are not counted. */
+  readonly answers: Readonly<Record<string, number>>
+  /** Bytes sent to clients, and received from origins. */
+  readonly sentBytes: number
+  readonly receivedBytes: number
+}
+
+/** The functions are called for each `read`. */
+export interface StatisticsParts {
+  readonly mode: 'online' | 'sealed'
+  /** Milliseconds since 1970. */
+  readonly startedAt: number
+  readonly inventory: Inventory
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
+  readonly usage: Pick<Usage, 'top'>
+  readonly traffic: () => Promise<Traffic>
+  readonly space: () => Promise<SpaceFigures>
+  readonly quarantine: () => Promise<StatisticsDocument['quarantine']>
+  readonly prefetch?: (() => StatisticsDocument['prefetch']) | undefined
+}
+
+/** Sums up what the mirror has done and what is cached. */
+export class Statistics {
+  readonly #parts: StatisticsParts
+
+  constructor(parts: StatisticsParts) {
+    this.#parts = parts
+  }
+
+  /** The current figures. @throws MirrorError `STORAGE_FAILED` */
+  async read(): Promise<StatisticsDocument> {
+    const { mode, startedAt, usage } = this.#parts
+    const [traffic, { evictions, ...disk }, quarantine, copies] = await Promise.all([
+      this.#parts.traffic(),
+      this.#parts.space(),
+      this.#parts.quarantine(),
+      this.#parts.repositories?.all(),
+    ])
+    return {
+      startedAt: new Date(startedAt).toISOString(),
+      mode,
+      packages: this.#total('provider'),
+      modules: this.#total('module'),
+      ...(copies && {
+        repositories: { count: copies.length, bytes: copies.reduce((sum, { bytes }) => sum + bytes, 0) },
+      }),
+      disk,
+      answers: traffic.answers,
+      hitRatio: hitRatio(traffic.answers),
+      sentBytes: traffic.sentBytes,
+      receivedBytes: traffic.receivedBytes,
+      savedBytes: Math.max(0, traffic.sentBytes - traffic.receivedBytes),
+      top: usage.top(TOP_ITEMS).map(({ name, hits, lastUsedAt }) => {
+        return { item: name, hits, lastUsedAt: new Date(lastUsedAt).toISOString() }
+      }),
+      evictions,
+      quarantine,
+      ...(this.#parts.prefetch && { prefetch: this.#parts.prefetch() }),
+    }
+  }
+
+  /** Null until the inventory is complete. */
+  #total(kind: ItemKind): StatisticsDocument['packages'] {
+    const { inventory } = this.#parts
+    if (!inventory.isComplete) return { count: null, bytes: null }
+    return { count: inventory.count(kind), bytes: inventory.bytes(kind) }
+  }
+}
+
+function hitRatio({ hit = 0, coalesced = 0, miss = 0, stale = 0, negative = 0 }: Traffic['answers']): number | null {
+  const all = hit + coalesced + miss + stale + negative
+  return all === 0 ? null : (hit + coalesced) / all
+}

@@ -1,0 +1,223 @@
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { forAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import { asPackage, parseItemName } from '../../cache/item-name.ts'
+import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
+import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
+import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
+import { blobBytes } from '../../store/blob-bytes.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { FolderEntry } from '../../store/folder-entry.ts'
+import { packTar } from '../../store/tar-file.ts'
+import type { Kinds } from '../kinds/kind.ts'
+import type { Restoration } from '../maintenance/restoration.ts'
+import { type ListPublished, type PublishedItem, withPublished } from '../published.ts'
+import { exportBundle } from '../repositories/bundle-record.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { ExportedCopy } from '../repositories/repository-transfer.ts'
+import { type ExportedItem, toEntries } from './exported-item.ts'
+import { toMirrorFolder } from './mirror-folder-export.ts'
+
+/** An unreadable record must not prevent the export of all others. */
+const RECONCILE_MS = 120_000
+const ORIGIN_WAIT_MS = 60_000
+
+/** Which items to export. All given conditions must match. */
+export interface ExportSelection {
+  /** Only items whose name starts with this; empty for all. */
+  readonly prefix: string
+  /**
+   * `mirror`: provider packages as `terraform providers mirror` lays them out, without modules. By default, the layout that
+   * another mirror imports, with all evidence.
+   */
+  readonly layout?: 'export' | 'mirror' | undefined
+  /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
+  readonly scope?: 'fleet' | 'replica' | undefined
+  /** Only items in this set of pins. */
+  readonly pins?: string | undefined
+  /** Only items cached at this time or later, or else published then. Milliseconds since 1970. */
+  readonly since?: number | undefined
+}
+
+/** An export that is ready to be written. */
+export interface PreparedExport {
+  readonly items: number
+  /** The size of all archives. Their evidence adds a little. */
+  readonly bytes: number
+  /** One sentence for each in-house item or origin that had to be left out. */
+  readonly warnings: readonly string[]
+  /**
+   * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
+   * @throws MirrorError as `prepare`
+   */
+  archive(): AsyncIterable<Uint8Array>
+}
+
+/** What the bucket of a fleet has. */
+export interface FleetContents {
+  readonly items: readonly CachedItem[]
+  readonly copies: readonly NamedCopy[]
+}
+
+export interface ExportParts {
+  /** Undefined without other replicas. */
+  readonly fleet?: { contents(signal: AbortSignal): Promise<FleetContents> } | undefined
+  readonly listPublished: ListPublished
+  readonly kinds: Kinds
+  readonly inventory: Inventory
+  readonly pins: Pick<PinnedSets, 'get' | 'setsOf'>
+  readonly blobs: BlobStore
+  readonly restoration: Pick<Restoration, 'fetch'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'all' | 'export'> | undefined
+  /** From when the age of an item counts, if that is known. */
+  readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
+  /** Packs the entries into one file. */
+  readonly pack: (entries: AsyncIterable<FolderEntry>) => AsyncIterable<Uint8Array>
+  readonly hashes: Pick<PackageHashes, 'get'>
+  readonly log: Log
+}
+
+/** Writes cached and in-house items, with their evidence, for another mirror. */
+export class Export {
+  readonly #parts: ExportParts
+
+  constructor(parts: ExportParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Selects the items. Lost files and in-house items are fetched first, so that the caller learns of problems before it writes anything.
+   * Items that only the bucket has are fetched while they are written, because together they may not fit on the disk.
+   * `signal` also aborts the reading of the archive.
+   * @throws MirrorError `ITEM_NOT_FOUND` for an unknown set of pins; why a lost file could not be fetched; the reason of
+   *   `signal`
+   */
+  async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
+    const { inventory, fleet, listPublished, blobs, restoration, pack, hashes, log } = this.#parts
+    const isMirror = selection.layout === 'mirror'
+    // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
+    if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
+      log.warn('an export may lack items, because the inventory is still being checked; export again later')
+    }
+    await inventory.whenComplete(signal)
+    const shared = selection.scope === 'replica' ? undefined : await fleet?.contents(signal)
+    const isReplicaOnly = fleet !== undefined && shared === undefined
+    const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
+    const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
+    const warnings = [...(published?.warnings ?? [])]
+    const items: SelectedItem[] = []
+    for (const item of this.#select(selection, all).filter(({ id }) => !isMirror || asPackage(id))) {
+      const { id, name, size } = item
+      signal.throwIfAborted()
+      try {
+        const isLost = 'digest' in item && inventory.has(name) && (await blobs.stat(item.digest))?.size !== size
+        if (isLost || !('digest' in item)) await restoration.fetch(id, signal)
+        items.push(item)
+      } catch (error) {
+        // A broken file that someone copied into an in-house directory must not prevent the export of all others.
+        if ('digest' in item || signal.aborted || !isMirrorError(error)) throw error
+        warnings.push(`${name} is left out: ${error.message}`)
+      }
+    }
+    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks in-house items')
+    const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
+    return {
+      items: items.length + copies.length,
+      bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
+      warnings,
+      archive: () => {
+        const exported = this.#export(items, copies, signal)
+        return isMirror ? packTar(toMirrorFolder(exported, hashes)) : pack(toEntries(exported))
+      },
+    }
+  }
+
+  #select(
+    { prefix, pins: set, since = 0 }: ExportSelection,
+    all: readonly (CachedItem | PublishedItem)[],
+  ): SelectedItem[] {
+    const { pins } = this.#parts
+    if (set !== undefined && pins.get(set) === undefined) {
+      throw new MirrorError('ITEM_NOT_FOUND', `there is no pin set ${JSON.stringify(set)}`, { item: set })
+    }
+    return all.flatMap((item) => {
+      const { name } = item
+      const isChosen = name.startsWith(prefix) && ('cachedAt' in item ? item.cachedAt : item.publishedAt) >= since
+      const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
+      return id === undefined ? [] : [{ ...item, id }]
+    })
+  }
+
+  async #selectRepositories(
+    { prefix, pins: set, since = 0 }: ExportSelection,
+    shared: readonly NamedCopy[] = [],
+  ): Promise<ExportedCopy[]> {
+    const { repositories, pins } = this.#parts
+    if (repositories === undefined) return []
+    const own = new Map((await repositories.all(prefix)).map((copy) => [copy.name, copy]))
+    const newer = shared.filter(
+      ({ name, changedAt }) => `${name} `.startsWith(prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
+    )
+    return unite<ExportedCopy>(
+      [...own.values()],
+      newer.map((copy) => ({ ...copy, isNewerInBucket: true })),
+    ).filter(({ name, changedAt }) => changedAt >= since && (set === undefined || pins.setsOf(name).includes(set)))
+  }
+
+  async *#export(
+    items: readonly SelectedItem[],
+    copies: readonly ExportedCopy[],
+    signal: AbortSignal,
+  ): AsyncGenerator<ExportedItem, void, undefined> {
+    let lastVersion: string | undefined
+    for (const { id, name } of items) {
+      const version = formatItemName({ ...id, platform: undefined })
+      const found = (await this.#open(id, { isFirst: version !== lastVersion })) ?? (await this.#restore(id, signal))
+      if (found === undefined) throw lostFile(name)
+      await using blob = found.blob
+      lastVersion = version
+      const releasedAt = await this.#parts.findReleaseDate?.(id)
+      yield { ...found.item, id, releasedAt, size: blob.size, bytes: blobBytes(blob) }
+    }
+    for (const copy of copies) {
+      await using bundle = await this.#parts.repositories?.export(copy, signal)
+      if (bundle !== undefined) yield { ...exportBundle(copy, bundle), size: bundle.size, bytes: bundle.read() }
+    }
+  }
+
+  /** Fetches an evicted or lost archive again, with its evidence. */
+  async #restore(id: ItemVersion, signal: AbortSignal) {
+    const { restoration } = this.#parts
+    await restoration.fetch(id, signal)
+    const found = await this.#open(id, { isFirst: true })
+    if (found !== undefined || id.platform === undefined) return found
+    // Only now, because this needs the origin even if the bucket has everything.
+    await restoration.fetch({ ...id, platform: undefined }, signal)
+    return await this.#open(id, { isFirst: true })
+  }
+
+  /** Undefined if a file is missing. The caller disposes of the blob. */
+  async #open(id: ItemVersion, options: { isFirst: boolean }) {
+    const item = await forAddress(this.#parts.kinds, id).export(id, options)
+    const blob = item && (await this.#parts.blobs.open(item.digest))
+    return blob && { item, blob }
+  }
+}
+
+type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
+
+/** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
+function unite<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {
+  if (shared.length === 0) return own
+  const byName = new Map([...own, ...shared].map((entry) => [entry.name, entry]))
+  return [...byName.values()].sort((a, b) => (a.name < b.name ? -1 : 1))
+}
+
+function lostFile(what: string): MirrorError<'STORAGE_FAILED'> {
+  const message = `${what} is lost or damaged and cannot be exported; "terramirror verify" repairs it`
+  return new MirrorError('STORAGE_FAILED', message, { operation: 'export' })
+}

@@ -1,0 +1,109 @@
+import { z } from 'zod'
+import { type ErrorFields, MirrorError } from '../../../base/errors.ts'
+import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { type FolderEntry, invalidExport } from '../../store/folder-entry.ts'
+import type { RecordKey } from '../../store/record-store.ts'
+import type { JobOutcome } from '../jobs/job.ts'
+
+/*
+ * The order of entries in an export: each record comes before its blobs, and a release before its first archive. The key of
+ * a record tells its kind; the record itself tells its address.
+ */
+
+export type RecordEntry = Extract<FolderEntry, { kind: 'record' }>
+export type BlobEntry = Extract<FolderEntry, { kind: 'blob' }>
+
+/** The record of an item, and the digest of the archive that follows it. */
+export interface OutgoingItem {
+  /** Entries that the reader needs first, such as signed checksums. */
+  readonly before?: readonly FolderEntry[]
+  readonly key: RecordKey
+  readonly record: object
+  readonly digest: Sha256
+}
+
+/** An item with its archive, whose bytes can only be read before the next item is requested. */
+export interface ExportedItem extends OutgoingItem, Pick<BlobEntry, 'size' | 'bytes'> {
+  /** Undefined for a git repository. */
+  readonly id?: ItemVersion
+  /** From when the age of the version counts, in milliseconds since 1970, if the exporting mirror knows it. */
+  readonly releasedAt?: number | undefined
+}
+
+/** An item whose record was read. Its name is as the record states it, and is not validated yet. */
+export interface IncomingItem {
+  readonly address: string
+  readonly version?: Version
+  readonly platform?: string
+  readonly digest: Sha256
+  /** Verifies and caches the archive. @throws MirrorError why this item is rejected */
+  take(archive: BlobEntry): Promise<JobOutcome>
+}
+
+/** A record that is followed by evidence instead of an archive. `collect` returns false for a blob that it does not name. */
+export interface IncomingEvidence {
+  collect(blob: BlobEntry): Promise<boolean>
+}
+
+/** Reads the records of one kind; undefined for others. @throws MirrorError `REQUEST_INVALID` */
+export type RecordReader = (entry: RecordEntry) => IncomingItem | IncomingEvidence | undefined
+
+/** An extra key of a record in an export. Versions of the program that do not know it ignore it. */
+const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
+
+/** @throws what `items` throws */
+export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGenerator<FolderEntry, void, undefined> {
+  for await (const { before = [], key, record, releasedAt, digest, size, bytes } of items) {
+    yield* before
+    yield { kind: 'record', key, document: { ...record, releasedAt } }
+    yield { kind: 'blob', digest, size, bytes }
+  }
+}
+
+/** The inverse of `toEntries`. @throws MirrorError `REQUEST_INVALID` for anything else; what `entries` throws */
+export async function* toItems(entries: AsyncIterable<FolderEntry>, readers: readonly RecordReader[]) {
+  let evidence: IncomingEvidence | undefined
+  let next: (IncomingItem & Partial<z.infer<typeof Dated>>) | undefined
+  for await (const entry of entries) {
+    if (next !== undefined) {
+      if (entry.kind !== 'blob' || entry.digest !== next.digest) throw withoutArchive(next)
+      yield { ...next, archive: entry }
+      next = undefined
+    } else if (entry.kind === 'record') {
+      const read = readRecord(entry, readers)
+      if ('collect' in read) evidence = read
+      else next = { ...read, ...Dated.safeParse(entry.document).data }
+    } else if (!(await evidence?.collect(entry))) {
+      throw invalidExport(`the blob ${entry.digest} does not belong to any record before it`)
+    }
+  }
+  if (next !== undefined) throw withoutArchive(next)
+}
+
+function readRecord(entry: RecordEntry, readers: readonly RecordReader[]): IncomingItem | IncomingEvidence {
+  const [read] = readers.flatMap((reader) => reader(entry) ?? [])
+  if (read === undefined) throw invalidExport(`the record ${entry.key.join('/')} does not belong in an export`)
+  return read
+}
+
+/** @throws MirrorError `REQUEST_INVALID` */
+export function parseRecord<T>({ key, document }: RecordEntry, schema: z.ZodType<T>): T {
+  const { success, data, error } = schema.safeParse(document)
+  if (success) return data
+  throw invalidExport(`the record ${key.join('/')} cannot be read; is the export from a newer version?`, error)
+}
+
+export function damagedArchive(
+  fields: ErrorFields['CHECKSUM_MISMATCH'],
+  cause?: unknown,
+): MirrorError<'CHECKSUM_MISMATCH'> {
+  const { filename, expected, actual } = fields
+  const message = `${filename} is damaged in this export: its SHA-256 is ${actual} instead of ${expected}; copy the export again`
+  return new MirrorError('CHECKSUM_MISMATCH', message, fields, cause)
+}
+
+function withoutArchive({ address, version }: IncomingItem): Error {
+  return invalidExport(`the archive of ${[address, version].filter(Boolean).join(' ')} does not follow its record`)
+}

@@ -1,0 +1,75 @@
+import type { ImportedItem } from '../../../admin-api/transfer.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { type ItemVersion, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import type { View } from '../../mirror/view.ts'
+import { type FolderEntry, invalidExport } from '../../store/folder-entry.ts'
+import type { Kinds } from '../kinds/kind.ts'
+import { startBundleImport } from '../repositories/bundle-record.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import { refusalOf } from '../warm/outcomes.ts'
+import { toItems } from './exported-item.ts'
+
+export interface ImportParts {
+  readonly kinds: Kinds
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
+  /** Remembers from when the age of a version counts. */
+  readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
+  /** @throws MirrorError why a version must not be cached here */
+  readonly assertImportable?: (item: ItemVersion) => Promise<void>
+  /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
+  readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
+  /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
+  readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<FolderEntry>
+}
+
+/** Longer than any valid address, version and platform. */
+const MAX_NAME_LENGTH = 1_000
+
+/** Imports what another mirror has exported. The same rules apply as to an answer of an origin. Contacts no origin. */
+export class Import {
+  readonly #parts: ImportParts
+
+  constructor(parts: ImportParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Imports one item after another. If it fails in the middle, the items before that stay cached.
+   * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early; what `archive` throws;
+   *   the reason of `signal`
+   */
+  async take(view: View, archive: AsyncIterable<Uint8Array>, signal: AbortSignal): Promise<ImportedItem[]> {
+    const taken: ImportedItem[] = []
+    const { kinds, repositories, unpack } = this.#parts
+    const readers = [
+      ...Object.values(kinds).map((kind) => kind.startImport(view, signal)),
+      startBundleImport(repositories),
+    ]
+    for await (const item of toItems(unpack(archive), readers)) {
+      signal.throwIfAborted()
+      const name = [item.address, item.version, item.platform].filter((word) => word !== undefined).join(' ')
+      if (name.length > MAX_NAME_LENGTH)
+        throw invalidExport(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
+      try {
+        const { address, version } = item
+        if (version !== undefined) {
+          const id = { ...parseFullAddress(address), version }
+          await this.#parts.assertImportable?.(id)
+          await this.#parts.fleet?.exchange(id)
+        }
+        const outcome = await item.take(item.archive)
+        if (item.version !== undefined && item.releasedAt !== undefined) {
+          await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)
+        }
+        taken.push({ item: name, outcome })
+      } catch (error) {
+        // Anything else is an error of the archive's stream, or a bug.
+        if (!isMirrorError(error)) throw error
+        taken.push({ item: name, ...refusalOf(error) })
+      }
+    }
+    return taken
+  }
+}

@@ -1,0 +1,46 @@
+import { mirrorFileName, mirrorFolderPath } from '../../../terraform/protocol/mirror-folder.ts'
+import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
+import { type PackageHash, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import type { Platform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { asPackage, formatPackageName } from '../../cache/item-name.ts'
+import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
+import type { TarFile } from '../../store/tar-file.ts'
+import type { ExportedItem } from './exported-item.ts'
+
+const MODE = 0o644
+
+type Archive = { readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }
+
+/**
+ * Lays provider packages out as `terraform providers mirror` does: archives, then the documents that make the folder a network
+ * mirror on any web server. Leaves modules out. @throws what `items` throws; MirrorError `STORAGE_FAILED`
+ */
+export async function* toMirrorFolder(
+  items: AsyncIterable<ExportedItem>,
+  hashes: Pick<PackageHashes, 'get'>,
+): AsyncGenerator<TarFile, void, undefined> {
+  const providers = new Map<string, Map<Version, Archive[]>>()
+  for await (const { id, digest, size, bytes: content } of items) {
+    const archive = asPackage(id)
+    if (archive === undefined) continue
+    const { version } = archive
+    const name = formatProviderAddress(archive.address)
+    yield { name: mirrorFolderPath(archive), size, mode: MODE, content }
+    const h1 = await hashes.get(digest, formatPackageName(archive))
+    const versions = providers.get(name) ?? new Map<Version, Archive[]>()
+    const listed = { platform: archive.platform, url: mirrorFileName(archive), hashes: [zipHash(digest), ...h1] }
+    versions.set(version, [...(versions.get(version) ?? []), listed])
+    providers.set(name, versions)
+  }
+  for (const [name, versions] of providers) {
+    for (const [version, archives] of versions) yield document(`${name}/${version}.json`, versionDocument(archives))
+    yield document(`${name}/index.json`, indexDocument(versions.keys()))
+  }
+}
+
+function document(name: string, value: unknown): TarFile {
+  const bytes = Buffer.from(`${JSON.stringify(value, null, 2)}\n`)
+  return { name, size: bytes.length, mode: MODE, content: [bytes] }
+}

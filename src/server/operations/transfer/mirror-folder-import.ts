@@ -1,0 +1,191 @@
+import { basename } from 'node:path/posix'
+import type { ImportedItem } from '../../../admin-api/transfer.ts'
+import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
+import type { LockedProvider, readLockFile } from '../../../terraform/hcl/lock-file.ts'
+import { mirrorFileName, parseMirrorFolderPath } from '../../../terraform/protocol/mirror-folder.ts'
+import { assertSha256, type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
+import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import type { Archives } from '../../mirror/providers/archives.ts'
+import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
+import type { Releases } from '../../mirror/providers/releases.ts'
+import { assertOriginAllowed, type View } from '../../mirror/view.ts'
+import type { BlobStore } from '../../store/blob-store.ts'
+import type { TarEntry } from '../../store/tar-file.ts'
+import { describeRejection, findRejection } from '../warm/lock-comparison.ts'
+import { originCall } from '../warm/origin-call.ts'
+import { refusalOf } from '../warm/outcomes.ts'
+import type { ImportParts } from './import.ts'
+
+const LOCK_FILE = '.terraform.lock.hcl'
+const MAX_LOCK_FILE_BYTES = 1_000_000
+
+export interface MirrorFolderImportParts {
+  readonly releases: Releases
+  readonly archives: Archives
+  readonly hashes: Pick<PackageHashes, 'get'>
+  readonly blobs: BlobStore
+  readonly pending: PendingBlobs
+  readonly readLockFile: typeof readLockFile
+  /** Larger archives are refused. */
+  readonly assertImportable?: ImportParts['assertImportable']
+  readonly maxArchiveBytes: number
+}
+
+/**
+ * Imports folders that `terraform providers mirror` wrote. They prove nothing, so each archive must be the one that its origin
+ * published, as the origin or an earlier import says. Where neither can tell, a lock file decides.
+ */
+export class MirrorFolderImport {
+  readonly #parts: MirrorFolderImportParts
+
+  constructor(parts: MirrorFolderImportParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Imports one archive after another. Lock files count for the archives after them; all other files are ignored.
+   * @throws MirrorError `CONFIGURATION_FILE_INVALID` for a lock file; what `files` throws; the reason of `signal`
+   */
+  async take(view: View, files: AsyncIterable<TarEntry>, signal: AbortSignal): Promise<ImportedItem[]> {
+    const taken: ImportedItem[] = []
+    const locked: LockedProvider[] = []
+    for await (const file of files) {
+      signal.throwIfAborted()
+      if (file.isFile && basename(file.name) === LOCK_FILE) {
+        locked.push(...(await this.#parts.readLockFile(await readText(file), file.name)))
+      }
+      const archive = file.isFile ? parseMirrorFolderPath(file.name) : undefined
+      if (archive === undefined) continue
+      const item = formatPackageName(archive)
+      try {
+        assertOriginAllowed(view, archive.address.hostname)
+        taken.push({ item, outcome: await this.#takeArchive(archive, { file, locked, signal }) })
+      } catch (error) {
+        signal.throwIfAborted()
+        if (!isMirrorError(error) || error.is('REQUEST_INVALID')) throw error
+        taken.push({ item, ...refusalOf(error) })
+      }
+    }
+    return taken
+  }
+
+  async #takeArchive(
+    id: PackageId,
+    { file, locked, signal }: { file: TarEntry; locked: readonly LockedProvider[]; signal: AbortSignal },
+  ): Promise<'done' | 'held'> {
+    const { archives, blobs, pending, maxArchiveBytes } = this.#parts
+    if ((await archives.findShared(id)) !== undefined) return 'held'
+    if (file.size > maxArchiveBytes) throw tooLarge(id, maxArchiveBytes)
+    await using incoming = await blobs.create()
+    await incoming.expect(file.size)
+    for (let next = await file.content.next(); next.done !== true; next = await file.content.next()) {
+      await incoming.append(next.value)
+    }
+    const digest = assertSha256(incoming.digest())
+    using _kept = await pending.keep([digest])
+    const before = await blobs.stat(digest)
+    await incoming.commit()
+    try {
+      await this.#authenticate(id, digest, { locked, signal })
+      // The bytes are stored already, and the digest is right: nothing is opened.
+      await archives.accept(id, () => Promise.reject(changed(id, digest, 'another one')))
+      return 'done'
+    } catch (error) {
+      if (before === undefined) await blobs.delete(digest)
+      throw error
+    }
+  }
+
+  /** @throws MirrorError `CHECKSUM_MISMATCH`, `CHECKSUM_MISSING`; why the origin's release was refused */
+  async #authenticate(
+    id: PackageId,
+    digest: Sha256,
+    { locked, signal }: { locked: readonly LockedProvider[]; signal: AbortSignal },
+  ): Promise<void> {
+    const { releases, assertImportable } = this.#parts
+    await assertImportable?.({ kind: 'provider', ...id })
+    const published = await releases.getPackage(id, originCall(signal)).catch((error: unknown) => {
+      signal.throwIfAborted()
+      if (!isMirrorError(error) || !isWithoutEvidence(error)) throw error
+      return error
+    })
+    if (!isMirrorError(published)) {
+      const expected = published.value.published.digest
+      if (expected !== digest) throw changed(id, digest, expected)
+      return
+    }
+    await this.#compareWithLocks(id, digest, { locked, cause: published })
+    await releases.acceptLocked(id, { digest, filename: mirrorFileName(id) })
+  }
+
+  async #compareWithLocks(
+    id: PackageId,
+    digest: Sha256,
+    { locked, cause }: { locked: readonly LockedProvider[]; cause: MirrorError },
+  ): Promise<void> {
+    const address = formatProviderAddress(id.address)
+    const locks = locked
+      .filter((each) => each.version === id.version && formatProviderAddress(each.address) === address)
+      .filter(({ hashes }) => hashes.some((hash) => /^(?:zh|h1):/.test(hash)))
+    const name = formatPackageName(id)
+    if (locks.length === 0) throw unproven(id, cause)
+    const hashAll = async (): Promise<PackageHash[]> => [
+      zipHash(digest),
+      ...(await this.#parts.hashes.get(digest, name)),
+    ]
+    const rejection = await findRejection(locks, digest, hashAll)
+    if (rejection === undefined) return
+    const expected = locks.flatMap(({ hashes }) => hashes).join(' ')
+    const fields = { filename: mirrorFileName(id), expected, actual: digest }
+    throw new MirrorError(
+      'CHECKSUM_MISMATCH',
+      `${describeRejection(rejection)}; if the lock file lacks this platform, add it with "terraform providers lock -platform=…"`,
+      fields,
+    )
+  }
+}
+
+/** The error for a tar that cannot be read to its end. */
+export function damagedTar(cause: unknown): MirrorError<'REQUEST_INVALID'> {
+  const problem = 'the tar of the directory is damaged or incomplete'
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
+}
+
+/** True if nobody can tell now what was published. A release that was refused is evidence against it. */
+function isWithoutEvidence(error: MirrorError): boolean {
+  return (
+    isNotFound(error) ||
+    error.is('NOT_CACHED', 'NO_PROVIDER_SERVICE') ||
+    error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_TIMEOUT', 'UPSTREAM_STATUS', 'UPSTREAM_RATE_LIMITED')
+  )
+}
+
+async function readText({ name, size, content }: TarEntry): Promise<string> {
+  if (size > MAX_LOCK_FILE_BYTES) {
+    const problem = `${name} is larger than ${MAX_LOCK_FILE_BYTES} bytes`
+    throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+  }
+  const pieces: Uint8Array[] = []
+  for (let next = await content.next(); next.done !== true; next = await content.next()) pieces.push(next.value)
+  return Buffer.concat(pieces).toString('utf8')
+}
+
+function changed(id: PackageId, actual: Sha256, expected: string): MirrorError<'CHECKSUM_MISMATCH'> {
+  const filename = mirrorFileName(id)
+  const message = `${filename} is not the published archive: it has SHA-256 ${actual}, but ${expected} is published; delete it and run "providers mirror" again`
+  return new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected, actual })
+}
+
+function unproven(id: PackageId, cause: MirrorError): MirrorError<'CHECKSUM_MISSING'> {
+  const filename = mirrorFileName(id)
+  const remedy = `pass a lock file that has this version (--lock-file), import while the origin is reachable, or import the output of "terramirror export" from another mirror`
+  const message = `cannot verify that ${filename} is the published archive (${cause.message}); ${remedy}`
+  return new MirrorError('CHECKSUM_MISSING', message, { filename }, cause)
+}
+
+function tooLarge(id: PackageId, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
+  const message = `the archive of ${formatPackageName(id)} is larger than the limit of ${maxBytes} bytes`
+  return new MirrorError('UPSTREAM_TOO_LARGE', message, { host: id.address.hostname, upstreamUrl: '', maxBytes })
+}

@@ -1,0 +1,15 @@
+import type { LockedProvider } from '../../../terraform/hcl/lock-file.ts'
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+
+/**
+ * The entries that OpenTofu 1.10 and newer adds when it reads a lock file of Terraform: the same versions of `hashicorp/*` in
+ * its own registry, unless the file has those providers too. They have no hashes, because OpenTofu builds its own archives.
+ */
+export function carryOverLocks<T extends LockedProvider>(locks: readonly T[]): T[] {
+  const locked = new Set(locks.map(({ address }) => formatProviderAddress(address)))
+  return locks
+    .filter(({ address }) => address.hostname === DEFAULT_REGISTRIES.terraform && address.namespace === 'hashicorp')
+    .map((lock) => ({ ...lock, address: { ...lock.address, hostname: DEFAULT_REGISTRIES.tofu }, hashes: [] }))
+    .filter(({ address }) => !locked.has(formatProviderAddress(address)))
+}

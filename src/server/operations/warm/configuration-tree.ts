@@ -1,0 +1,109 @@
+import { posix } from 'node:path'
+import { MirrorError } from '../../../base/errors.ts'
+import { kindOfFile, selectFiles } from '../../../terraform/hcl/file-names.ts'
+import { addLocked } from '../../../terraform/hcl/module-needs.ts'
+import { type Reading, startReading } from '../../../terraform/hcl/needs.ts'
+import { readRoot } from '../../../terraform/hcl/root-needs.ts'
+import { filesInMemory, joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import type { CallTree, Lock } from './wanted-items.ts'
+import { clientsOf, type WarmRequest } from './warm-request.ts'
+
+/** The preferred one first: a `.tofu` file decides for OpenTofu, even beside a `.tf` file. */
+const BOTH_CLIENTS: readonly Client[] = ['tofu', 'terraform']
+
+/**
+ * Reads the configurations of a request: a tree for each root and each client that uses it. `locked` comes from lock files
+ * that are not among the files of the configuration. They count for the only root, or for the top directory.
+ * @throws MirrorError `REQUEST_INVALID` for an invalid path; `CONFIGURATION_FILE_INVALID` if the only root has a syntax error
+ */
+export async function readConfigurations(
+  request: WarmRequest,
+  { locked, defaultOrigin }: { readonly locked: readonly Lock[]; readonly defaultOrigin: Hostname },
+  signal: AbortSignal,
+): Promise<CallTree[]> {
+  if (Object.keys(request.configuration).length === 0) return []
+  const tree = treeOf(request)
+  const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
+  const named = clientsOf(request)
+  const usual = named[0] ?? clientOfRegistry(defaultOrigin) ?? 'terraform'
+  const read = async (path: string, client: Client, isGuess: boolean): Promise<Reading> => {
+    const optional = isGuess || tree.files.isOptional?.(path) === true
+    const reading = startReading({ client, defaultOrigin, optional, signal })
+    const { needs } = reading
+    if (roots.length === 1 || path === '') addLocked(locked, reading)
+    if ((await tree.files.list(path)) !== undefined) await readRoot({ tree, path }, reading)
+    else needs.problems.push({ file: path || '.', line: 1, optional, kind: 'syntax', reason: 'this root has no files' })
+    if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)
+    return reading
+  }
+  // A first reading finds the signs of a client, which may be in any local module.
+  const first = new Map<string, Reading>()
+  for (const root of roots) first.set(root, await read(root, usual, false))
+  const elsewhere = new Set([...first.values()].flatMap(({ needs }) => [...needs.clients]))
+  const trees: CallTree[] = []
+  for (const [root, reading] of first) {
+    const isTerragrunt = (await tree.files.list(root))?.some((name) => kindOfFile(name)?.startsWith('terragrunt'))
+    const evident = BOTH_CLIENTS.filter((client) => reading.needs.clients.has(client))
+    // Terragrunt runs whichever client is installed.
+    const guessed = new Set([usual, ...(isTerragrunt && elsewhere.size === 0 ? BOTH_CLIENTS : elsewhere)])
+    const clients = named.length > 0 ? named : evident.length > 0 ? evident : [...guessed]
+    for (const [n, client] of clients.entries()) {
+      const isGuess = n > 0 && named.length === 0
+      trees.push({ root, reading: client === usual && !isGuess ? reading : await read(root, client, isGuess) })
+    }
+  }
+  if (roots.length === 1) rejectSyntaxErrors(trees)
+  return trees
+}
+
+function treeOf({ configuration, checkout }: WarmRequest): SourceTree {
+  const texts = new Map(Object.entries(configuration).map(([path, text]) => [cleanPath(path), text]))
+  const directories = new Set([''])
+  for (const path of texts.keys()) {
+    for (let above = parentOf(path); !directories.has(above) && !above.endsWith('..'); above = parentOf(above))
+      directories.add(above)
+  }
+  const links = new Map(Object.entries(checkout?.links ?? {}))
+  const optional = new Set(checkout?.optional)
+  return new SourceTree({
+    ...filesInMemory(texts),
+    exists: (path) => texts.has(path) || directories.has(path) || path.endsWith('..'),
+    realPath: (directory) => links.get(directory) ?? directory,
+    isOptional: (path) => optional.has(path),
+    environment: new Map(Object.entries(checkout?.environment ?? {})),
+    location: checkout?.location,
+  })
+}
+
+/** Terraform finds nothing in such a directory, so the user has probably named the wrong client. */
+async function reportTofuOnly(tree: SourceTree, root: string, { needs, optional }: Reading): Promise<void> {
+  for (const directory of new Set([root, ...needs.called])) {
+    const names = (await tree.files.list(directory)) ?? []
+    const [name] = selectFiles(names, 'module', 'tofu')
+    if (name === undefined || selectFiles(names, 'module', 'terraform').length > 0) continue
+    const reason = 'its directory has only .tofu files, which Terraform does not read; warm it with --for tofu'
+    needs.problems.push({ file: joinPath(directory, name), line: 1, optional, kind: 'unknown', reason })
+  }
+}
+
+/** Such a root cannot be initialized, and there is no other. */
+function rejectSyntaxErrors(trees: readonly CallTree[]): void {
+  const problems = trees.flatMap(({ reading }) => reading.needs.problems)
+  const problem = problems.find(({ kind, optional }) => kind === 'syntax' && !optional)
+  if (problem === undefined) return
+  const { file, line, reason } = problem
+  throw new MirrorError('CONFIGURATION_FILE_INVALID', `${file}:${line}: ${reason}`, { file, line, reason })
+}
+
+/** Local modules may lie beside the root, as in `../modules/net/main.tf`. Paths are only names here; no file is opened. */
+function cleanPath(path: string): string {
+  const clean = posix.normalize(path.replaceAll('\\', '/'))
+  if (clean.startsWith('/') || clean.endsWith('/') || clean.endsWith('..') || /\p{Cc}/u.test(clean)) {
+    const problem = `configuration: ${JSON.stringify(path.slice(0, 80))} is not the path of a file, relative to the configuration's root`
+    throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+  }
+  return clean === '.' ? '' : clean
+}

@@ -1,0 +1,105 @@
+import type { Origin, Problem, ProblemKind } from '../../../terraform/hcl/needs.ts'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import type { JobCoverage, JobResult, NotCovered } from '../jobs/job.ts'
+import type { Refusal } from './outcomes.ts'
+import type { WantedItems } from './wanted-items.ts'
+
+/** The origin of items that the request names itself. */
+export const NAMED: Origin = { file: '', line: 0, optional: false }
+
+/** The report is part of every event and listing of its job, so it must stay small. */
+const MAX_LISTED = 500
+const MAX_TEXT_LENGTH = 600
+
+const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
+const PROBLEM_REMEDIES: Readonly<Record<ProblemKind, string>> = {
+  syntax: FIX_FILE,
+  invalid: FIX_FILE,
+  unknown: 'Warm what it needs by name, or run init through this mirror before you export.',
+  missing: 'Correct the path. If it is in a git submodule, run "git submodule update --init --recursive".',
+}
+const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
+  MODULE_SOURCE_REFUSED:
+    'Add a git repository to the git setting of the mirror. Make any other source reachable for clients yourself.',
+  ORIGIN_NOT_ALLOWED:
+    'Add the registry to the origins setting. If no client uses this registry, name the client with --for.',
+  CHECKSUM_MISMATCH: 'Find out why the lock file and the origin disagree before you change the lock file.',
+  NOT_CACHED: 'Warm it on a mirror that is online, and import it here.',
+  notPublished: 'Correct the address or the version, or skip its root with --exclude.',
+}
+
+/** Of two origins of one item, the one to report: a required one, else the first. */
+export function strongerOrigin(earlier: Origin | undefined, later: Origin): Origin {
+  return earlier === undefined || (earlier.optional && !later.optional) ? later : earlier
+}
+
+/** Collects what a warm request needs and what it cannot provide, to report it with file and line. */
+export class Coverage {
+  readonly #roots = new Map<string, Client[]>()
+  readonly #origins = new Map<string, Origin>()
+  readonly #gaps = new Map<string, NotCovered>()
+
+  constructor({ trees, notCovered }: WantedItems) {
+    for (const tree of trees) {
+      if ('root' in tree) this.#roots.set(tree.root, [...(this.#roots.get(tree.root) ?? []), tree.reading.client])
+    }
+    for (const gap of notCovered) this.add(gap)
+  }
+
+  /** Notes who needs an item, in case it fails. Returns the item. */
+  need(item: string, origin: Origin): string {
+    this.#origins.set(item, strongerOrigin(this.#origins.get(item), origin))
+    return item
+  }
+
+  /**
+   * Makes `origin` the cause of the failure of an item, and returns the refusal. An optional origin cannot fail an item that
+   * a required one needs: then the refusal is only reported.
+   */
+  blame(item: string, origin: Origin, refusal: Refusal): Refusal | undefined {
+    if (origin.optional && this.#origins.get(item)?.optional === false)
+      return void this.#addFailure(item, origin, refusal)
+    this.#origins.set(item, origin)
+    return refusal
+  }
+
+  /** `item` names the failed item of the job that stands for the problem, if there is one. */
+  addProblem({ file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind] }: Problem, item?: string): void {
+    this.add({ file, line, reason, remedy, ...(item === undefined ? {} : { item }) })
+  }
+
+  add(gap: NotCovered): void {
+    const key = `${gap.file}:${gap.line} ${gap.reason}`
+    if (this.#gaps.has(key) && gap.item === undefined) return
+    this.#gaps.set(key, {
+      ...gap,
+      file: gap.file.slice(0, MAX_TEXT_LENGTH),
+      reason: gap.reason.slice(0, MAX_TEXT_LENGTH),
+    })
+  }
+
+  /** The final report. `failures` has the results of all items that are not cached. */
+  report(failures: ReadonlyMap<string, JobResult>): JobCoverage {
+    let optionalFailures = 0
+    for (const [item, result] of failures) {
+      const origin = this.#origins.get(item) ?? NAMED
+      if (origin.optional) optionalFailures += 1
+      if (origin.file !== NAMED.file) this.#addFailure(item, origin, result)
+    }
+    const gaps = [...this.#gaps.values()].sort(
+      (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),
+    )
+    return {
+      roots: Array.from(this.#roots, ([path, clients]) => ({ path: path || '.', clients })).slice(0, MAX_LISTED),
+      rootCount: this.#roots.size,
+      notCovered: gaps.slice(0, MAX_LISTED),
+      notCoveredCount: gaps.length,
+      optionalFailures,
+    }
+  }
+
+  #addFailure(item: string, { file, line }: Origin, { outcome, reason = outcome, code = '' }: JobResult): void {
+    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? 'Fix the cause, and run warm again.'
+    this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy })
+  }
+}

@@ -1,0 +1,164 @@
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import { formatModuleName } from '../../cache/item-name.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import type { View } from '../../mirror/view.ts'
+import type { JobResult } from '../jobs/job.ts'
+import { isHere } from '../jobs/job-items.ts'
+import type { JobContext } from '../jobs/job-kind.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { Coverage } from './coverage.ts'
+import { explainRejection, findRejection } from './lock-comparison.ts'
+import { originCall } from './origin-call.ts'
+import type { Refusal } from './outcomes.ts'
+import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
+
+/** Time limit for the inventory to become complete. */
+const INVENTORY_MS = 5 * 60_000
+const EVICTED =
+  'it was purged or evicted before the job ended. If it was evicted, this job does not fit within archives.maxSize or archives.minFree: allow more space, or warm fewer items'
+/** A module's repository may have a long history. */
+const MODULE_MS = 20 * 60_000
+
+export interface FetchingParts {
+  readonly providers: Pick<Providers, 'getArchive' | 'hashArchive' | 'listPublishedFiles'>
+  readonly modules: Pick<Modules, 'get' | 'find'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'all' | 'find' | 'warm'> | undefined
+  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
+  readonly view: View
+  /** Says why clients will not see an item, although it is cached. */
+  readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
+  readonly log: Log
+}
+
+/** Fetches the wanted items as clients do, and records the outcomes in a job. */
+export class Fetching implements WarmWork {
+  readonly coverage: Coverage
+  readonly #job: JobContext
+  readonly #parts: FetchingParts
+  readonly #cached = new Set<string>()
+  readonly #failures = new Map<string, JobResult>()
+
+  constructor(job: JobContext, parts: FetchingParts, coverage: Coverage) {
+    this.coverage = coverage
+    this.#job = job
+    this.#parts = parts
+    for (const { item, outcome, ...rest } of job.settled.values()) {
+      if (isHere({ outcome })) this.#cached.add(item)
+      else if (outcome !== null) this.#failures.set(item, { ...rest, outcome })
+    }
+  }
+
+  /** The results of all items that are not cached, also from before a restart. */
+  get failures(): ReadonlyMap<string, JobResult> {
+    return this.#failures
+  }
+
+  get signal(): AbortSignal {
+    return this.#job.signal
+  }
+
+  get log(): Log {
+    return this.#parts.log
+  }
+
+  each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
+    return this.#job.each(items, work)
+  }
+
+  refuse(item: string, refusal: Refusal): void {
+    // Only the first outcome of an item counts.
+    if (!this.#failures.has(item) && !this.#cached.has(item)) this.#failures.set(item, refusal)
+    this.#job.settle(item, refusal)
+  }
+
+  async repository(address: RepositoryAddress): Promise<boolean> {
+    const { repositories } = this.#parts
+    if (repositories === undefined) return false
+    const name = formatRepositoryAddress(address)
+    this.#job.add([{ item: name }])
+    const warm = () => untilAborted(repositories.warm(address), this.signal)
+    const outcome = this.#job.settled.has(name) ? undefined : await orRefuse(this, name, warm)
+    const copy = await repositories.find(address)
+    if (outcome !== undefined)
+      await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })
+    return copy !== undefined
+  }
+
+  async module(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const { modules, view } = this.#parts
+    const name = formatModuleName(id)
+    this.#job.add([{ item: name }])
+    return await orRefuse(this, name, async () => {
+      const settled = this.#job.settled.get(name)
+      // Another replica may have fetched it, and its calls can only be read from a copy here.
+      if (settled === undefined || (isHere(settled) && (await modules.find(view, id)) === undefined)) {
+        const { value, outcome } = await modules.get(view, id, originCall(this.signal, MODULE_MS))
+        const cached = outcome === 'hit' || outcome === 'stale'
+        await this.#settle(name, cached ? { outcome: 'held' } : { outcome: 'done', bytes: value.size })
+      }
+      return await modules.find(view, id)
+    })
+  }
+
+  async packages(packages: readonly WarmPackage[]): Promise<void> {
+    this.#job.add(packages.map(({ name }) => ({ item: name })))
+    const open = packages.filter(({ name }) => !this.#job.settled.has(name))
+    const disputed: (() => Promise<void>)[] = []
+    await this.#job.each(open, (wanted) => this.#fetch(wanted, disputed))
+    // Only now are the hashes of all requested platforms known.
+    await this.#job.each(disputed, (settle) => settle())
+  }
+
+  /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
+  async checkAll(): Promise<void> {
+    const { inventory, repositories } = this.#parts
+    const copies = new Set((await repositories?.all())?.map(({ name }) => name))
+    const listMissing = (): string[] => [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(name))
+    if (listMissing().length === 0) return
+    // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
+    if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return
+    for (const name of listMissing()) {
+      this.#job.lose(name, EVICTED)
+      this.#failures.set(name, { outcome: 'failed', reason: EVICTED })
+    }
+  }
+
+  async #settle(name: string, result: JobResult): Promise<void> {
+    const reason = await this.#parts.findHiding?.(name, { asksOrigin: true })
+    if (!this.#failures.has(name)) this.#cached.add(name)
+    this.#job.settle(name, reason === undefined ? result : { ...result, reason })
+  }
+
+  /** If a lock file does not accept the package, its outcome is left to a function in `disputed`. */
+  async #fetch(wanted: WarmPackage, disputed: (() => Promise<void>)[]): Promise<void> {
+    const { name, id, locks } = wanted
+    const { providers, view } = this.#parts
+    await orRefuse(this, name, async () => {
+      const { value, outcome } = await providers.getArchive(view, id, {
+        call: originCall(this.signal),
+        publish: true,
+        onProgress: ({ bytes, size }) => this.#job.progress(name, bytes, size),
+      })
+      const hashAll = () => untilAborted(providers.hashArchive(value), this.signal)
+      const result: JobResult = outcome === 'hit' ? { outcome: 'held' } : { outcome: 'done', bytes: value.size }
+      const rejection = await findRejection(locks, value.digest, hashAll)
+      if (rejection === undefined) return await this.#settle(name, result)
+      disputed.push(() =>
+        orRefuse(this, name, async () => {
+          const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
+          const conflict = explainRejection(wanted, rejection, { published, work: this })
+          if (conflict === undefined) await this.#settle(name, result)
+          else this.refuse(name, conflict)
+        }),
+      )
+    })
+  }
+}

@@ -1,0 +1,92 @@
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { PublishedFile } from '../../mirror/providers/providers.ts'
+import type { Refusal } from './outcomes.ts'
+import type { Lock } from './wanted-items.ts'
+import type { WarmPackage, WarmWork } from './warm-work.ts'
+
+/** How many hashes a message shows. A lock file may have dozens for one provider. */
+const MAX_SHOWN = 3
+
+type Hashed = Pick<Lock, 'hashes'>
+
+/** The lock files that do not accept an archive, and the hashes of that archive. */
+export interface Rejection<T extends Hashed = Lock> {
+  readonly locks: readonly T[]
+  readonly hashes: readonly PackageHash[]
+}
+
+/**
+ * Finds the lock files that do not accept an archive; undefined if all of them do. The rule is Terraform's: one common
+ * hash is enough, and a lock without hashes accepts everything. `hashAll` returns all hashes of the archive; it is called
+ * only if the digest alone cannot decide. Without it, a lock that has an `h1:` hash accepts the archive.
+ * @throws what `hashAll` throws
+ */
+export async function findRejection<T extends Hashed>(
+  locks: readonly T[],
+  digest: Sha256,
+  hashAll?: () => Promise<readonly PackageHash[]>,
+): Promise<Rejection<T> | undefined> {
+  const zip = [zipHash(digest)]
+  const undecided = locks.filter((lock) => !agrees(lock, zip))
+  if (undecided.length === 0) return undefined
+  const hashes = (await hashAll?.()) ?? zip
+  const rejecting = undecided.filter(
+    (lock) => !agrees(lock, hashes) && (hashAll !== undefined || hashesOf(lock, 'h1:').length === 0),
+  )
+  return rejecting.length === 0 ? undefined : { locks: rejecting, hashes }
+}
+
+/**
+ * Tells lock files that only lack the platform of a package from those that contradict the origin. The former become
+ * entries of the coverage report. Returns the refusal for the first of the latter.
+ */
+export function explainRejection(
+  { name, id }: WarmPackage,
+  { locks, hashes }: Rejection,
+  { published, work }: { readonly published: readonly PublishedFile[]; readonly work: Pick<WarmWork, 'coverage'> },
+): Refusal | undefined {
+  const platform = formatPlatform(id.platform)
+  const client = id.address.hostname === DEFAULT_REGISTRIES.tofu ? 'tofu' : 'terraform'
+  const { lacking = [], contradicting = [] } = Object.groupBy(locks, (lock) =>
+    mayBeOfOtherPlatforms(lock, published) ? 'lacking' : 'contradicting',
+  )
+  for (const { file, line } of lacking) {
+    const reason = `${name} is verified, but the lock file has no hash for this platform, so init will reject it there`
+    const remedy = `Run "${client} providers lock -platform=${platform}" beside the lock file, with -net-mirror=URL if the origin is unreachable.`
+    work.coverage.add({ file, line, reason, remedy })
+  }
+  const conflict = contradicting.find(({ optional }) => !optional) ?? contradicting[0]
+  if (conflict === undefined) return undefined
+  const reason = describeRejection({ locks: [conflict], hashes })
+  return work.coverage.blame(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })
+}
+
+/** Shows the hashes of both sides. */
+export function describeRejection({ locks, hashes }: Rejection<Hashed>): string {
+  const known = locks.flatMap((lock) => hashesOf(lock))
+  const more = known.length > MAX_SHOWN ? ` and ${known.length - MAX_SHOWN} more` : ''
+  return `the lock file has ${known.slice(0, MAX_SHOWN).join(', ')}${more}; the archive has ${hashes.join(', ')}`
+}
+
+/**
+ * True if every hash of a lock can belong to a published file. A `zh:` hash must be in the checksums of the origin. An
+ * `h1:` hash is only known for archives that are cached, so each archive that is not can explain one.
+ */
+function mayBeOfOtherPlatforms(lock: Lock, published: readonly PublishedFile[]): boolean {
+  const known = new Set<string>(published.flatMap(({ hashes }) => hashes))
+  const unhashed = published.filter(({ isPackage, hashes }) => isPackage && hashes.length === 1).length
+  const unexplained = (scheme: string) => hashesOf(lock, scheme).filter((hash) => !known.has(hash)).length
+  return unexplained('zh:') === 0 && unexplained('h1:') <= unhashed
+}
+
+function agrees(lock: Hashed, hashes: readonly PackageHash[]): boolean {
+  const known = hashesOf(lock)
+  return known.length === 0 || hashes.some((hash) => known.includes(hash))
+}
+
+/** Ignores unknown hash schemes, as clients do. A malformed hash stays, and matches no archive. */
+function hashesOf({ hashes }: Hashed, scheme = ''): string[] {
+  return hashes.filter((hash) => /^(?:zh|h1):/.test(hash) && hash.startsWith(scheme))
+}

@@ -1,0 +1,260 @@
+import { posix } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import { isMirrorError } from '../../../base/errors.ts'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { CIRCULAR_CALL, readModule } from '../../../terraform/hcl/module-needs.ts'
+import { Needs, type Origin, pause, type Reading, type RemoteCall } from '../../../terraform/hcl/needs.ts'
+import { type Directory, joinPath } from '../../../terraform/hcl/source-tree.ts'
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { routeGitSource } from '../../../terraform/protocol/git-rules.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { formatModuleName } from '../../cache/item-name.ts'
+import { showSource } from '../../mirror/modules/module-calls.ts'
+import type { ModuleCallsReader, ModuleFiles } from '../../mirror/modules/module-calls-reader.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { CommitFiles } from '../../mirror/repositories/commit-files.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import { findTarget } from './call-target.ts'
+import { NAMED } from './coverage.ts'
+import { notMirrored, type Refusal } from './outcomes.ts'
+import { TreeProviders } from './tree-providers.ts'
+import type { VersionChoice } from './version-choice.ts'
+import type { CallTree, WantedModule, WantedRepository } from './wanted-items.ts'
+import { orRefuse, type WarmWork } from './warm-work.ts'
+
+/** Limit for nested remote calls; real configurations stay far below it. */
+const MAX_DEPTH = 10
+/** How many modules and commits keep their parsed files in memory for further calls. */
+const MAX_OPEN = 250
+
+/** What `ModuleWalk` works with. */
+export interface ModuleWalkParts {
+  readonly choice: VersionChoice
+  readonly calls: Pick<ModuleCallsReader, 'open'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'openFiles'> | undefined
+}
+
+/** One call to visit. Like clients, the walk visits every call, because its arguments can change what the module calls. */
+interface Step {
+  readonly reading: Reading
+  readonly providers: TreeProviders
+  readonly target: WantedModule | WantedRepository
+  readonly origin: Origin
+  readonly follow: RemoteCall['follow']
+  /** The names of the calls that led here. */
+  readonly chain: readonly string[]
+}
+
+type Caller = Pick<Step, 'reading' | 'providers' | 'chain'>
+
+/** Fetches modules, reads their files, and follows their calls level by level. */
+export class ModuleWalk {
+  readonly #parts: ModuleWalkParts
+  readonly #work: WarmWork
+  readonly #follows: boolean
+  readonly #separate: TreeProviders[] = []
+  readonly #chosen = new Map<string, Promise<Version | undefined>>()
+  readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
+  readonly #cloned = new Map<string, Promise<boolean>>()
+  readonly #modules = new LRUCache<string, Promise<ModuleFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #commits = new LRUCache<string, Promise<CommitFiles>>({ max: MAX_OPEN })
+
+  /** `follows`: whether to fetch what modules call, too. */
+  constructor(parts: ModuleWalkParts, { work, follows }: { work: WarmWork; follows: boolean }) {
+    this.#parts = parts
+    this.#work = work
+    this.#follows = follows
+  }
+
+  /** Handles the modules of all trees, and returns the providers of each. @throws the reason of the signal of the work */
+  async walk(trees: readonly CallTree[]): Promise<TreeProviders[]> {
+    const growing = trees.map((tree) => ({ tree, providers: new TreeProviders(tree.reading.client, 'root' in tree) }))
+    let steps = growing.flatMap(({ tree, providers }): Step[] => {
+      const caller = { reading: tree.reading, providers, chain: [] }
+      if ('module' in tree) return [{ ...caller, target: tree.module, origin: NAMED, follow: readModule }]
+      this.#failInvalid(tree)
+      return this.#take(tree.reading.needs, caller)
+    })
+    while (steps.length > 0) {
+      const next: Step[][] = []
+      await this.#work.each(steps, async (step) => void next.push(await this.#visit(step)))
+      steps = next.flat()
+    }
+    return [...growing.map(({ providers }) => providers), ...this.#separate]
+  }
+
+  /**
+   * What clients reject in a root or its local modules is a failed item of the job. So is what cannot be worked out in their
+   * `.tf` and `.tofu` files, because scripts rely on the exit code before they export.
+   */
+  #failInvalid({ root, reading }: Extract<CallTree, { root: string }>): void {
+    for (const problem of reading.needs.problems) {
+      const { kind, optional, directory = root, file, line } = problem
+      if (optional || (kind === 'unknown' && kindOfFile(posix.basename(file)) !== 'module')) continue
+      const item = directory.startsWith('..') ? directory : `./${directory}`
+      const code = kind === 'missing' || kind === 'unknown' ? {} : ({ code: 'CONFIGURATION_FILE_INVALID' } as const)
+      this.#work.refuse(item, { outcome: 'failed', reason: `${file}:${line}: ${problem.reason}`, ...code })
+      this.#work.coverage.addProblem(problem, item)
+    }
+  }
+
+  /** Handles one call, and returns the calls of what it leads to. */
+  async #visit(step: Step): Promise<Step[]> {
+    const { target, origin, chain } = step
+    const name = nameOf(target)
+    await pause(this.#work)
+    if (chain.includes(keyOf(target))) {
+      // Git submodules may contain each other, and have no arguments that could change what they need.
+      if (target.subfolder !== undefined) this.#work.coverage.addProblem({ ...origin, ...CIRCULAR_CALL })
+      return []
+    }
+    if (chain.length >= MAX_DEPTH) return this.#refuse(name, origin, tooDeep)
+    return await ('wanted' in target ? this.#visitModule(step, target) : this.#visitRepository(step, target))
+  }
+
+  async #visitModule(step: Step, module: WantedModule): Promise<Step[]> {
+    const { address, wanted, subfolder } = module
+    const { choice, calls } = this.#parts
+    const work = this.#work
+    const request = work.coverage.need(nameOf(module), step.origin)
+    const choose = () => orRefuse(work, request, () => choice.module(address, wanted, work.signal))
+    const version = await once(this.#chosen, request, choose)
+    if (version === undefined) return []
+    const name = work.coverage.need(formatModuleName({ address, version }), step.origin)
+    const record = await once(this.#fetched, name, () => work.module({ address, version }))
+    if (record === undefined || !this.#follows) return []
+    const place = work.coverage.need(`${name} //${subfolder ?? ''}`, step.origin)
+    const next = await orRefuse(work, place, async () => {
+      const files = await once(this.#modules, name, () => calls.open(record))
+      if (!files) return this.#refuse(place, step.origin, unreadable)
+      const { tree, published } = files
+      const path = joinPath(files.path, subfolder ?? '')
+      if (path !== files.path && (await tree.files.list(path)) === undefined)
+        return this.#refuse(place, step.origin, noDirectory(path))
+      const found: Step[][] = []
+      for (const each of subfolder === undefined ? published : [path])
+        found.push(await this.#read(step, { tree, path: each }))
+      return found.flat()
+    })
+    return next ?? []
+  }
+
+  async #visitRepository(step: Step, repository: WantedRepository): Promise<Step[]> {
+    const { address, ref, subfolder, source } = repository
+    const { repositories } = this.#parts
+    const work = this.#work
+    if (!repositories?.isAllowed(address)) {
+      const why = repositories ? 'which matches no `include` in the `git` section' : 'which clients fetch themselves'
+      return this.#refuse(source, step.origin, notMirrored(`a git repository, ${why}`))
+    }
+    const name = work.coverage.need(formatRepositoryAddress(address), step.origin)
+    if (!(await once(this.#cloned, name, () => work.repository(address)))) return []
+    const place = work.coverage.need(nameOf(repository), step.origin)
+    const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
+    const next = await orRefuse(work, place, async () => {
+      const open = () => repositories.openFiles(address, ref, work.signal)
+      const key = `${name} ${ref ?? ''}`
+      const { tree, submodules } = await once(this.#commits, key, open).catch((error: unknown) => {
+        // The origin may limit requests, and then this is tried again.
+        if (isMirrorError(error) && error.code.startsWith('UPSTREAM_')) this.#commits.delete(key)
+        throw error
+      })
+      // Submodules belong to the repository, so they are fetched even if calls are not followed.
+      const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
+      if (!this.#follows || subfolder === undefined) return steps
+      const path = joinPath('', subfolder)
+      const inSubmodule = tree.files.submoduleSource?.(path)
+      if (inSubmodule !== undefined)
+        return [...steps, ...this.#stepOf({ ...call(inSubmodule), follow: step.follow }, below(step))]
+      if ((await tree.files.list(path)) === undefined) return this.#refuse(place, step.origin, noDirectory(path))
+      return [...steps, ...(await this.#read(step, { tree, path }))]
+    })
+    return next ?? []
+  }
+
+  async #read(step: Step, directory: Directory): Promise<Step[]> {
+    const needs = new Needs()
+    await step.follow(directory, { ...step.reading, needs, optional: step.origin.optional })
+    return this.#take(needs, below(step))
+  }
+
+  #take(needs: Needs, caller: Caller): Step[] {
+    for (const problem of needs.problems) this.#work.coverage.addProblem(problem)
+    caller.providers.add(needs)
+    const separate = needs.separate.flatMap((each) => {
+      const providers = new TreeProviders(caller.reading.client, true)
+      this.#separate.push(providers)
+      return this.#take({ ...each, problems: [] }, { ...caller, providers })
+    })
+    return [...needs.calls.flatMap((call) => this.#stepOf(call, caller)), ...separate]
+  }
+
+  /** A call without `follow` is a git submodule. */
+  #stepOf(
+    { source, version, follow, ...origin }: Omit<RemoteCall, 'follow'> & Partial<RemoteCall>,
+    caller: Caller,
+  ): Step[] {
+    const found = findTarget({ source, version }, DEFAULT_REGISTRIES[caller.reading.client])
+    if ('outcome' in found) return this.#refuse(showSource(source), origin, found)
+    const target = 'wanted' in found ? found : this.#route(found, source, origin)
+    if (follow !== undefined) return [{ ...caller, target, origin, follow }]
+    return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: readModule }]
+  }
+
+  /** The repository that git gets from this mirror for a source. Reports a source for which git does not ask it. */
+  #route(repository: WantedRepository, source: string, { file, line }: Origin): WantedRepository {
+    const hosts = this.#parts.repositories?.hosts() ?? {}
+    const address = routeGitSource(hosts, source)
+    if (address !== undefined) return { ...repository, address }
+    const { host } = repository.address
+    if (Object.hasOwn(hosts, host)) {
+      // The user name is not shown, because it may be a token.
+      const reason = `${repository.source} bypasses the mirror: no insteadOf rule matches the scheme, user and port of its URL`
+      const remedy = `Write it as ${formatRepositoryAddress(repository.address)}, or add the start of its URL to git.${host}.aliases and run client-config --git again.`
+      this.#work.coverage.add({ file, line, reason, remedy })
+    }
+    return repository
+  }
+
+  #refuse(item: string, origin: Origin, refusal: Refusal): Step[] {
+    this.#work.refuse(this.#work.coverage.need(item, origin), refusal)
+    return []
+  }
+}
+
+const tooDeep: Refusal = { outcome: 'refused', reason: `its call is nested more than ${MAX_DEPTH} modules deep` }
+const unreadable: Refusal = { outcome: 'failed', reason: 'its files cannot be read, so its dependencies are unknown' }
+
+function noDirectory(path: string): Refusal {
+  const reason = `it has no directory ${JSON.stringify(path)} with configuration files`
+  return { outcome: 'failed', reason, code: 'MODULE_INVALID' }
+}
+
+function below({ reading, providers, chain, target }: Step): Caller {
+  return { reading, providers, chain: [...chain, keyOf(target)] }
+}
+
+/** Computes a value once for each key, even if several trees need it. */
+function once<T>(
+  known: Pick<Map<string, NoInfer<T>>, 'get'> & { set(key: string, value: NoInfer<T>): unknown },
+  key: string,
+  compute: () => T,
+): T {
+  const value = known.get(key) ?? compute()
+  known.set(key, value)
+  return value
+}
+
+/** The name of a module before its version is chosen, or of a place in a repository. */
+function nameOf(target: Step['target']): string {
+  if ('wanted' in target) return `${formatModuleAddress(target.address)} ${target.wanted.text}`
+  const { address, ref = 'HEAD', subfolder } = target
+  return `${formatRepositoryAddress(address)} ${ref}${subfolder ? ` //${subfolder}` : ''}`
+}
+
+function keyOf(target: Step['target']): string {
+  return `${nameOf(target)} ${target.subfolder ?? '*'}`
+}

@@ -1,0 +1,157 @@
+import { each } from '../../../base/concurrency/each.ts'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import type { Log } from '../../../base/log.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import { formatModuleName } from '../../cache/item-name.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import { notCached, type Sources } from '../../mirror/upstreams.ts'
+import type { View } from '../../mirror/view.ts'
+import type { JobCoverage } from '../jobs/job.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { Coverage } from './coverage.ts'
+import { explainRejection, findRejection } from './lock-comparison.ts'
+import { originCall } from './origin-call.ts'
+import type { Refusal } from './outcomes.ts'
+import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
+
+/** Items that are looked up in parallel. */
+const AT_ONCE = 4
+
+/** What a dry run reports for one item. */
+export interface PlannedItem {
+  readonly item: string
+  /** `fetch`: it would be downloaded; `held`: it is cached. Any other value says why it cannot be cached. */
+  readonly outcome: 'fetch' | 'held' | Refusal['outcome']
+  readonly reason?: string
+  /** Bytes, if known. */
+  readonly size?: number
+}
+
+/** The result of a dry run. `bytes` is the sum of the known sizes of all items to fetch. */
+export interface WarmPlan {
+  readonly items: readonly PlannedItem[]
+  readonly bytes: number
+  readonly unknownSizes: number
+  readonly coverage: JobCoverage
+}
+
+export interface PlanningParts {
+  readonly providers: Pick<Providers, 'findArchive' | 'getArchiveDigest' | 'hashArchive' | 'listPublishedFiles'>
+  readonly modules: Pick<Modules, 'find'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: Pick<RepositoryOperations, 'find'> | undefined
+  readonly view: View
+  readonly sources: Sources
+  /** Whether a job would also fetch what modules call. For modules that are not cached, that is not known yet. */
+  readonly follows: boolean
+  readonly log: Log
+  /** Milliseconds, after which the remaining items are not looked up. */
+  readonly limitMs: number
+}
+
+/** Looks up the wanted items without downloading archives. */
+export class Planning implements WarmWork {
+  readonly signal: AbortSignal
+  readonly log: Log
+  readonly coverage: Coverage
+  readonly #parts: PlanningParts
+  readonly #failures = new Map<string, Refusal>()
+  readonly #endsAt: number
+  readonly #items = new Map<string, PlannedItem>()
+
+  constructor(parts: PlanningParts, signal: AbortSignal, coverage: Coverage) {
+    this.coverage = coverage
+    this.#parts = parts
+    this.signal = signal
+    this.log = parts.log
+    this.#endsAt = performance.now() + parts.limitMs
+  }
+
+  get timeUp(): Refusal | undefined {
+    if (performance.now() < this.#endsAt) return undefined
+    const reason = 'not looked up: the dry run reached its time limit; name fewer items, or start the job'
+    return { outcome: 'failed', reason }
+  }
+
+  /** All items so far, in the order of the request. */
+  get plan(): WarmPlan {
+    const items = [...this.#items.values()]
+    const sizes = items.filter(({ outcome }) => outcome === 'fetch').map(({ size }) => size)
+    return {
+      items,
+      bytes: sizes.reduce<number>((sum, size = 0) => sum + size, 0),
+      unknownSizes: sizes.filter((size) => size === undefined).length,
+      coverage: this.coverage.report(this.#failures),
+    }
+  }
+
+  each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void> {
+    return each(items, { atOnce: AT_ONCE, signal: this.signal }, work)
+  }
+
+  refuse(item: string, refusal: Refusal): void {
+    const { outcome, reason } = refusal
+    if (!this.#items.has(item)) this.#failures.set(item, refusal)
+    this.#put({ item, outcome, ...(reason === undefined ? {} : { reason }) })
+  }
+
+  async repository(address: RepositoryAddress): Promise<boolean> {
+    const item = formatRepositoryAddress(address)
+    const copy = await this.#parts.repositories?.find(address)
+    await orRefuse(this, item, async () => this.#putModule(address.host, item, copy?.bytes))
+    return copy !== undefined
+  }
+
+  async module(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const { modules, view } = this.#parts
+    const item = formatModuleName(id)
+    return await orRefuse(this, item, async () => {
+      const record = await modules.find(view, id)
+      this.#putModule(id.address.hostname, item, record?.state.size)
+      return record
+    })
+  }
+
+  async packages(packages: readonly WarmPackage[]): Promise<void> {
+    await this.each(packages, (wanted) => orRefuse(this, wanted.name, () => this.#look(wanted)))
+    // The order of the request, not the order in which the look-ups ended.
+    for (const { name } of packages) this.#moveToEnd(name)
+  }
+
+  async #look(wanted: WarmPackage): Promise<void> {
+    const { name, id, locks } = wanted
+    const { providers, view } = this.#parts
+    const cached = await providers.findArchive(view, id)
+    const digest = cached?.digest ?? (await providers.getArchiveDigest(view, id, originCall(this.signal)))
+    const hashAll = cached && (() => untilAborted(providers.hashArchive(cached), this.signal))
+    const rejection = await findRejection(locks, digest, hashAll)
+    if (rejection !== undefined) {
+      const published = await providers.listPublishedFiles(view, id, originCall(this.signal))
+      const conflict = explainRejection(wanted, rejection, { published, work: this })
+      if (conflict !== undefined) return this.refuse(name, conflict)
+    }
+    this.#put(cached ? { item: name, outcome: 'held', size: cached.size } : { item: name, outcome: 'fetch' })
+  }
+
+  /** `size` is undefined if the module or repository is not cached. @throws MirrorError `NOT_CACHED` */
+  #putModule(host: string, item: string, size: number | undefined): void {
+    const { sources, follows } = this.#parts
+    if (size === undefined && sources.isSealed(host)) throw notCached(item)
+    const unknown = follows ? { reason: 'its dependencies are unknown until it is cached' } : {}
+    this.#put(size === undefined ? { item, outcome: 'fetch', ...unknown } : { item, outcome: 'held', size })
+  }
+
+  #put(item: PlannedItem): void {
+    if (!this.#items.has(item.item)) this.#items.set(item.item, item)
+  }
+
+  #moveToEnd(name: string): void {
+    const item = this.#items.get(name)
+    if (item === undefined) return
+    this.#items.delete(name)
+    this.#items.set(name, item)
+  }
+}

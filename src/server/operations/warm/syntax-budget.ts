@@ -1,0 +1,46 @@
+import { Budget } from '../../../base/concurrency/budget.ts'
+import { collectGarbage } from '../../../base/runtime/collect-garbage.ts'
+import { keptSyntax } from '../../../terraform/hcl/kept-syntax.ts'
+import type { WarmRequest } from './warm-request.ts'
+
+/** About 110 MB. */
+const TOTAL_NODES = 2_000_000
+/** What one request counts as at most, so that it leaves room for small ones. */
+const MAX_SHARE_NODES = 1_500_000
+/** The memory of a larger request is freed before the next one gets its share. */
+const LARGE_NODES = 200_000
+/** Commands wait a minute for a response. */
+const WAIT_MS = 30_000
+
+/** The memory for parsed files that all requests in progress share. Running jobs are limited by their number instead. */
+export class SyntaxBudget {
+  readonly #budget = new Budget({ name: 'the parsed files of warm requests', total: TOTAL_NODES, maxWaitMs: WAIT_MS })
+
+  /**
+   * Runs `work` once the files of the request fit, even if they have a node for each character. When it calls `onParsed`,
+   * the share shrinks to what the files have in fact. It grows with each module that is read afterward.
+   * @throws MirrorError `OVERLOADED`; the reason of the signal; what `work` throws
+   */
+  async run<T>(request: WarmRequest, signal: AbortSignal, work: (onParsed: () => void) => Promise<T>): Promise<T> {
+    let reserved = Object.values(request.configuration).reduce((sum, text) => sum + text.length, 0)
+    let kept = 0
+    let isRunning = true
+    const findAmount = () => Math.min(Math.max(reserved, kept), MAX_SHARE_NODES)
+    using share = await this.#budget.acquire(findAmount(), signal)
+    const onKept = (nodes: number): void => {
+      kept += nodes
+      // Work that this request has started for everyone may outlive it.
+      if (isRunning) share.resize(findAmount())
+    }
+    const onParsed = (): void => {
+      reserved = 0
+      share.resize(findAmount())
+    }
+    try {
+      return await keptSyntax.run(onKept, work, onParsed)
+    } finally {
+      isRunning = false
+      if (kept > LARGE_NODES) await collectGarbage()
+    }
+  }
+}

@@ -1,0 +1,73 @@
+import type { Needs, Origin } from '../../../terraform/hcl/needs.ts'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { satisfies } from '../../../terraform/protocol/version-constraint.ts'
+import { carryOverLocks } from './carried-locks.ts'
+import { strongerOrigin } from './coverage.ts'
+import type { Lock } from './wanted-items.ts'
+import { parseWantedVersion, type WantedVersion, wantedByAll } from './wanted-version.ts'
+
+/** The constraints of all modules of a tree for one provider. */
+export interface RequiredProvider {
+  readonly address: ProviderAddress
+  /** Empty if any version will do. */
+  readonly wanted: readonly WantedVersion[]
+  readonly origin: Origin
+}
+
+/** The providers that the modules of one call tree require. */
+export class TreeProviders {
+  /** False for a single module: different configurations may call it, each with its own provider versions. */
+  readonly isRoot: boolean
+  readonly #client: Client
+  readonly #written: Lock[] = []
+  readonly #required = new Map<string, { address: ProviderAddress; constraints: Set<string>; origin: Origin }>()
+
+  constructor(client: Client, isRoot: boolean) {
+    this.#client = client
+    this.isRoot = isRoot
+  }
+
+  /** Adds the needs of directories that are always used together. */
+  add({ providers, locked }: Needs): void {
+    this.#written.push(...locked)
+    for (const [name, alike] of Map.groupBy(providers, ({ source }) => formatProviderAddress(source))) {
+      const together = [...new Set(alike.flatMap(({ constraint }) => constraint ?? []))].join(', ')
+      for (const each of alike) {
+        const known = this.#required.get(name)
+        const constraints = known?.constraints ?? new Set()
+        if (together !== '') constraints.add(together)
+        this.#required.set(name, { address: each.source, constraints, origin: strongerOrigin(known?.origin, each) })
+      }
+    }
+  }
+
+  /**
+   * The entries of the lock file that the client may install. Those that no module requires count too, because the state can need
+   * them. If the client is certain, that does not go for the registry of the other client.
+   */
+  locked({ isClientCertain = false } = {}): Lock[] {
+    const isRequired = (address: ProviderAddress) => this.#required.has(formatProviderAddress(address))
+    const isOwn = ({ hostname }: ProviderAddress) => (clientOfRegistry(hostname) ?? this.#client) === this.#client
+    const written = this.#written.filter(({ address }) => !isClientCertain || isOwn(address) || isRequired(address))
+    const carried = (this.#client === 'tofu' ? carryOverLocks(this.#written) : []).filter(
+      ({ address }) => isRequired(address) || !isRequired({ ...address, hostname: DEFAULT_REGISTRIES.terraform }),
+    )
+    return [...written, ...carried]
+  }
+
+  /** The providers whose version must be chosen. As for clients, a locked version counts if it satisfies every constraint. */
+  unlocked(): RequiredProvider[] {
+    const locked = this.locked()
+    return [...this.#required].flatMap(([name, { address, constraints, origin }]) => {
+      const parsed = Array.from(constraints, (text) => parseWantedVersion(text, 'provider'))
+      const wanted = [...new Map(parsed.map((each) => [each.text, each])).values()]
+      const { constraint } = wantedByAll(wanted)
+      const isLocked = locked.some(
+        (lock) => formatProviderAddress(lock.address) === name && satisfies(lock.version, constraint),
+      )
+      return isLocked ? [] : [{ address, wanted, origin }]
+    })
+  }
+}

@@ -1,0 +1,61 @@
+import type { LockedProvider } from '../../../terraform/hcl/lock-file.ts'
+import type { Origin, Reading } from '../../../terraform/hcl/needs.ts'
+import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import type { Platform } from '../../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { NotCovered } from '../jobs/job.ts'
+import type { WantedVersion } from './wanted-version.ts'
+
+/** The platforms to fetch; `all` means every published one. */
+export type Platforms = readonly Platform[] | 'all'
+
+/** One version of a provider, to be chosen by its constraint. */
+export interface WantedProvider {
+  readonly address: ProviderAddress
+  readonly wanted: WantedVersion
+  readonly platforms: Platforms
+}
+
+/** A provider version in a lock file. */
+export type Lock = LockedProvider & Origin
+
+/** A registry module. */
+export interface WantedModule {
+  readonly address: ModuleAddress
+  readonly wanted: WantedVersion
+  /** The called directory of the module; undefined means its root and every published submodule. */
+  readonly subfolder: string | undefined
+}
+
+/** A git repository. */
+export interface WantedRepository {
+  /** For messages, without secrets. */
+  readonly source: string
+  readonly address: RepositoryAddress
+  /** Undefined for the default branch. */
+  readonly ref?: string | undefined
+  /** Undefined for a git submodule, which clients fetch even if none of its directories is called. */
+  readonly subfolder: string | undefined
+}
+
+/** A root configuration or a single module, for one client. A client uses one version of each provider for the whole tree. */
+export type CallTree =
+  /** `reading` has the needs of the root and its local modules. */
+  | { readonly reading: Reading; readonly root: string }
+  | { readonly reading: Reading; readonly module: WantedModule | WantedRepository }
+
+/** A parsed warm request. Nothing has been looked up yet. */
+export interface WantedItems {
+  readonly providers: readonly WantedProvider[]
+  /** From the lock files that were given on their own. */
+  readonly locked: readonly Lock[]
+  readonly trees: readonly CallTree[]
+  /** True if the request names its clients, so that no other needs to be served. */
+  readonly namesClients: boolean
+  /** What the sender of the request could not read. */
+  readonly notCovered: readonly NotCovered[]
+  /** Applies to everything except `providers`, which have their own. */
+  readonly platforms: Platforms
+  readonly followModules: boolean
+}

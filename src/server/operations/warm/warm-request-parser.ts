@@ -1,0 +1,141 @@
+import { isMirrorError, MirrorError, redactInput } from '../../../base/errors.ts'
+import { LOCK_FILE, readLockFile } from '../../../terraform/hcl/lock-file.ts'
+import { pause, startReading } from '../../../terraform/hcl/needs.ts'
+import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { findRepository } from './call-target.ts'
+import { carryOverLocks } from './carried-locks.ts'
+import { readConfigurations } from './configuration-tree.ts'
+import type {
+  CallTree,
+  Lock,
+  Platforms,
+  WantedItems,
+  WantedModule,
+  WantedProvider,
+  WantedRepository,
+} from './wanted-items.ts'
+import { parseWantedVersion } from './wanted-version.ts'
+import { clientsOf, type WarmRequest } from './warm-request.ts'
+
+/** Used when the request names no platform. */
+const DEFAULT_PLATFORMS: Platforms = [{ os: 'linux', arch: 'amd64' }]
+
+/**
+ * Parses a warm request with all its files, until `signal` aborts. `defaultOrigin` is the host of addresses without one,
+ * except in files and if the request names the client.
+ * @throws MirrorError `REQUEST_INVALID` with every invalid address, constraint and platform;
+ *   `CONFIGURATION_FILE_INVALID` with file, line and reason for what Terraform would refuse
+ */
+export async function parseWarmRequest(
+  request: WarmRequest,
+  defaultOrigin: Hostname,
+  signal: AbortSignal,
+): Promise<WantedItems> {
+  const problems: string[] = []
+  const attempt = <T>(place: string, parse: () => T): T[] => {
+    try {
+      return [parse()]
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      problems.push(`${place}: ${error.message}`)
+      return []
+    }
+  }
+  const all = attempt('platforms', () => parsePlatforms(request.platforms))[0] ?? DEFAULT_PLATFORMS
+  const clients = clientsOf(request)
+  const named = (clients.length === 0 ? [undefined] : clients).map((client) => {
+    const registry = client === undefined ? defaultOrigin : DEFAULT_REGISTRIES[client]
+    const providers = request.providers.flatMap((each, n) =>
+      attempt(`providers.${n}`, () => parseProvider(each, all, registry)),
+    )
+    const modules = request.modules.flatMap((each, n) => attempt(`modules.${n}`, () => parseModule(each, registry)))
+    if (problems.length > 0) throw invalid(problems)
+    const trees = distinctModules(modules).map((module): CallTree => {
+      const host = 'wanted' in module ? module.address.hostname : registry
+      const user = client ?? clientOfRegistry(host) ?? clientOfRegistry(registry) ?? 'terraform'
+      return { module, reading: startReading({ client: user, defaultOrigin, signal }) }
+    })
+    return { providers, trees }
+  })
+  const byFile: Lock[][] = []
+  for (const [n, text] of request.lockFiles.entries()) {
+    const file = request.lockFiles.length === 1 ? LOCK_FILE : `lock file ${n + 1}`
+    byFile.push((await readLockFile(text, file)).map((each) => ({ ...each, file, optional: false })))
+    await pause({ signal })
+  }
+  const locked = byFile.flat()
+  return {
+    providers: named.flatMap(({ providers }) => providers),
+    locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(carryOverLocks)] : locked,
+    namesClients: clients.length > 0,
+    trees: [
+      ...(await readConfigurations(request, { locked, defaultOrigin }, signal)),
+      ...named.flatMap(({ trees }) => trees),
+    ],
+    notCovered: request.checkout?.notCovered ?? [],
+    platforms: all,
+    followModules: request.followModules,
+  }
+}
+
+function parseProvider(
+  { source, version, platforms }: WarmRequest['providers'][number],
+  all: Platforms,
+  defaultOrigin: Hostname,
+): WantedProvider {
+  const { kind, address } = parseItemAddress(source, defaultOrigin)
+  if (kind !== 'provider') throw notA('provider', source)
+  return {
+    address,
+    wanted: parseWantedVersion(version, 'provider'),
+    platforms: platforms === undefined || platforms.length === 0 ? all : parsePlatforms(platforms),
+  }
+}
+
+function parseModule(
+  { source, version }: WarmRequest['modules'][number],
+  defaultOrigin: Hostname,
+): WantedModule | WantedRepository {
+  if (isRepositoryName(source)) {
+    const call = findRepository(source)
+    if (call === undefined) throw notA('git repository', source)
+    return version === 'latest' ? call : { ...call, ref: version }
+  }
+  const [name = '', ...folders] = source.split('//')
+  const { kind, address } = parseItemAddress(name, defaultOrigin)
+  if (kind !== 'module') throw notA('registry module', source)
+  return {
+    address,
+    wanted: parseWantedVersion(version, 'module'),
+    subfolder: folders.length === 0 ? undefined : folders.join('/'),
+  }
+}
+
+function parsePlatforms(texts: readonly string[]): Platforms {
+  if (texts.length === 0) return DEFAULT_PLATFORMS
+  if (texts.includes('*')) return 'all'
+  return [...new Set(texts)].map(parsePlatform)
+}
+
+/** Drops duplicates. */
+function distinctModules(modules: readonly (WantedModule | WantedRepository)[]): (WantedModule | WantedRepository)[] {
+  const key = ({ address, wanted, subfolder }: WantedModule): string =>
+    `${formatModuleAddress(address)} ${wanted.text} ${subfolder ?? '*'}`
+  return [...new Map(modules.map((module) => ['wanted' in module ? key(module) : module, module])).values()]
+}
+
+function notA(what: string, source: string): MirrorError {
+  const input = redactInput(source)
+  const reason = `expected a ${what}`
+  return new MirrorError('INVALID_ADDRESS', `${reason}: ${JSON.stringify(input)}`, { input, reason })
+}
+
+function invalid(problems: readonly string[]): MirrorError<'REQUEST_INVALID'> {
+  const more = problems.length > 1 ? ` (and ${problems.length - 1} more)` : ''
+  return new MirrorError('REQUEST_INVALID', `${problems[0]}${more}`, { problems: problems.slice(0, 100) })
+}

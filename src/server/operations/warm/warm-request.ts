@@ -1,0 +1,34 @@
+import { z } from 'zod'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import { NotCoveredRecord } from '../jobs/job-journal.ts'
+
+const platforms = z.array(z.string())
+const client = z.enum(['terraform', 'tofu'])
+
+/** What to warm, as the admin API received it and the journal of the job stores it. The admin API checks the limits. */
+export const WarmRequest = z.object({
+  providers: z.array(z.object({ source: z.string(), version: z.string(), platforms: platforms.optional() })),
+  modules: z.array(z.object({ source: z.string(), version: z.string() })),
+  lockFiles: z.array(z.string()),
+  configuration: z.record(z.string(), z.string()),
+  configurationRoots: z.array(z.string()).optional(),
+  checkout: z
+    .object({
+      location: z.object({ directory: z.string(), workTree: z.string().optional() }).optional(),
+      links: z.record(z.string(), z.string()).optional(),
+      environment: z.record(z.string(), z.string()).optional(),
+      optional: z.array(z.string()).optional(),
+      notCovered: z.array(NotCoveredRecord).optional(),
+    })
+    .optional(),
+  client: client.optional(),
+  clients: z.array(client).optional(),
+  platforms,
+  followModules: z.boolean(),
+})
+export type WarmRequest = z.infer<typeof WarmRequest>
+
+/** The clients that a request names; empty if it leaves that to the files. */
+export function clientsOf({ client, clients = [] }: WarmRequest): Client[] {
+  return [...new Set(client === undefined ? clients : [client, ...clients])]
+}

@@ -1,0 +1,117 @@
+import type { Origin } from '../../../terraform/hcl/needs.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { Version } from '../../../terraform/protocol/version.ts'
+import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import type { View } from '../../mirror/view.ts'
+import { NAMED, strongerOrigin } from './coverage.ts'
+import { ModuleWalk, type ModuleWalkParts } from './module-walk.ts'
+import { originCall } from './origin-call.ts'
+import type { RequiredProvider, TreeProviders } from './tree-providers.ts'
+import type { Lock, Platforms, WantedItems } from './wanted-items.ts'
+import { wantedByAll } from './wanted-version.ts'
+import { orRefuse, type WarmWork } from './warm-work.ts'
+
+export interface WarmWalkParts extends ModuleWalkParts {
+  readonly providers: Pick<Providers, 'listPackages'>
+  readonly view: View
+}
+
+/** A provider whose version is to be chosen. */
+interface Choice extends RequiredProvider {
+  /** True if each constraint may get its own version where no version satisfies all of them. */
+  readonly separable: boolean
+  readonly platforms: Platforms
+}
+
+/** Does `work` for every wanted item: first modules and what they call, then provider packages. */
+export async function walkWanted(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts): Promise<void> {
+  await new WarmWalk(wanted, work, parts).run()
+}
+
+class WarmWalk {
+  readonly #wanted: WantedItems
+  readonly #work: WarmWork
+  readonly #parts: WarmWalkParts
+  readonly #packages = new Map<string, { id: PackageId; locks: Lock[] }>()
+
+  constructor(wanted: WantedItems, work: WarmWork, parts: WarmWalkParts) {
+    this.#wanted = wanted
+    this.#work = work
+    this.#parts = parts
+  }
+
+  async run(): Promise<void> {
+    const { locked, platforms, trees, followModules, namesClients } = this.#wanted
+    for (const { item, file, reason } of this.#wanted.notCovered)
+      if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
+    const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules }).walk(trees)
+    const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
+    await this.#work.each(locks, (lock) => this.#want({ ...lock, platforms, origin: lock }, lock))
+    await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
+    await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
+  }
+
+  /** The distinct provider requirements of the whole request. */
+  #choices(trees: readonly TreeProviders[]): Iterable<Choice> {
+    const { providers, platforms } = this.#wanted
+    const choices = new Map<string, Choice>()
+    const add = (choice: Choice): void => {
+      const texts = choice.wanted.map(({ text }) => text).sort()
+      const where = choice.platforms === 'all' ? ['*'] : choice.platforms.map(formatPlatform)
+      const key = JSON.stringify([formatProviderAddress(choice.address), texts, choice.separable, where])
+      choices.set(key, { ...choice, origin: strongerOrigin(choices.get(key)?.origin, choice.origin) })
+    }
+    for (const { wanted, ...provider } of providers)
+      add({ ...provider, wanted: [wanted], separable: false, origin: NAMED })
+    for (const tree of trees)
+      for (const required of tree.unlocked()) add({ ...required, separable: !tree.isRoot, platforms })
+    return choices.values()
+  }
+
+  async #choose({ wanted, separable, ...provider }: Choice): Promise<void> {
+    const { address, origin } = provider
+    const { choice } = this.#parts
+    const { signal, coverage } = this.#work
+    const all = wantedByAll(wanted)
+    const separately = separable && wanted.length > 1
+    if (separately) {
+      const version = await choice.provider(address, all, signal).catch(() => undefined)
+      signal.throwIfAborted()
+      if (version !== undefined) return await this.#want({ ...provider, version })
+    }
+    for (const each of separately ? wanted : [all]) {
+      const name = coverage.need(`${formatProviderAddress(address)} ${each.text}`, origin)
+      const version = await orRefuse(this.#work, name, () => choice.provider(address, each, signal))
+      if (version !== undefined) await this.#want({ ...provider, version })
+    }
+  }
+
+  async #want(
+    {
+      address,
+      version,
+      platforms,
+      origin,
+    }: { address: ProviderAddress; version: Version; platforms: Platforms; origin: Origin },
+    lock?: Lock,
+  ): Promise<void> {
+    const { coverage } = this.#work
+    const name = coverage.need(formatReleaseName({ address, version }), origin)
+    const chosen =
+      platforms === 'all' ? await orRefuse(this.#work, name, () => this.#published({ address, version })) : platforms
+    for (const platform of chosen ?? []) {
+      const item = coverage.need(`${name} ${formatPlatform(platform)}`, origin)
+      const wanted = this.#packages.get(item) ?? { id: { address, version, platform }, locks: [] }
+      if (lock !== undefined) wanted.locks.push(lock)
+      this.#packages.set(item, wanted)
+    }
+  }
+
+  async #published(id: ReleaseId): Promise<Platform[]> {
+    const { providers, view } = this.#parts
+    const { value } = await providers.listPackages(view, id, originCall(this.#work.signal))
+    return value.map(({ platform }) => platform)
+  }
+}

@@ -1,0 +1,61 @@
+import { isMirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { ModuleId, PackageId } from '../../cache/item-name.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import { waitForOrigin } from '../../mirror/patience.ts'
+import type { Coverage } from './coverage.ts'
+import { type Refusal, refusalOf } from './outcomes.ts'
+import type { Lock } from './wanted-items.ts'
+
+/** Nobody waits for a job as for an answer. */
+const RATE_LIMIT_MS = 3_600_000
+/** As long as an origin may take for a document by default. */
+const SLOW_MS = 60_000
+
+/** A provider package, and the lock files that must accept it. */
+export interface WarmPackage {
+  readonly name: string
+  readonly id: PackageId
+  readonly locks: readonly Lock[]
+}
+
+/** What to do with each wanted item: a job fetches it, a dry run only looks it up. */
+export interface WarmWork {
+  /** Aborts all work. */
+  readonly signal: AbortSignal
+  readonly log: Log
+  readonly coverage: Coverage
+  /** Why no further item is looked up; undefined as long as there is time. */
+  readonly timeUp?: Refusal | undefined
+  /** Does `work` for each item, a few at a time. @throws what `work` throws; the reason of the signal */
+  each<T>(items: Iterable<T>, work: (item: T) => Promise<void>): Promise<void>
+  /** Records why an item cannot be cached. */
+  refuse(item: string, refusal: Refusal): void
+  /** Handles a git repository that this mirror serves. Returns true if it is cached afterwards. */
+  repository(address: RepositoryAddress): Promise<boolean>
+  /** Handles a module version. Returns its record if it is cached afterwards, so that its calls can be read. */
+  module(id: ModuleId): Promise<ModuleRecord | undefined>
+  /** Handles all provider packages of the request. Called once, without duplicates. */
+  packages(packages: readonly WarmPackage[]): Promise<void>
+}
+
+/**
+ * Returns the result of `action`, which is repeated while the origin is slow or limits requests. If it fails, it refuses `item`
+ * and returns undefined.
+ * @throws the reason of the signal of the work
+ */
+export async function orRefuse<T>(work: WarmWork, item: string, action: () => Promise<T>): Promise<T | undefined> {
+  if (work.timeUp !== undefined) {
+    work.refuse(item, work.timeUp)
+    return undefined
+  }
+  try {
+    return await waitForOrigin(action, { rateLimitMs: RATE_LIMIT_MS, slowMs: SLOW_MS, signal: work.signal })
+  } catch (error) {
+    work.signal.throwIfAborted()
+    if (!isMirrorError(error)) work.log.error({ item, err: error }, 'could not warm an item')
+    work.refuse(item, refusalOf(error))
+    return undefined
+  }
+}

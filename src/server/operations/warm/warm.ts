@@ -1,0 +1,125 @@
+import type { Log } from '../../../base/log.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import type { View } from '../../mirror/view.ts'
+import type { JobContext, JobKind } from '../jobs/job-kind.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import { Coverage } from './coverage.ts'
+import { Fetching } from './fetching.ts'
+import { type PlannedItem, Planning, type WarmPlan } from './planning.ts'
+import { SyntaxBudget } from './syntax-budget.ts'
+import { VersionChoice } from './version-choice.ts'
+import type { WantedItems } from './wanted-items.ts'
+import { WarmRequest } from './warm-request.ts'
+import { parseWarmRequest } from './warm-request-parser.ts'
+import { walkWanted } from './warm-walk.ts'
+import type { WarmWork } from './warm-work.ts'
+
+/** Time limit for parsing one request. */
+const CHECK_MS = 5 * 60_000
+
+/** A dry run answers within one request, for which clients wait. */
+const PLAN_MS = 60_000
+
+export interface WarmParts {
+  readonly providers: Providers
+  readonly modules: Modules
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: RepositoryOperations | undefined
+  readonly calls: Pick<ModuleCallsReader, 'open'>
+  /** The origin of addresses without a host, except in files and if the request names the client. */
+  readonly defaultOrigin: Hostname
+  readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
+  /** Items that it hides are not warmed. */
+  readonly view: View
+  /** What clients see under the current global policy. */
+  readonly clientView?: () => View | undefined
+  /** Says why clients will not see an item, although it is cached. */
+  readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
+  readonly sources: Sources
+  readonly log: Log
+  /** The time limit of a dry run, in milliseconds; 60,000 by default. */
+  readonly planLimitMs?: number
+}
+
+/**
+ * Caches providers and modules before anybody asks for them: single ones, or everything that lock files and a
+ * configuration need. It fetches them as clients do, so the same checks apply.
+ */
+export class Warm {
+  readonly #parts: WarmParts
+  readonly #choice: VersionChoice
+  readonly #syntax = new SyntaxBudget()
+  /** The job kind `warm`. */
+  readonly kind: JobKind<WarmRequest>
+
+  constructor(parts: WarmParts) {
+    this.#parts = parts
+    this.#choice = new VersionChoice(parts)
+    this.kind = {
+      kind: 'warm',
+      request: WarmRequest,
+      check: (request) => this.#check(request),
+      run: (request, job) => this.#run(request, job),
+    }
+  }
+
+  /**
+   * What a job with this request would fetch. Reads documents of origins, but downloads nothing. Items that it cannot look up
+   * within a minute are `failed`, with that reason.
+   * @throws MirrorError `REQUEST_INVALID`, `CONFIGURATION_FILE_INVALID`, `OVERLOADED`; the reason of the signal
+   */
+  plan(request: WarmRequest, signal: AbortSignal): Promise<WarmPlan> {
+    return this.#syntax.run(request, signal, async (onParsed) => {
+      const wanted = await this.#parse(request, signal)
+      onParsed()
+      return await this.#plan(wanted, signal)
+    })
+  }
+
+  async #plan(wanted: WantedItems, signal: AbortSignal): Promise<WarmPlan> {
+    const { planLimitMs: limitMs = PLAN_MS } = this.#parts
+    const planning = new Planning(
+      { ...this.#parts, follows: wanted.followModules, limitMs },
+      signal,
+      new Coverage(wanted),
+    )
+    await this.#walk(wanted, planning)
+    const items: PlannedItem[] = []
+    const { plan } = planning
+    for (const planned of plan.items) {
+      const isAvailable = planned.outcome === 'fetch' || planned.outcome === 'held'
+      const reason = isAvailable ? await this.#parts.findHiding?.(planned.item, { asksOrigin: false }) : undefined
+      items.push(reason === undefined ? planned : { ...planned, reason })
+    }
+    return { ...plan, items }
+  }
+
+  async #check(request: WarmRequest): Promise<void> {
+    // Among several roots, an invalid one does not invalidate the request, so they need not be read twice.
+    const hasSeveral = (request.configurationRoots?.length ?? 1) > 1
+    const checked = hasSeveral ? { ...request, configurationRoots: [] } : request
+    const signal = AbortSignal.timeout(CHECK_MS)
+    await this.#syntax.run(checked, signal, async () => void (await this.#parse(checked, signal)))
+  }
+
+  async #run(request: WarmRequest, job: JobContext): Promise<void> {
+    const wanted = await this.#parse(request, job.signal)
+    const fetching = new Fetching(job, this.#parts, new Coverage(wanted))
+    await this.#walk(wanted, fetching)
+    await fetching.checkAll()
+    job.report(fetching.coverage.report(fetching.failures))
+  }
+
+  #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
+    return parseWarmRequest(request, this.#parts.defaultOrigin, signal)
+  }
+
+  #walk(wanted: WantedItems, work: WarmWork): Promise<void> {
+    return walkWanted(wanted, work, { ...this.#parts, choice: this.#choice })
+  }
+}

@@ -1,0 +1,152 @@
+import { type AddressPattern, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
+import { matchesGlob } from '../../terraform/protocol/glob.ts'
+import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
+import { comparablePath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { isPrerelease, type Version } from '../../terraform/protocol/version.ts'
+import {
+  formatVersionConstraint,
+  satisfies,
+  type VersionConstraint,
+} from '../../terraform/protocol/version-constraint.ts'
+
+const MAX_NAMED_PATTERNS = 3
+const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'providers', module: 'modules' }
+
+/** What passes: everything in `include`, or everything if there is none, except what is in `exclude`. */
+export interface Selection<Pattern> {
+  readonly include?: readonly Pattern[]
+  readonly exclude: readonly Pattern[]
+}
+
+/** A minimum age in milliseconds that replaces the policy's own for some items, or for one version of them. */
+export interface AgeRule {
+  readonly pattern: AddressPattern
+  readonly version?: Version
+  readonly age: number
+}
+
+/** Rules that hide providers, modules, repositories and versions. A kind without a selection is hidden as a whole. */
+export interface Policy {
+  /** Its key in the configuration: `policy` or `policies.NAME`. */
+  readonly name: string
+  readonly providers?: Selection<AddressPattern>
+  readonly modules?: Selection<AddressPattern>
+  /** Patterns are `HOST/PATH` in lower case. */
+  readonly git?: Selection<string>
+  readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
+  /** Milliseconds; 0 for none. */
+  readonly minimumAge: number
+  readonly minimumAgeFor: readonly AgeRule[]
+  readonly preReleases: boolean
+  /** Keys are long ids or fingerprints in upper case. */
+  readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
+  /** False: what it would hide is only reported. */
+  readonly enforce: boolean
+}
+
+/** Why a policy hides something. */
+export interface Objection {
+  readonly policy: string
+  readonly rule: 'providers' | 'modules' | 'git' | 'versions' | 'preReleases' | 'minimumAge' | 'signers'
+  readonly enforced: boolean
+  /** For operators: it may name patterns and keys that callers must not learn. */
+  readonly reason: string
+  /** When the objection ends by itself, in milliseconds since 1970. */
+  readonly until?: number
+}
+
+/** What is known about a version. A rule does not object to what is unknown. */
+export interface VersionFacts {
+  readonly version: Version
+  /** From when its age counts, in milliseconds since 1970. */
+  readonly releasedAt?: number | undefined
+  /** The key that signed each of its packages; undefined for an unsigned one. */
+  readonly signers?: readonly ({ readonly keyId: string; readonly fingerprint: string } | undefined)[] | undefined
+}
+
+/** The objections to a provider or module as a whole. */
+export function judgeAddress(policy: Policy, item: ItemAddress): Objection[] {
+  const rule = SECTIONS[item.kind]
+  const address = formatItemAddress(item)
+  const reason = findExclusion(policy[rule], (pattern) => matchesAddress(pattern, address))
+  return reason === undefined ? [] : [objection(policy, rule, reason)]
+}
+
+/** The objections to a git repository. Letter case does not count, because many hosts ignore it. */
+export function judgeRepository(policy: Policy, { host, path }: RepositoryAddress): Objection[] {
+  const name = comparablePath(`${host}/${path}`)
+  const reason = findExclusion(policy.git, (pattern) => matchesGlob(comparablePath(pattern), name))
+  return reason === undefined ? [] : [objection(policy, 'git', reason)]
+}
+
+/** The objections to one version of the provider or module with this full address, at the time `now`. */
+export function judgeVersion(policy: Policy, address: string, facts: VersionFacts, now: number): Objection[] {
+  const { version, releasedAt, signers = [] } = facts
+  const found: Objection[] = []
+  if (!policy.preReleases && isPrerelease(version)) found.push(objection(policy, 'preReleases', 'it is a pre-release'))
+  for (const { pattern, constraint } of policy.versions) {
+    if (!matchesAddress(pattern, address) || satisfies(version, constraint)) continue
+    found.push(objection(policy, 'versions', `it does not satisfy "${formatVersionConstraint(constraint)}"`))
+  }
+  for (const { keys } of signerRules(policy, address)) {
+    const others = signers.filter(
+      (by) => !keys.some((key) => key === by?.keyId || key === by?.fingerprint.toUpperCase()),
+    )
+    if (others.length === 0) continue
+    const signed = others[0] === undefined ? 'it is not signed' : `it is signed by ${others[0].keyId}, not`
+    found.push(objection(policy, 'signers', `${signed} by ${keys.join(' or ')}`))
+  }
+  const age = minimumAgeOf(policy, address, version)
+  if (age > 0 && releasedAt !== undefined && now < releasedAt + age) {
+    const until = releasedAt + age
+    found.push({ ...objection(policy, 'minimumAge', `it is too new until ${new Date(until).toISOString()}`), until })
+  }
+  return found
+}
+
+/**
+ * How old a version of the item with this full address must be. The most specific rule wins: one with a version, then the
+ * one with the fewest wildcards, then the longest age. Without `version`, it is the longest age that any version needs.
+ */
+export function minimumAgeOf({ minimumAge, minimumAgeFor }: Policy, address: string, version?: Version): number {
+  const matching = minimumAgeFor.filter(({ pattern }) => matchesAddress(pattern, address))
+  const ageOf = (wanted: Version | undefined): number | undefined =>
+    matching
+      .filter((rule) => rule.version === wanted)
+      .sort((a, b) => countWildcards(a) - countWildcards(b) || b.age - a.age)[0]?.age
+  const usual = ageOf(undefined) ?? minimumAge
+  if (version !== undefined) return ageOf(version) ?? usual
+  return Math.max(usual, ...matching.filter((rule) => rule.version !== undefined).map(({ age }) => age))
+}
+
+function countWildcards({ pattern }: AgeRule): number {
+  return pattern.split('*').length - 1
+}
+
+/** The rules that say who must have signed the provider with this full address. */
+export function signerRules({ signers }: Policy, address: string): Policy['signers'] {
+  return signers.filter(({ pattern }) => matchesAddress(pattern, address))
+}
+
+/** Why a selection leaves something out; undefined if it passes. */
+export function findExclusion<Pattern extends string>(
+  selection: Selection<Pattern> | undefined,
+  matches: (pattern: Pattern) => boolean,
+): string | undefined {
+  if (selection === undefined) return 'the policy does not have this section'
+  const excluded = selection.exclude.find(matches)
+  if (excluded !== undefined) return `it is excluded by "${excluded}"`
+  const { include } = selection
+  if (include === undefined || include.some(matches)) return undefined
+  const more = include.length > MAX_NAMED_PATTERNS ? ` and ${include.length - MAX_NAMED_PATTERNS} more` : ''
+  return `no pattern includes it (${include.slice(0, MAX_NAMED_PATTERNS).join(', ')}${more})`
+}
+
+/** An objection in words: `policies.payments.versions: it does not satisfy ">= 5.0.0"`. */
+export function formatObjection({ policy, rule, reason }: Objection): string {
+  return `${policy}.${rule}: ${reason}`
+}
+
+function objection({ name, enforce }: Policy, rule: Objection['rule'], reason: string): Objection {
+  return { policy: name, rule, enforced: enforce, reason }
+}

@@ -1,0 +1,25 @@
+import { type AddressPattern, intersectPatterns, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
+import { findExclusion, type Policy, type Selection } from './policy.ts'
+
+/** Whether the policies together let any provider or module of a host pass. */
+export function showsOrigin(policies: readonly Policy[], hostname: string): boolean {
+  const enforced = policies.filter(({ enforce }) => enforce)
+  const providers = enforced.map((policy) => policy.providers)
+  const modules = enforced.map((policy) => policy.modules)
+  return (
+    passesAny(providers, `${hostname}/*/*` as AddressPattern) ||
+    passesAny(modules, `${hostname}/*/*/*` as AddressPattern)
+  )
+}
+
+/** Narrows `all` to what every selection includes. In what is left, `*` serves as a name that no exclusion mentions. */
+function passesAny(selections: readonly (Selection<AddressPattern> | undefined)[], all: AddressPattern): boolean {
+  let included = [all]
+  for (const selection of selections) {
+    const patterns = selection?.include ?? [all]
+    included = included.flatMap((a) => patterns.flatMap((b) => intersectPatterns(a, b) ?? []))
+  }
+  return included.some((sample) =>
+    selections.every((each) => findExclusion(each, (pattern) => matchesAddress(pattern, sample)) === undefined),
+  )
+}

@@ -1,0 +1,27 @@
+import { randomBytes } from 'node:crypto'
+import { MirrorError } from '../../base/errors.ts'
+import { AtomicFolder } from '../../base/files/atomic-folder.ts'
+
+/** Name of the file in `stateDir`. */
+export const ADMIN_TOKEN_FILE = 'admin-token'
+
+/**
+ * The main token of the admin API: the configured one, else the one in `stateDir/admin-token` (mode 0600), where commands of the
+ * same user find it. If the file is missing, a new token is written. The folder must exist.
+ * @throws MirrorError `CONFIGURATION` if the file contains no token; `STORAGE_FULL`, `STORAGE_FAILED`
+ */
+export async function openAdminToken(
+  configured: string | undefined,
+  stateDir: string,
+): Promise<{ token: string; name: string }> {
+  if (configured !== undefined) return { token: configured, name: 'admin.token' }
+  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the token of the admin API is' })
+  const stored = (await folder.read(ADMIN_TOKEN_FILE))?.trim()
+  if (stored !== undefined && !/^[\x21-\x7e]+$/.test(stored)) {
+    const message = `${folder.file(ADMIN_TOKEN_FILE)} contains no token; delete the file, and the next start creates a new one`
+    throw new MirrorError('CONFIGURATION', message, { key: 'admin.token' })
+  }
+  const token = stored ?? randomBytes(32).toString('base64url')
+  await folder.write(ADMIN_TOKEN_FILE, `${token}\n`, 0o600)
+  return { token, name: ADMIN_TOKEN_FILE }
+}

@@ -1,0 +1,31 @@
+import type { Config } from '../../config/schema.ts'
+import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { matchesRepository, narrowToPath } from '../../terraform/protocol/repository-patterns.ts'
+import type { View } from '../mirror/view.ts'
+import { policiesOf } from './policies.ts'
+
+/** The origins and repositories that a caller may use, by the current configuration. */
+export function createClientProfile(config: Config, view: View): ClientProfile {
+  const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => policiesOf(config, name))
+  const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
+  const git = Object.entries(config.git).flatMap(([host, settings]) => {
+    const { include = [], url, aliases = [] }: GitHostUrls = settings
+    // A pattern serves as a sample of itself: `*` is a name that no exclusion mentions.
+    const isAllowed = (path: string): boolean => view.filter?.allowsRepository({ host, path }) !== false
+    const whole = include.filter(isAllowed)
+    const narrower = policyPatterns
+      .flatMap((pattern) => (pattern.startsWith(`${host}/`) ? [pattern.slice(host.length + 1)] : []))
+      .filter((path) => matchesRepository(include, { host, path }) && !matchesRepository(whole, { host, path }))
+    const patterns = [...whole, ...narrower.filter(isAllowed)]
+    const leadsToAllowed = ({ path }: GitAlias): boolean =>
+      !path ||
+      view.filter === undefined ||
+      patterns.flatMap((pattern) => narrowToPath(pattern, { host, path }) ?? []).some(isAllowed)
+    const others = [...aliases.filter(leadsToAllowed), ...(url === undefined ? [] : [{ prefix: url }])]
+    return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
+  })
+  const origins = Object.keys(config.origins).filter((origin) => view.allowsOrigin(origin as Hostname))
+  return { origins, git: Object.fromEntries(git) }
+}

@@ -1,0 +1,178 @@
+import { randomUUID } from 'node:crypto'
+import { hostname } from 'node:os'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { each } from '../../base/concurrency/each.ts'
+import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { forAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { PackageId } from '../cache/item-name.ts'
+import { BucketCleanup, type BucketLimits } from '../fleet/bucket-cleanup.ts'
+import type { FleetParts, SharedKinds } from '../fleet/fleet-parts.ts'
+import { FleetStock } from '../fleet/fleet-stock.ts'
+import { IndexCache } from '../fleet/index-cache.ts'
+import { moduleVersions, shareModules } from '../fleet/module-sharing.ts'
+import { ModuleSync } from '../fleet/module-sync.ts'
+import { providerVersions, shareProviders } from '../fleet/provider-sharing.ts'
+import { ReleaseSync } from '../fleet/release-sync.ts'
+import { INDEXED_REPOSITORIES } from '../fleet/repository-sharing.ts'
+import { shareActivity } from '../fleet/shared-activity.ts'
+import { SharedArchives } from '../fleet/shared-archives.ts'
+import { SharedCopies } from '../fleet/shared-copies.ts'
+import { SharedHistory } from '../fleet/shared-history.ts'
+import { SharedJobs } from '../fleet/shared-jobs.ts'
+import { SharedModules } from '../fleet/shared-modules.ts'
+import { SharedPins } from '../fleet/shared-pins.ts'
+import { SharedPurge } from '../fleet/shared-purge.ts'
+import { SharedRefresh } from '../fleet/shared-refresh.ts'
+import { SharedReleases } from '../fleet/shared-releases.ts'
+import { SharedTrust } from '../fleet/shared-trust.ts'
+import { SharedUsage } from '../fleet/shared-usage.ts'
+import { BucketRemoval } from '../in-house/bucket-removal.ts'
+import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
+import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import type { Releases } from '../mirror/providers/releases.ts'
+import type { Purge } from '../operations/maintenance/purge.ts'
+import type { Refresh } from '../operations/maintenance/refresh.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { SharedParts } from './shared-parts.ts'
+
+/** How long a replica that stops tries to report its last uses. */
+const LAST_REPORT_MS = 2_000
+const DAY_MS = 24 * 3_600_000
+const LIST_VERSIONS = 'list the versions in the bucket'
+
+/** The parts of this replica that the fleet keeps up to date. */
+export interface ReplicaParts {
+  readonly catalogue: ProviderCatalogue
+  readonly moduleCatalogue: ModuleCatalogue
+  /** Not called before the use cases are complete. */
+  readonly releases: () => Releases
+}
+
+/** Everything that the use cases get from the other replicas. */
+export type Fleet = ReturnType<typeof createFleet>
+
+/** Puts the shared parts together. This file is loaded only if a bucket is configured. */
+export function createFleet(
+  store: SharedStore,
+  shared: SharedParts,
+  { catalogue, moduleCatalogue, releases }: ReplicaParts,
+) {
+  const { config, pins, clientWork, metrics, log } = shared
+  const releaseBlob = (digest: string): void =>
+    store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
+  const remember = (item: ItemAddress): Promise<void> =>
+    item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
+  const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, remember(item))
+  const parts: FleetParts = { ...fleetParts(store, shared), releaseBlob, rememberVersions }
+  const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
+  const sharedPins = new SharedPins(store, pins)
+  const resumeUpload = (id: PackageId): void => archives.resume(id)
+  const providerParts = { ...parts, resumeUpload, catalogue, releases, trust: new SharedTrust(store, catalogue) }
+  const releaseSync = new ReleaseSync(providerParts)
+  const moduleSync = new ModuleSync({ ...parts, catalogue: moduleCatalogue })
+  const archives: SharedArchives = new SharedArchives(providerParts, releaseSync)
+  const kinds: SharedKinds = {
+    provider: shareProviders(releaseSync, { ...providerParts, archives }),
+    module: shareModules(moduleSync, parts),
+  }
+  const usage = new SharedUsage(store, shared.usage)
+  const indexCache = new IndexCache(parts, { ...kinds, repository: INDEXED_REPOSITORIES }, usage)
+  const limits = findLimits(shared)
+  const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, sharedPins, limits })
+  const operatorParts = { ...parts, kinds, sharedPins, cleanup, defaultHost: config.defaultOrigin }
+  const replica = hostname()
+  return {
+    /** The name of this replica: that of its pod or machine. */
+    replica,
+    releases: new SharedReleases(providerParts, releaseSync),
+    archives,
+    providerVersions: versions.provider,
+    modules: new SharedModules(parts, moduleSync),
+    moduleVersions: versions.module,
+    history: new SharedHistory(parts),
+    linkKeys: store.keys.derive('links'),
+    sessionKey: store.keys.derive('console sessions')[0],
+    shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),
+    /** The clock of the bucket. */
+    now: () => store.bucket.now(),
+    pins: sharedPins,
+    usage,
+    stock: new FleetStock({ indexCache, usage, pins, maxSize: limits?.maxSize }),
+    jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
+    copies: new SharedCopies(operatorParts),
+    sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
+    shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
+    publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
+    exchange: (id: ItemVersion) => store.waits.patiently(() => forAddress(kinds, id).exchange(id.version)),
+    isPurged: (id: ItemVersion) => forAddress(kinds, id).isPurged(id),
+    async maintain(signal: AbortSignal) {
+      await signAgain(store, signal)
+      await untilAborted(cleanup.run(), signal)
+      const files = await untilAborted(new BucketRemoval(store).deleteOrphans(), signal)
+      if (files > 0) log.info({ files }, 'deleted published files without a version from the bucket')
+    },
+    /** Copies a line of the audit log to the bucket, in the background. */
+    audit: (line: object) => addAuditLine(store, { ...line, replica }),
+    /** From now on, follows what operators do at the other replicas. */
+    follow() {
+      store.repeat('read changes from the bucket', store.timing.syncEvery, () => store.changes.poll())
+      store.repeat('compare pins with the bucket', store.scanEveryMs, () => sharedPins.changedAll())
+      store.repeat('report usage to the bucket', store.scanEveryMs / 2, () => usage.flush())
+      store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
+      if (config.mode === 'sealed') {
+        store.repeat(LIST_VERSIONS, DAY_MS, async () => {
+          for await (const address of catalogue.records.providers()) await remember({ kind: 'provider', address })
+          for await (const address of moduleCatalogue.modules()) await remember({ kind: 'module', address })
+        })
+      }
+      if (limits !== undefined)
+        store.repeat('apply the limits of the bucket', store.scanEveryMs, () => cleanup.runIfDue())
+    },
+    /** Reports the last uses, and gives running uploads up to `ms`. */
+    drain: (ms: number) =>
+      Promise.all([settledWithin(usage.flush(), LAST_REPORT_MS), settledWithin(store.waits.idle(), Math.max(0, ms))]),
+  }
+}
+
+function fleetParts(
+  store: SharedStore,
+  { config, sources, blobs, inventory, space, pins, removal, lists, metrics, shutdown, log }: SharedParts,
+): Omit<FleetParts, 'releaseBlob' | 'rememberVersions'> {
+  return {
+    store,
+    sources,
+    freshForMs: config.freshness.versions,
+    blobs,
+    pending: inventory.pending,
+    leases: space.leases,
+    pins,
+    removal,
+    metadata: lists.cache,
+    observer: metrics.verification,
+    shutdown,
+    log,
+  }
+}
+
+function findLimits({ config: { shared, mode }, log }: SharedParts): BucketLimits | undefined {
+  if (shared?.maxSize === undefined && shared?.maxAge === undefined) return undefined
+  if (mode !== 'sealed') return shared
+  log.warn('a sealed replica ignores shared.maxSize and shared.maxAge, because it could not fetch an item again')
+  return undefined
+}
+
+async function signAgain({ keys, records, waits }: SharedStore, signal: AbortSignal): Promise<void> {
+  if (!keys.isRotating) return
+  await each(await records.list([]), { atOnce: 8, signal }, ({ key }) =>
+    waits.patiently(() => records.signAgain(key), signal),
+  )
+}
+
+function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
+  const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
+  const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
+  waits.later(
+    'copy a line of the audit log to the bucket',
+    waits.patiently(() => records.add(key, line)),
+  )
+}

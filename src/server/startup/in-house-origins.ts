@@ -1,0 +1,160 @@
+import { hash } from 'node:crypto'
+import type { PrivateKey } from 'openpgp'
+import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { withStorageErrors } from '../../base/files/storage-error.ts'
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { InHouseOrigin } from '../in-house/origin.ts'
+import type { SignerFor } from '../mirror/upstreams.ts'
+import type { ListPublished } from '../operations/published.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { RecordKey, RecordStore } from '../store/record-store.ts'
+import type { Workspaces } from '../upstream/module-source/workspace.ts'
+import type { OriginStates } from '../upstream/origin-states.ts'
+import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
+import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
+
+/** The caller closes all of these. */
+export interface InHouseOriginsParts {
+  /** A reload replaces its sections. */
+  readonly config: Config
+  /** In `stateDir`. They remember which key files have worked. */
+  readonly records: RecordStore
+  readonly workspaces: Workspaces
+  /** Undefined without other replicas. */
+  readonly sharedStore: SharedStore | undefined
+  readonly states: OriginStates
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** The origins with the setting `filesystem`, and the mirror's signing key. Their code is loaded when a configuration needs it. */
+export class InHouseOrigins {
+  readonly #parts: InHouseOriginsParts
+  readonly #first = Promise.withResolvers<void>()
+  #background: Promise<void> | undefined
+  #origins: ReadonlyMap<Hostname, InHouseOrigin> = new Map()
+  #ownKey: Promise<PrivateKey> | undefined
+  #starting: Promise<unknown> = Promise.resolve()
+
+  constructor(parts: InHouseOriginsParts) {
+    this.#parts = parts
+  }
+
+  /** True also before the configuration is applied. */
+  has(host: string): boolean {
+    return this.#parts.config.origins[host]?.filesystem !== undefined
+  }
+
+  /** Undefined for any other host. */
+  find(host: string): InHouseOrigin | undefined {
+    return this.#origins.get(host as Hostname)
+  }
+
+  all(): ReadonlyMap<Hostname, InHouseOrigin> {
+    return this.#origins
+  }
+
+  /** An origin that fails or hangs costs the others nothing. */
+  readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
+    const warnings: string[] = []
+    const lists = Array.from(this.#origins, async ([host, { index }]) => {
+      if (isCurrent) index.forget()
+      const signal = AbortSignal.timeout(waitMs)
+      return await untilAborted(index.recent(), signal).catch((error: unknown) => {
+        const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
+        warnings.push(`only the cached items of ${host} are included, because its files could not be listed: ${reason}`)
+        return []
+      })
+    })
+    return { items: (await Promise.all(lists)).flat(), warnings }
+  }
+
+  /** @throws MirrorError `VERSION_EXISTS` if the version was unpublished; `STORAGE_FAILED`, `BUCKET_*` */
+  async assertImportable(item: ItemVersion): Promise<void> {
+    const { hostname } = item.address
+    await withStorageErrors('read', hostname, async () => await this.find(hostname)?.tombstones.assertUnused(item))
+  }
+
+  /** Signs for origins with the setting `networkMirror`, which have no signatures of their own. */
+  signerFor(host: Hostname): ReturnType<SignerFor> {
+    if (findOriginConfig(this.#parts.config.origins, host)?.networkMirror === undefined) return undefined
+    return async (digests) => (await import('../in-house/signing.ts')).signChecksums(digests, await this.#openOwnKey())
+  }
+
+  /** Reads the key files of a configuration, and returns the function that applies it. @throws MirrorError `CONFIGURATION` */
+  async prepare(config: Config): Promise<() => void> {
+    const opened = new Map<Hostname, InHouseOrigin>()
+    for (const [host, { filesystem }] of Object.entries(config.origins)) {
+      if (filesystem !== undefined) opened.set(host as Hostname, await this.#open(host as Hostname, config))
+    }
+    return () => {
+      for (const [host, origin] of opened) {
+        const watch = this.#parts.states.watch(host)
+        const { providers, modules } = origin
+        opened.set(host, {
+          ...origin,
+          providers: watchProviders(providers, watch),
+          modules: watchModules(modules, watch),
+        })
+        this.#starting = this.#starting.then(() => Promise.all([origin.start(), this.#rememberKeyFile(host, config)]))
+      }
+      this.#origins = opened
+      if (opened.size > 0) this.#first.resolve()
+      if (Object.values(config.origins).some(({ networkMirror }) => networkMirror !== undefined)) {
+        // Creating the key takes too long for a request. If it fails, the request that needs it reports why.
+        this.#starting = Promise.allSettled([this.#starting, this.#openOwnKey()])
+      }
+    }
+  }
+
+  /** Starts `work` once there is an in-house origin, which a reload may add. It must end at the shutdown, and never reject. */
+  runInBackground(work: () => Promise<void>): void {
+    void this.#first.promise.then(() => {
+      this.#background = work()
+    })
+  }
+
+  /** Waits for the work that applying a configuration started. */
+  async idle(): Promise<void> {
+    await Promise.all([this.#starting, this.#background])
+  }
+
+  async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
+    const { sharedStore, records, ...shared } = this.#parts
+    const hasWorked = async (file: string) => (await records.get(recordOf(file))) !== undefined
+    const parts = { ...shared, config, hasWorked, limits: moduleLimits(config), ownKey: () => this.#openOwnKey() }
+    const bucket = sharedStore && new (await import('../in-house/bucket-store.ts')).BucketStore(sharedStore, parts)
+    return await (await import('../in-house/origin.ts')).openInHouseOrigin(hostname, { ...parts, bucket })
+  }
+
+  /** Never rejects. */
+  async #rememberKeyFile(host: Hostname, { origins }: Config): Promise<void> {
+    const { records, log } = this.#parts
+    const file = origins[host]?.keys ?? origins[host]?.signingKeyFile
+    if (file === undefined) return
+    await records.put(recordOf(file), { file }).catch((err: unknown) => {
+      log.warn({ origin: host, err }, 'could not record that a key file works')
+    })
+  }
+
+  /** After a failure, such as a full disk, the next call tries again. */
+  #openOwnKey(): Promise<PrivateKey> {
+    const { config, sharedStore } = this.#parts
+    const open = async (): Promise<PrivateKey> =>
+      sharedStore === undefined
+        ? await (await import('../in-house/signing.ts')).openOwnKey(config.stateDir)
+        : await (await import('../in-house/bucket-store.ts')).openSharedKey(sharedStore)
+    this.#ownKey ??= open().catch((error: unknown) => {
+      this.#ownKey = undefined
+      throw error
+    })
+    return this.#ownKey
+  }
+}
+
+function recordOf(keyFile: string): RecordKey {
+  return ['key-files', hash('sha256', keyFile)]
+}

@@ -1,0 +1,143 @@
+import { hash } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { MirrorError } from '../../base/errors.ts'
+import { decodeText } from '../../base/files/text-file.ts'
+import type { Log } from '../../base/log.ts'
+import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
+import { readPem } from '../../config/ca-files.ts'
+import { errorCode } from '../../config/interpolation.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { Identities, type Identity } from '../access/identities.ts'
+import { IssuerKeys } from '../access/issuer-keys.ts'
+import type { LoginOffer } from '../http/service-discovery-routes.ts'
+import type { RecordStore } from '../store/record-store.ts'
+import { fetchIssuerKeys, fetchLoginEndpoints, KeySet, parseJsonAs } from '../upstream/openid-issuer.ts'
+import { createLoginOffer } from './login-offer.ts'
+import type { OriginUpstreams } from './origin-upstreams.ts'
+
+const FETCH_MS = 20_000
+
+export interface IssuersParts {
+  /** Undefined if the mirror is sealed. */
+  readonly upstreams: Pick<OriginUpstreams, 'withClient'> | undefined
+  /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
+  readonly records: Pick<RecordStore, 'get' | 'put'>
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** Connects identities with the keys of their issuers. Fetched keys outlive a reload. */
+export class Issuers {
+  readonly #parts: IssuersParts
+  readonly #fetched = new Map<string, IssuerKeys>()
+
+  constructor(parts: IssuersParts) {
+    this.#parts = parts
+  }
+
+  /** Reads the files that the identities name, and connects to nobody. @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED` */
+  async open(configs: readonly IdentityConfig[]): Promise<Identities> {
+    const identities: Identity[] = []
+    for (const [index, config] of configs.entries()) {
+      identities.push({ config, keys: await this.#keysOf(config, `auth.identities[${index}]`, configs) })
+    }
+    return new Identities(identities, this.#parts.now)
+  }
+
+  /** The current keys of an identity, from its file or its issuer. `key` is its place in the configuration. */
+  loadKeys(config: IdentityConfig, key: string): Promise<KeySet> {
+    return config.keys === undefined ? this.#fetch(config, key) : readKeyFile(config.keys, `${key}.keys`)
+  }
+
+  /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
+  offerLogin({ login, identities }: AuthConfig): LoginOffer | undefined {
+    const { upstreams, now, log } = this.#parts
+    const index = identities.findIndex(({ name }) => name === login?.identity)
+    const identity = identities[index]
+    if (login === undefined || identity === undefined) return undefined
+    const fetchEndpoints = async () => {
+      if (upstreams === undefined) throw new MirrorError('CONFIGURATION', 'a sealed mirror contacts no issuer', {})
+      return await upstreams.withClient(
+        new URL(identity.issuer).host as Hostname,
+        await readConnection(identity, `auth.identities[${index}]`),
+        (client) => fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_MS)),
+      )
+    }
+    return createLoginOffer(login, identity, { fetchEndpoints, now, log })
+  }
+
+  /** The keys that were last fetched for an identity, which is one of `all`. */
+  async findStoredKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet | undefined> {
+    const { records } = this.#parts
+    const { issuer, address } = config
+    // Older records are named after the issuer alone, so they count only if it is clear whose keys they have.
+    const isClear = all.every((each) => each.issuer !== issuer || (each.address === address && !each.keysUrl))
+    const stored = (await records.get(recordKey(config))) ?? (isClear && (await records.get(recordKey({ issuer }))))
+    return KeySet.safeParse(stored).data
+  }
+
+  async #keysOf(config: IdentityConfig, key: string, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
+    const { upstreams, now, log } = this.#parts
+    const { issuer, keys: file, keysUrl, caFile, tokenFile, address, allowPrivateAddresses } = config
+    const load = () => this.loadKeys(config, key)
+    if (file !== undefined) return new IssuerKeys({ issuer, known: await load(), load, now, log })
+    if (upstreams === undefined) log.warn(sealed(key).message)
+    await readConnection(config, key)
+    const id = JSON.stringify([issuer, keysUrl, caFile, tokenFile, address, allowPrivateAddresses])
+    const known = await this.findStoredKeys(config, all)
+    const keys = this.#fetched.get(id) ?? new IssuerKeys({ issuer, known, load, now, log })
+    this.#fetched.set(id, keys)
+    return keys
+  }
+
+  async #fetch(config: IdentityConfig, key: string): Promise<KeySet> {
+    const { upstreams, records, log } = this.#parts
+    const { issuer, keysUrl } = config
+    if (upstreams === undefined) throw sealed(key)
+    const keys = await upstreams.withClient(
+      new URL(keysUrl ?? issuer).host as Hostname,
+      await readConnection(config, key),
+      (client) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_MS)),
+    )
+    await records.put(recordKey(config), keys).catch((error: unknown) => {
+      log.warn({ issuer, err: error }, 'could not store the keys of an issuer')
+    })
+    return keys
+  }
+}
+
+/** Read for each fetch: Kubernetes replaces the token of a pod every hour. */
+async function readConnection({ caFile, tokenFile, address, allowPrivateAddresses }: IdentityConfig, key: string) {
+  return {
+    allowHttp: false,
+    allowPrivateAddresses,
+    ca: caFile === undefined ? [] : [await readPem(caFile, `${key}.caFile`)],
+    ...(address === undefined ? {} : { address }),
+    ...(tokenFile === undefined ? {} : { token: (await readText(tokenFile, `${key}.tokenFile`)).trim() }),
+  }
+}
+
+async function readKeyFile(file: string, key: string): Promise<KeySet> {
+  const keys = parseJsonAs(KeySet, await readText(file, key))
+  if (keys !== undefined) return keys
+  const message = `${key}: ${file} is not a JSON Web Key Set; save the key set from the issuer's jwks_uri`
+  throw new MirrorError('CONFIGURATION', message, { key })
+}
+
+async function readText(file: string, key: string): Promise<string> {
+  const decoded = await readFile(file).then(decodeText, (error) => ({
+    problem: `cannot be read (${errorCode(error)})`,
+  }))
+  if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })
+  return decoded.text
+}
+
+/** The issuer's name is not enough: by default, all Kubernetes clusters have the same one, each with its own keys. */
+function recordKey({ issuer, keysUrl, address }: Pick<IdentityConfig, 'issuer' | 'keysUrl' | 'address'>): string[] {
+  return ['issuers', hash('sha256', [issuer, keysUrl, address].filter(Boolean).join(' '))]
+}
+
+function sealed(key: string): MirrorError {
+  const message = `${key}: a sealed mirror contacts no issuer, and knows only keys that it fetched earlier; set "keys" to a file`
+  return new MirrorError('CONFIGURATION', message, { key })
+}

@@ -1,0 +1,56 @@
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { SharedConfig } from '../../config/shared-schema.ts'
+import { BucketMetrics } from '../metrics/bucket-metrics.ts'
+import type { Metrics } from '../metrics/metrics.ts'
+import { FleetKeys } from '../store/bucket/fleet-keys.ts'
+import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
+import { SharedStore } from '../store/bucket/shared-store.ts'
+import { locateBucket } from './bucket-location.ts'
+import type { Storage } from './storage.ts'
+
+/** The caller closes all of these. */
+export interface SharedStoreSetting {
+  readonly config: Config
+  readonly storage: Storage
+  readonly metrics: Metrics
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** Connects to the bucket of a fleet. The caller disposes of the result. @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED` */
+export async function openSharedStore(
+  shared: SharedConfig,
+  { config, storage, metrics, shutdown, log }: SharedStoreSetting,
+): Promise<SharedStore> {
+  const observer = new BucketMetrics(metrics.registry)
+  const location = await locateBucket(shared, config.upstream, process.env)
+  await using opened = new AsyncDisposableStack()
+  const store = new SharedStore({
+    bucket: openS3Bucket(location, { observer, maxSilenceMs: shared.outageTimeout }),
+    keys: new FleetKeys(shared.key),
+    timing: shared,
+    state: storage.state.records,
+    blobs: storage.blobs,
+    maxBlobBytes: () => config.archives.maxArchiveSize,
+    observer,
+    shutdown,
+    log,
+  })
+  await opened.use(store).join()
+  warnOfOwnSecrets(config, log)
+  opened.move()
+  return store
+}
+
+/** These defaults are right for sidecars, which share a bucket but no address. */
+function warnOfOwnSecrets({ listen, admin }: Config, log: Log): void {
+  if (listen.tls !== 'off' && 'auto' in listen.tls) {
+    log.warn(
+      'each replica creates its own certificate authority; behind a load balancer, set listen.tls to files or off',
+    )
+  }
+  if (admin !== 'off' && admin.token === undefined && Object.keys(admin.tokens ?? {}).length === 0) {
+    log.warn('each replica creates its own admin token; behind a load balancer, set TERRAMIRROR_ADMIN_TOKEN')
+  }
+}

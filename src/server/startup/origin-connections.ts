@@ -1,0 +1,101 @@
+import type { Log } from '../../base/log.ts'
+import type { ProxySettings } from '../../base/net/proxy.ts'
+import type { Config, OriginConfig } from '../../config/schema.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { GitCredentials } from '../upstream/git/git-credentials.ts'
+import type { UpstreamObserver } from '../upstream/observer.ts'
+import type { OriginClientOptions } from '../upstream/origin-client.ts'
+
+/** Always the same version: some registries vary their answers by it. */
+const TERRAFORM_VERSION = '1.11.4'
+
+/** What the connections to all origins share. */
+export interface ConnectionParts {
+  readonly config: Config
+  readonly observer: UpstreamObserver
+  readonly instanceId: string
+  /** Applies without `upstream.userAgent`. */
+  readonly userAgent: string
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** The settings of one origin that affect its connections. */
+export type ConnectionSettings = Pick<
+  OriginConfig,
+  'token' | 'address' | 'allowedHosts' | 'allowHttp' | 'allowPrivateAddresses' | 'caFile'
+>
+
+/** The contents of the configured CA files, by path. */
+type CaFiles = ReadonlyMap<string, string>
+
+/** Translates the configuration into the limits, proxy, trust and credentials of the client for one origin. */
+export function originClientOptions(
+  hostname: Hostname,
+  settings: ConnectionSettings,
+  { config, pem, observer, instanceId, userAgent, now, log }: ConnectionParts & { readonly pem: CaFiles },
+): OriginClientOptions {
+  const { upstream } = config
+  const proxy = proxySettings(upstream)
+  const { token, address, allowedHosts } = settings
+  return {
+    hostname,
+    ...(token === undefined ? {} : { token }),
+    ...(address === undefined ? {} : { address: splitAddress(address) }),
+    ...(allowedHosts === undefined ? {} : { allowedHosts }),
+    ...(proxy === undefined ? {} : { proxy }),
+    allowHttp: settings.allowHttp,
+    allowPrivateAddresses: settings.allowPrivateAddresses,
+    ca: [settings.caFile, upstream.caFile].flatMap((file) => (file === undefined ? [] : (pem.get(file) ?? []))),
+    hosts: hostCredentials(config, pem),
+    allowLegacyTls: upstream.allowLegacyTls,
+    userAgent: upstream.userAgent ?? userAgent,
+    terraformVersion: TERRAFORM_VERSION,
+    instanceId,
+    connectTimeoutMs: upstream.connectTimeout,
+    idleTimeoutMs: upstream.idleTimeout,
+    minBytesPerSecond: upstream.minRate,
+    retries: upstream.retries,
+    concurrency: upstream.concurrency,
+    observer,
+    now,
+    log,
+  }
+}
+
+/** The credentials of an HTTP client, plus the ssh files that only git uses. */
+export function gitCredentials({ hosts }: OriginClientOptions, config: Config): ReadonlyMap<string, GitCredentials> {
+  return new Map([...hosts].map(([host, known]) => [host, { ...known, ...sshFiles(config.hosts[host]) }]))
+}
+
+function hostCredentials({ hosts }: Config, pem: CaFiles): OriginClientOptions['hosts'] {
+  return new Map(
+    Object.entries(hosts).map(([host, { token, basic, caFile }]) => {
+      const ca = caFile === undefined ? undefined : pem.get(caFile)
+      return [
+        host,
+        {
+          ...(token === undefined ? {} : { token }),
+          ...(basic === undefined ? {} : { basic }),
+          ...(ca === undefined ? {} : { ca }),
+        },
+      ]
+    }),
+  )
+}
+
+function sshFiles(host: Config['hosts'][string] | undefined): { sshKeyFile?: string; knownHostsFile?: string } {
+  return {
+    ...(host?.sshKeyFile === undefined ? {} : { sshKeyFile: host.sshKeyFile }),
+    ...(host?.knownHostsFile === undefined ? {} : { knownHostsFile: host.knownHostsFile }),
+  }
+}
+
+function proxySettings({ proxy, noProxy = '' }: Config['upstream']): ProxySettings | undefined {
+  return proxy === undefined || proxy === 'off' ? undefined : { httpsProxy: proxy, httpProxy: proxy, noProxy }
+}
+
+function splitAddress(address: string): { host: string; port: number } {
+  const colon = address.lastIndexOf(':')
+  return { host: address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'), port: Number(address.slice(colon + 1)) }
+}

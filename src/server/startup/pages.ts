@@ -1,0 +1,92 @@
+import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import type { AuthConfig } from '../../config/auth-schema.ts'
+import type { Config } from '../../config/schema.ts'
+import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { Manual } from '../http/manual.ts'
+import type { BrowseVisit, Pages, PageVisit } from '../http/page-routes.ts'
+import type { Viewer } from '../operations/catalog/catalog.ts'
+import { renderCatalog } from '../ui/catalog/catalog-pages.ts'
+import { AUDIENCE_PLACEHOLDER } from '../ui/job-section.ts'
+import { renderManual } from '../ui/manual-pages.ts'
+import { createPage } from '../ui/page.ts'
+import { renderSignIn, type Site } from '../ui/public-frame.ts'
+import type { CacheUsage } from '../ui/state-line.ts'
+import { createClientProfile } from './client-profile.ts'
+import type { OpenMirror } from './open-mirror.ts'
+import type { PolicyView } from './policy-views.ts'
+
+/** What the public pages show. */
+export interface PageSources {
+  readonly config: Config
+  readonly version: string
+  readonly mirror: OpenMirror
+  readonly identity: TlsIdentity | undefined
+}
+
+/** Gives the public pages their data. */
+export function createPages({ config, version, mirror, identity }: PageSources, manual: Manual): Pages {
+  const { inventory } = mirror.useCases
+  const { stored } = mirror.storage.space.blobs
+  const origins = () =>
+    Object.entries(config.origins).map(([host, { verification }]) => ({ host, signatures: verification.signatures }))
+  const usage = (): CacheUsage => ({
+    packages: inventory.isComplete ? inventory.count('provider') : undefined,
+    isReplica: config.shared !== undefined,
+    bytes: stored.isMeasured ? stored.sum.size : undefined,
+  })
+  const listsAll = () => config.auth !== undefined || config.page.catalog === 'all'
+  const stateFor = ({ view }: PageVisit) => ({
+    version,
+    mode: config.mode,
+    hasInHouse: Object.entries(config.origins).some(
+      ([host, { filesystem }]) => filesystem !== undefined && view.allowsOrigin(host as Hostname),
+    ),
+    // The totals would show one team that another has fetched something.
+    usage: () => (view.filter?.isEnforced ? undefined : usage()),
+    hasRepositories: listsAll() && mirror.repositories !== undefined,
+  })
+  const siteFor = (visit: BrowseVisit): Site => {
+    // Relative links work under every name and path prefix of the mirror.
+    const root = '../'.repeat(visit.url.pathname.split('/').length - 2) || './'
+    return { ...stateFor(visit), auth: visit.auth, root }
+  }
+  const viewerOf = ({ allowsOrigin, filter }: PolicyView): Viewer => ({
+    allowsOrigin: (host) => (listsAll() || clientOfRegistry(host) !== undefined) && allowsOrigin(host),
+    allowsRepository: (address) => listsAll() && mirror.isRepositoryServed(address),
+    filter,
+  })
+  return {
+    setup: (visit) =>
+      createPage({
+        ...stateFor(visit),
+        origins: origins().filter(({ host }) => visit.view.allowsOrigin(host as Hostname)),
+        authorityPem: () => identity?.authorityPem?.(),
+        identities: config.auth && identitiesShownTo(visit, config.auth),
+        gitHosts: createClientProfile(config, visit.view).git,
+        manual: manual.pages,
+      })(visit),
+    catalog: async (visit) =>
+      await renderCatalog({
+        ...visit,
+        site: siteFor(visit),
+        catalog: await mirror.catalog(),
+        viewer: viewerOf(visit.view as PolicyView),
+        listsAll: listsAll(),
+        now: mirror.now(),
+      }),
+    manual: (path, visit) => renderManual(manual, path, siteFor(visit)),
+    signIn: renderSignIn,
+  }
+}
+
+/**
+ * An audience may name a team. A visitor sees that of its own identity, or those of the identities with the policy of its
+ * token. If there are none, audiences other than the mirror's URL are hidden.
+ */
+function identitiesShownTo({ auth, baseUrl }: Omit<PageVisit, 'view'>, { identities, tokens }: AuthConfig) {
+  const [, token] = Object.entries(tokens).find(([name]) => name === auth?.caller) ?? []
+  const own = identities.filter(({ name, policy }) => name === auth?.caller || (token && token.policy === policy))
+  if (own.length > 0) return own
+  return identities.map(({ audience }) => ({ audience: audience === baseUrl.href ? audience : AUDIENCE_PLACEHOLDER }))
+}

@@ -1,0 +1,17 @@
+import type { Config } from '../../config/schema.ts'
+import type { Policy } from '../policy/policy.ts'
+
+const EVERYTHING = { exclude: [] }
+
+/**
+ * The policies that apply to the callers of a named policy, or to those without one. The common policy lets kinds pass that
+ * it does not mention; a named one hides them.
+ */
+export function policiesOf(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {
+  const { policy: common } = config
+  const own = name === undefined ? undefined : config.policies[name]
+  return [
+    ...(common ? [{ name: 'policy', providers: EVERYTHING, modules: EVERYTHING, git: EVERYTHING, ...common }] : []),
+    ...(own ? [{ name: `policies.${name}`, ...own }] : []),
+  ]
+}

@@ -1,0 +1,73 @@
+import type { Statistics } from '../../admin-api/stock.ts'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { listChangedKeys, takeReloadable } from '../../config/reloadable.ts'
+import type { Config } from '../../config/schema.ts'
+import type { AdminServer } from './admin-server.ts'
+import type { OpenMirror } from './open-mirror.ts'
+
+/** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
+export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
+
+/** How a reload ended. */
+export type ReloadResult = NonNullable<Statistics['reload']>
+
+/** What a reload changes. */
+export interface ReloadParts {
+  /** The object that all parts of the mirror read. A reload replaces its sections. */
+  readonly config: Config
+  readonly mirror: OpenMirror
+  readonly admin: AdminServer | undefined
+  readonly onResult: (result: ReloadResult) => void
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** Creates the reload of a running mirror. Reloads run one after another. */
+export function createReload(parts: ReloadParts): Reload {
+  const { mirror, onResult, now, log } = parts
+  const oneAtATime = new ConcurrencyLimit(1)
+  let needsRestart: string[] = []
+  const report = (error: string | null): void => {
+    mirror.metrics.access.reloaded(error === null)
+    onResult({ at: new Date(now()).toISOString(), error, needsRestart })
+  }
+  return (load, cause) =>
+    oneAtATime.run(async () => {
+      try {
+        const wanted = await load()
+        if (cause === 'file') assertStaysClosed(parts.config, wanted)
+        needsRestart = await apply(wanted, parts)
+        report(null)
+      } catch (error) {
+        report(isMirrorError(error) ? error.message : 'an unexpected error; see the log')
+        log.error({ err: error }, 'could not reload the configuration; the previous one stays in use')
+      }
+    })
+}
+
+/** Returns the changed keys that need a restart. */
+async function apply(wanted: Config, { config, mirror, admin, log }: ReloadParts): Promise<string[]> {
+  const next = takeReloadable(config, wanted)
+  const changed = listChangedKeys(config, next)
+  const applyToMirror = await mirror.prepare(next)
+  const applyToAdmin = next.admin === 'off' ? undefined : await admin?.prepare(next.admin)
+  // Nothing below waits or fails, so no request sees a part of it.
+  Object.assign(config, next)
+  applyToMirror()
+  applyToAdmin?.()
+  log.level = next.log.level
+  log.info({ changed }, 'reloaded the configuration')
+  const keys = listChangedKeys(next, wanted)
+  if (keys.length > 0) log.warn({ keys }, 'these settings have changed, but need a restart to take effect')
+  return keys
+}
+
+/** A file that was cut off while it was copied may be valid YAML. */
+function assertStaysClosed(running: Config, wanted: Config): void {
+  const key = (['auth', 'policy'] as const).find((each) => running[each] !== undefined && wanted[each] === undefined)
+  if (key === undefined) return
+  const message = `the file no longer has the section "${key}"; if that is intended, send SIGHUP or restart the mirror`
+  throw new MirrorError('CONFIGURATION', message, { key })
+}

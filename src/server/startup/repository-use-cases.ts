@@ -1,0 +1,93 @@
+import { join } from 'node:path'
+import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
+import type { Usage } from '../cache/inventory/usage.ts'
+import { FrozenTags } from '../mirror/repositories/frozen-tags.ts'
+import { Renames } from '../mirror/repositories/renames.ts'
+import { Repositories } from '../mirror/repositories/repositories.ts'
+import { createOriginSource } from '../mirror/repositories/repository-source.ts'
+import { RepositorySpace } from '../mirror/repositories/repository-space.ts'
+import { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
+import { Spellings } from '../mirror/repositories/spellings.ts'
+import {
+  createRepositoryOperations,
+  type RepositoryOperations,
+} from '../operations/repositories/repository-operations.ts'
+import { BareCopies } from '../upstream/repository/bare-copies.ts'
+import type { Access } from './access.ts'
+import type { PolicyView } from './policy-views.ts'
+import type { UseCaseParts } from './shared-parts.ts'
+
+/** Repositories that were not used for this long are evicted before archives. */
+const LONG_UNUSED_MS = 7 * 24 * 3_600_000
+
+/** The use cases of git repositories. */
+export interface RepositoryUseCases {
+  readonly repositories: Repositories
+  readonly operations: RepositoryOperations
+  readonly updates: Pick<RepositoryUpdates, 'drain' | 'idle'>
+}
+
+export interface RepositoryUseCaseParts extends UseCaseParts {
+  readonly usage: Usage
+  readonly access: Pick<Access, 'views'>
+}
+
+/** Creates the use cases of git repositories. From now on they count as used space, and are evicted too. */
+export async function createRepositories(parts: RepositoryUseCaseParts): Promise<RepositoryUseCases> {
+  const { folder, sources, sharedStore: store, usage, pins, metrics, shutdown, now, log } = parts
+  const { records } = folder
+  const { ledger } = parts.space
+  const copies = createCopies(parts)
+  const onChange = (bytes: number): void => ledger.setRepositories(bytes)
+  const space = new RepositorySpace({ copies, pins, usage, observer: metrics.storage, onChange, now, log })
+  ledger.alsoEvictBy({
+    first: () => space.evict(LONG_UNUSED_MS),
+    // Which copy was used least recently is known only when all are loaded.
+    last: () => space.load().then(() => space.evict(0)),
+  })
+  void space.load()
+  const stored = { copies, space, tags: new FrozenTags(records, log), renames: new Renames(records, log), sources, log }
+  const fleet =
+    store && new (await import('../fleet/fleet-source.ts')).FleetSource({ ...stored, store, records, shutdown })
+  const isAllowed = (address: RepositoryAddress): boolean => isIncluded(parts, address)
+  const source = fleet ?? createOriginSource(stored)
+  const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true
+  const spellings = new Spellings({ ...stored, source, isAllowed, isCaseSensitive })
+  const common = { ...stored, source, spellings, usage, pins, isAllowed, shutdown, now }
+  const updates = new RepositoryUpdates({ ...common, observer: metrics.verification })
+  fleet?.follow(updates)
+  const operations = createRepositoryOperations({ ...common, hosts: () => parts.config.git, updates })
+  return { repositories: new Repositories({ ...common, updates }), operations, updates }
+}
+
+function createCopies(parts: RepositoryUseCaseParts): BareCopies {
+  const { config, folder, upstreams, workspaces, access } = parts
+  return new BareCopies({
+    folder: join(folder.dataDir, 'git'),
+    workspaces,
+    maxBytes: () => config.archives.maxArchiveSize,
+    repositoriesOf: (host) => {
+      if (upstreams === undefined) throw new Error('a sealed mirror contacts no origin')
+      return upstreams.repositoriesOf(host)
+    },
+    settingsOf: (host) => {
+      const { url = `https://${host}/`, commitsById = host === 'github.com' ? 'pullRequests' : 'any' } =
+        config.git[host] ?? {}
+      return { base: url, allowsUnlisted: commitsById === 'any' }
+    },
+    mayFollow: (from, to) =>
+      isIncluded(parts, to) && [...access.views.values()].every((view) => hides(view, from) || !hides(view, to)),
+    shutdown: parts.shutdown,
+    keepsDamaged: (host) => !parts.sources.canFetch(host),
+  })
+}
+
+function isIncluded({ config: { git } }: UseCaseParts, address: RepositoryAddress): boolean {
+  const settings = Object.hasOwn(git, address.host) ? git[address.host] : undefined
+  return settings !== undefined && matchesRepository(settings.include, address, settings)
+}
+
+function hides({ filter }: PolicyView, address: RepositoryAddress): boolean {
+  return filter?.judgeRepository(address).some(({ enforced }) => enforced) ?? false
+}

@@ -1,0 +1,19 @@
+import type { MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import type { Config } from '../../config/schema.ts'
+import type { BlobStore } from '../store/blob-store.ts'
+
+/** What a mirror is started with. */
+export interface ServerParts {
+  /** Belongs to the server from then on: a reload replaces its sections. */
+  readonly config: Config
+  /** Of the program. */
+  readonly version: string
+  readonly log: Log
+  /** Milliseconds since 1970; tests bring their own clock. */
+  readonly now?: () => number
+  /** Wraps the blob store; tests inject faults. */
+  readonly wrapBlobs?: (blobs: BlobStore) => BlobStore
+  /** Called if the server cannot continue: the caller should close it and exit. */
+  readonly onFatal?: (error: MirrorError) => void
+}

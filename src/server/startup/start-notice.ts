@@ -1,0 +1,89 @@
+import { join } from 'node:path'
+import { isEveryAddress } from '../../base/tls/certificate-names.ts'
+import type { Config } from '../../config/schema.ts'
+import {
+  formatClientConfiguration,
+  formatShellSetup,
+  networkMirrorUrl,
+  TOKEN_PLACEHOLDER,
+} from '../../terraform/protocol/client-configuration.ts'
+import { ADMIN_TOKEN_FILE } from './admin-token.ts'
+
+/** What the notice needs to know about the server. */
+export interface StartedServer {
+  /** Ends with `/`. */
+  readonly url: string
+  readonly caBundleFile: string | undefined
+  readonly caFile: string | undefined
+  /** URL of the admin API; undefined if it is off. */
+  readonly adminUrl: string | undefined
+}
+
+/**
+ * What `serve` prints after the start: a client configuration that can be pasted into a shell on this machine. `file` is
+ * the configuration file that was read.
+ */
+export function startNotice(config: Config, server: StartedServer, file?: string): string {
+  const origins = Object.keys(config.origins)
+  const hasInHouse = Object.values(config.origins).some(({ filesystem }) => filesystem !== undefined)
+  const sealed = ` (sealed: only what is cached${hasInHouse ? ' or in-house' : ''})`
+  const lines = [
+    `Terramirror serves ${origins.join(', ')}${config.mode === 'sealed' ? sealed : ''}`,
+    `at ${networkMirrorUrl(server.url)}`,
+    file === undefined ? 'No config.yaml or config.yml was found, so the defaults apply.' : `Configuration: ${file}`,
+    '',
+    ...authLines(config),
+  ]
+  if (config.listen.tls === 'off' && config.publicUrl === undefined) {
+    lines.push(
+      'TLS is off: put a reverse proxy that terminates TLS in front of this port, and set publicUrl to its address.',
+      'Terraform and OpenTofu reject a network mirror over plain http.',
+      ...operatorLines(config, server),
+      '',
+    )
+    return lines.join('\n')
+  }
+  const token = config.auth?.anonymous === 'refuse' ? TOKEN_PLACEHOLDER : undefined
+  lines.push(
+    `To use it, ${token ? `replace ${token} and ` : ''}paste this into a shell (OpenTofu reads the same file and variables):`,
+    '',
+    ...formatShellSetup(
+      formatClientConfiguration({
+        client: 'terraform',
+        door: 'mirror',
+        direct: false,
+        baseUrl: server.url,
+        origins,
+        token,
+      }),
+    ),
+  )
+  if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${quote(server.caBundleFile)}`)
+  lines.push('terraform init', '')
+  if (isEveryAddress(config.listen.host) && config.publicUrl === undefined) {
+    lines.push(
+      'Other machines cannot use the name localhost: set publicUrl, so that the setup page and the certificate contain the right name.',
+    )
+  }
+  lines.push(`How to set up other machines, modules, CI and OpenTofu: ${server.url}`)
+  if (server.caFile !== undefined) lines.push(`(other machines must trust ${server.caFile}; that page has it too).`)
+  lines.push(...operatorLines(config, server), '')
+  return lines.join('\n')
+}
+
+function authLines({ auth }: Config): string[] {
+  if (auth === undefined) return []
+  const others = auth.anonymous === 'refuse' ? 'are denied' : `get the policy ${auth.anonymous}`
+  return [`Authentication is on: clients without a token ${others}. "terramirror token NAME" creates one.`, '']
+}
+
+function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartedServer): string[] {
+  if (admin === 'off' || adminUrl === undefined) return []
+  const consoleLines = adminUrl.startsWith('unix:') ? [] : [`The console accepts the same token: ${adminUrl}console/`]
+  const token = admin.token === undefined ? `in ${join(stateDir, ADMIN_TOKEN_FILE)}` : 'the configured one'
+  return [`The admin API for operators is at ${adminUrl}; its token is ${token}.`, ...consoleLines]
+}
+
+function quote(path: string): string {
+  return `'${path.replaceAll("'", "'\\''")}'`
+}

@@ -1,0 +1,95 @@
+import { randomUUID } from 'node:crypto'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import { each } from '../../../base/concurrency/each.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Bucket } from './bucket.ts'
+import type { BucketWaits } from './bucket-waits.ts'
+import { type SignedRecords, skipInvalid } from './signed-records.ts'
+
+const KEY = ['deletions']
+const AT_ONCE = 8
+const POLL_MS = 250
+/** An announcement that was never withdrawn counts for this long. S3 rejects a request 15 minutes after it was signed. */
+const KEEP_MS = 7 * 24 * 3_600_000
+
+/** By a random id. `at` is on the clock of the bucket. */
+const Announcements = z.record(z.string(), z.object({ at: z.number(), names: z.array(z.string()) }))
+
+export interface AnnouncedDeletionsParts {
+  readonly bucket: Bucket
+  readonly records: SignedRecords
+  readonly waits: BucketWaits
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/**
+ * Deletes objects that another replica may start to need at any moment. A name is announced from before the decision to delete
+ * it until no DELETE request for it can arrive anymore. docs/adr/0024-deletions-are-announced.md explains why that is enough.
+ * Methods throw MirrorError `BUCKET_UNAVAILABLE` and `BUCKET_REFUSED`.
+ */
+export class AnnouncedDeletions {
+  readonly #parts: AnnouncedDeletionsParts
+
+  constructor(parts: AnnouncedDeletionsParts) {
+    this.#parts = parts
+  }
+
+  /** The names that may be deleted at any moment, whatever is written to them now. */
+  async read(): Promise<ReadonlySet<string>> {
+    const announcements = (await this.#parts.records.read(KEY, Announcements).catch(skipInvalid)) ?? {}
+    return new Set(Object.values(announcements).flatMap(({ at, names }) => (this.#isExpired(at) ? [] : names)))
+  }
+
+  /**
+   * Announces `names`, and deletes those that `decide` then returns, which it must base on new requests to the bucket.
+   * Returns the deleted names. Waits for a bucket that is down.
+   */
+  async delete(names: readonly string[], decide: () => Promise<readonly string[]>): Promise<readonly string[]> {
+    const { bucket, waits, shutdown: signal, log } = this.#parts
+    if (names.length === 0) return []
+    const id = randomUUID()
+    await waits.patiently(() => this.#write(id, names))
+    const underway = new Set<string>()
+    try {
+      const chosen = await decide()
+      await each(chosen, { atOnce: AT_ONCE, signal }, async (name) => {
+        underway.add(name)
+        let requests = 0
+        const { isRepeated } = await waits.patiently(() => {
+          requests++
+          return bucket.delete(name)
+        })
+        // A response to a later request says nothing about an earlier one.
+        if (requests === 1 && !isRepeated) underway.delete(name)
+      })
+      return chosen
+    } finally {
+      await this.#write(id, [...underway]).catch((err: unknown) => {
+        if (!signal.aborted) log.warn({ err }, 'could not record the end of a cleanup in the bucket')
+      })
+    }
+  }
+
+  /** Waits until none of the names is announced, but at most `limitMs`: the announcement of a killed replica stays for days. */
+  async waitFor(names: readonly string[], limitMs: number): Promise<void> {
+    const until = performance.now() + limitMs
+    while (performance.now() < until && [...(await this.read())].some((name) => names.includes(name))) {
+      await sleep(POLL_MS, undefined, { signal: this.#parts.shutdown })
+    }
+  }
+
+  async #write(id: string, names: readonly string[]): Promise<void> {
+    const { bucket, records } = this.#parts
+    const change = (current: z.infer<typeof Announcements> = {}) => {
+      const all = Object.entries({ ...current, [id]: { at: bucket.now(), names: [...names] } })
+      return Object.fromEntries(all.filter(([, { at, names }]) => names.length > 0 && !this.#isExpired(at)))
+    }
+    await records.update(KEY, Announcements, change, { repair: true })
+  }
+
+  #isExpired(at: number): boolean {
+    return this.#parts.bucket.now() - at > KEEP_MS
+  }
+}

@@ -1,0 +1,237 @@
+import { MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { blobBytes } from '../blob-bytes.ts'
+import type { BlobStore, IncomingBlob } from '../blob-store.ts'
+import type { AnnouncedDeletions } from './announced-deletions.ts'
+import type { Bucket, BucketObserver, ObjectBody, ObjectStat, UploadSource } from './bucket.ts'
+import type { BucketWaits } from './bucket-waits.ts'
+import { EarlyUpload, PART_BYTES } from './early-upload.ts'
+import { readObject } from './read-object.ts'
+
+/** A blob without a record may be deleted from this age on. Modules and bundles are uploaded before their records. */
+export const ORPHAN_AGE_MS = 10 * 60_000
+/** How often `secure` uploads a blob that keeps getting deleted. */
+const MAX_UPLOADS = 3
+/** For more blobs than this, listing all of them takes fewer requests. */
+const MAX_SINGLE_LISTINGS = 20
+
+/** An object with the bytes of a blob. A spare is a second one, written while the deletion of the first is announced. */
+export interface BlobObject extends Pick<ObjectStat, 'name' | 'size' | 'modifiedAt'> {
+  readonly digest: string
+}
+
+/** How a blob is uploaded. */
+export interface UploadOptions {
+  /** By default, the blob of this replica. */
+  readonly source?: UploadSource
+  /** Gets the size of each chunk. */
+  readonly onBytes?: (count: number) => void
+  /** Set it if a record is about to name the blob. An old copy is then replaced, because older replicas delete by age alone. */
+  readonly renew?: boolean
+}
+
+export interface BucketBlobsParts {
+  readonly bucket: Bucket
+  readonly deletions: AnnouncedDeletions
+  readonly waits: BucketWaits
+  /** The blobs of this replica. */
+  readonly blobs: BlobStore
+  /** A larger object counts as absent. */
+  readonly maxBlobBytes: Reloadable<number>
+  readonly observer: BucketObserver
+  readonly log: Log
+}
+
+/**
+ * Copies blobs between this replica and the bucket. They need no signature, because signed records name their digests. Only
+ * deletions wait for a bucket that is down. Every method throws MirrorError `BUCKET_UNAVAILABLE`, `BUCKET_REFUSED` or `STORAGE_*`.
+ */
+export class BucketBlobs {
+  readonly #parts: BucketBlobsParts
+  readonly #early = new Map<string, EarlyUpload>()
+
+  constructor(parts: BucketBlobsParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Makes sure that this replica has a blob; false if the bucket does not have it either. An object with wrong bytes is reported
+   * and deleted. The caller protects the blob from eviction.
+   */
+  async download(digest: string, signal?: AbortSignal): Promise<boolean> {
+    const { blobs, maxBlobBytes, observer, log } = this.#parts
+    await using local = await blobs.open(digest)
+    if (local !== undefined) return true
+    const receive = async ({ size, bytes, etag }: ObjectBody, name: string) => {
+      if (size > maxBlobBytes()) return false
+      await using incoming = await blobs.create()
+      await incoming.expect(size)
+      for await (const chunk of bytes) await incoming.append(chunk)
+      const actual = incoming.digest()
+      if (actual !== digest) return { actual, name, etag }
+      await incoming.commit()
+      return true
+    }
+    const result = (await this.read(digest, receive, signal)) ?? false
+    if (typeof result === 'boolean') return result
+    observer.rejected('blob')
+    log.error({ digest, actual: result.actual }, 'an archive in the bucket has the wrong content; deleting it')
+    await this.deleteDamaged(result)
+    return false
+  }
+
+  /** As `Bucket.download`, for a blob or else a spare of it. The bytes are not checked. */
+  async read<T>(
+    digest: string,
+    receive: (body: ObjectBody, name: string) => Promise<T>,
+    signal?: AbortSignal,
+  ): Promise<T | undefined> {
+    const from = (name: string) => this.#parts.bucket.download(name, (body) => receive(body, name), signal)
+    let result = await from(blobName(digest))
+    if (result === undefined) for await (const { name } of this.list(digest)) result ??= await from(name)
+    return result
+  }
+
+  /** Starts to upload a large blob while it arrives; `upload` completes that. Disposing of the result first discards it. */
+  uploadEarly(digest: string, incoming: IncomingBlob, size: number | undefined): Disposable | undefined {
+    if (size === undefined || size <= PART_BYTES || this.#early.has(digest)) return undefined
+    const started = new DisposableStack()
+    const begin = () => this.#parts.bucket.beginUpload(blobName(digest))
+    this.#early.set(digest, started.use(new EarlyUpload({ digest, size, reader: incoming.follow() }, begin)))
+    started.defer(() => this.#early.delete(digest))
+    return started
+  }
+
+  /**
+   * Uploads a blob unless the bucket has it, and a spare if its deletion is announced. A cleanup may still delete it: see
+   * `secure`. `lost` if this replica does not have it either.
+   */
+  async upload(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
+    const { bucket, blobs, deletions, log } = this.#parts
+    const { onBytes, renew = false } = options
+    const early = this.#early.get(digest)
+    await early
+      ?.complete(onBytes)
+      .catch((err: unknown) => log.info({ digest, err }, 'could not upload an archive in parts; uploading it whole'))
+    this.#early.delete(digest)
+    let result: 'present' | 'uploaded' = early === undefined ? 'present' : 'uploaded'
+    for (const name of namesOf(digest, await deletions.read())) {
+      const stored = await bucket.stat(name)
+      const isStored =
+        stored !== undefined && stored.size === (options.source ?? (await blobs.stat(digest)) ?? stored).size
+      if (isStored && !(renew && stored.modifiedAt < bucket.now() - ORPHAN_AGE_MS / 2)) continue
+      await using blob = options.source ? undefined : await blobs.open(digest)
+      const source = options.source ?? (blob && { size: blob.size, read: () => blobBytes(blob) })
+      if (source === undefined) return isStored ? result : 'lost'
+      await bucket.upload(name, { size: source.size, read: () => counted(source.read(), onBytes) })
+      result = 'uploaded'
+    }
+    return result
+  }
+
+  /** As `upload`, for a blob that a record in the bucket already names. Afterward, no cleanup removes it while that record stays. */
+  async secure(digest: string, options: UploadOptions = {}): Promise<'present' | 'uploaded' | 'lost'> {
+    for (let uploads = 0; uploads <= MAX_UPLOADS; uploads++) {
+      const result = await this.upload(digest, { ...options, renew: options.renew === true && uploads === 0 })
+      if (result !== 'uploaded') return result === 'present' && uploads > 0 ? 'uploaded' : result
+    }
+    const message = `${blobName(digest)} keeps disappearing from the bucket ${this.#parts.bucket.name}; try again later`
+    throw new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'write' })
+  }
+
+  /** True if the bucket has an object for this digest. Its bytes are not checked. */
+  async has(digest: string): Promise<boolean> {
+    if ((await this.#parts.bucket.stat(blobName(digest))) !== undefined) return true
+    return (await Array.fromAsync(this.list(digest))).length > 0
+  }
+
+  /** True if `secure` would have nothing to do. */
+  async isSecure(digest: string): Promise<boolean> {
+    const { bucket, deletions } = this.#parts
+    for (const name of namesOf(digest, await deletions.read())) if (!(await bucket.stat(name))) return false
+    return true
+  }
+
+  /** The objects of all blobs in the bucket, or of one. Other objects among them are left out. */
+  async *list(only?: string): AsyncIterable<BlobObject> {
+    for await (const object of this.#parts.bucket.list(only === undefined ? 'blobs/sha256/' : blobName(only))) {
+      const [, digest] = /\/([^/.]{64})(?:\.\d+)?$/.exec(object.name) ?? []
+      if (digest !== undefined && object.name.startsWith(blobName(digest))) yield { ...object, digest }
+    }
+  }
+
+  /**
+   * Deletes those of `objects` that are not needed, and spares that have become redundant. `findNeeded` must read the records
+   * anew. Returns the names of the deleted objects. Waits for a bucket that is down.
+   */
+  async delete<T extends Pick<BlobObject, 'name' | 'digest'>>(
+    objects: readonly T[],
+    findNeeded: () => Promise<ReadonlySet<T>>,
+  ): Promise<ReadonlySet<string>> {
+    const { bucket, deletions, waits } = this.#parts
+    const decide = async (): Promise<string[]> => {
+      const needed = await findNeeded()
+      const chosen = objects.filter((object) => !needed.has(object))
+      for (const spare of [...needed].filter(isSpare)) {
+        const main = blobName(spare.digest)
+        const isRedundant = async () => !(await deletions.read()).has(main) && (await bucket.stat(main)) !== undefined
+        if (await waits.patiently(isRedundant)) chosen.push(spare)
+      }
+      return chosen.map(({ name }) => name)
+    }
+    const names = objects.map(({ name }) => name)
+    const deleted = new Set(await deletions.delete(names, decide))
+    const digests = new Set(objects.flatMap(({ name, digest }) => (deleted.has(name) ? digest : [])))
+    if (digests.size > 0) await waits.patiently(() => this.#restore(digests))
+    return deleted
+  }
+
+  /** Deletes an object with wrong bytes, unless a replica has replaced it. */
+  async deleteDamaged({ name, etag }: Pick<ObjectStat, 'name' | 'etag'>): Promise<void> {
+    const { bucket, deletions } = this.#parts
+    await deletions.delete([name], async () => ((await bucket.stat(name))?.etag === etag ? [name] : []))
+  }
+
+  /** Copies spares to the names that were just deleted, because older replicas read no others. */
+  async #restore(digests: ReadonlySet<string>): Promise<void> {
+    const { bucket } = this.#parts
+    for (const only of digests.size > MAX_SINGLE_LISTINGS ? [undefined] : digests) {
+      for await (const object of this.list(only)) {
+        const { name, digest, size } = object
+        if (!isSpare(object) || !digests.has(digest) || (await bucket.stat(blobName(digest)))) continue
+        await bucket.upload(blobName(digest), { size, read: () => readObject(bucket, name) })
+      }
+    }
+  }
+}
+
+/** The name of a blob in the bucket. */
+export function blobName(digest: string): string {
+  return `blobs/sha256/${digest.slice(0, 2)}/${digest}`
+}
+
+/** True for an object that does not have the usual name of its blob. */
+export function isSpare({ name, digest }: Pick<BlobObject, 'name' | 'digest'>): boolean {
+  return name !== blobName(digest)
+}
+
+/**
+ * The objects that a blob needs: one whose deletion is not announced, and the usual one. In this order, so that a cleanup which
+ * deletes the usual one afterward finds the spare.
+ */
+function namesOf(digest: string, announced: ReadonlySet<string>): Set<string> {
+  let name = blobName(digest)
+  for (let spare = 1; announced.has(name); spare++) name = `${blobName(digest)}.${spare}`
+  return new Set([name, blobName(digest)])
+}
+
+async function* counted(
+  bytes: AsyncIterable<Uint8Array>,
+  onBytes?: (count: number) => void,
+): AsyncIterable<Uint8Array> {
+  for await (const chunk of bytes) {
+    onBytes?.(chunk.length)
+    yield chunk
+  }
+}

@@ -1,0 +1,85 @@
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+
+/** An object, without its content. */
+export interface ObjectStat {
+  /** Below the prefix of the fleet. */
+  readonly name: string
+  /** Changes with the content. It is not a digest. */
+  readonly etag: string
+  readonly size: number
+  /** On the server's clock. Milliseconds since 1970. */
+  readonly modifiedAt: number
+  /** True if the bucket keeps earlier versions of its objects. Only `stat` can tell. */
+  readonly isVersioned?: true
+}
+
+/** The content of a large object. It can be read once. */
+export interface ObjectBody {
+  readonly etag: string
+  readonly size: number
+  readonly bytes: AsyncIterable<Uint8Array>
+}
+
+/** The content of an upload. */
+export interface UploadSource {
+  readonly size: number
+  /** May be called several times, and starts at the first byte each time. */
+  read(): AsyncIterable<Uint8Array>
+}
+
+/** A large object that is written in parts. Disposing of it before `complete` discards them. */
+export interface MultipartUpload extends AsyncDisposable {
+  /** Calls must not overlap. */
+  add(part: UploadSource): Promise<void>
+  /** Makes the object visible. */
+  complete(): Promise<void>
+}
+
+/**
+ * The objects below one prefix of an S3 bucket. Every request has a time limit. Every method throws MirrorError
+ * `BUCKET_UNAVAILABLE` if another try may help, and `BUCKET_REFUSED` if not. Disposing of it aborts running requests.
+ */
+export interface Bucket extends Disposable {
+  /** `BUCKET/PREFIX` and the server, for messages. */
+  readonly name: string
+  /** The time at the server, to a second, as of its last answer: the one clock that all replicas share. Milliseconds since 1970. */
+  now(): number
+  /** For how many milliseconds requests have been made without any response; 0 if the last one got a response. */
+  silentForMs(): number
+  /** A small object. Text beyond 32 MB is cut off. */
+  read(name: string): Promise<{ readonly text: string; readonly etag: string } | undefined>
+  /**
+   * Writes a small object if it still has the ETag `replaces`; without one, if it does not exist. Returns the new ETag, or
+   * undefined if the condition failed. That can also mean that a first try succeeded and its answer was lost.
+   */
+  write(name: string, text: string, condition: { readonly replaces: string | undefined }): Promise<string | undefined>
+  /** Passes a large object to `receive`, and returns its result; undefined if there is none. Also throws what `receive` throws. */
+  download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined>
+  /** Writes a large object, of up to 5 GB. Nobody sees it before it is complete. */
+  upload(name: string, body: UploadSource): Promise<void>
+  /** The caller disposes of the result. */
+  beginUpload(name: string): Promise<MultipartUpload>
+  stat(name: string): Promise<ObjectStat | undefined>
+  /** Succeeds also if there is none. `isRepeated`: an earlier request failed, and may still reach the server. */
+  delete(name: string): Promise<{ readonly isRepeated: boolean }>
+  /** All objects whose name begins with `prefix`. The newest ones may be missing. */
+  list(prefix: string): AsyncIterable<ObjectStat>
+}
+
+/** True if the bucket could not be used, whatever the reason. */
+export function isBucketFailure(error: unknown): error is MirrorError<'BUCKET_UNAVAILABLE' | 'BUCKET_REFUSED'> {
+  return isMirrorError(error) && error.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')
+}
+
+/** For `catch`: makes a failure of the bucket the result. @throws any other error */
+export function asBucketFailure(error: unknown): MirrorError {
+  if (!isBucketFailure(error)) throw error
+  return error
+}
+
+/** What the metrics count. Methods never throw. */
+export interface BucketObserver {
+  requested(operation: string, result: 'answered' | 'unavailable' | 'refused'): void
+  /** An object was not what a replica wrote. */
+  rejected(kind: 'record' | 'blob'): void
+}

@@ -1,0 +1,103 @@
+import { randomUUID } from 'node:crypto'
+import { z } from 'zod'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { RecordStore } from '../record-store.ts'
+import { isBucketFailure } from './bucket.ts'
+import { type SignedRecords, skipInvalid } from './signed-records.ts'
+
+const KEY = ['changes']
+const MAX_CHANGES = 1_000
+
+const Changes = z.array(z.object({ id: z.string(), topic: z.string(), name: z.string() }))
+
+/** Brings this replica up to date with one kind of record. Both methods may run more often than needed. */
+export interface ChangeFollower {
+  /** The record with this name has changed. If it throws, the next poll calls it again. */
+  changed(name: string): Promise<void>
+  /** Any record may have changed, because this replica is new or has missed changes. */
+  changedAll(): Promise<void>
+}
+
+/**
+ * Tells all replicas which records an operator has changed. An entry is only a hint to read a record again, and the record says
+ * what to do. So it does no harm to see an entry twice, or late.
+ */
+export class ChangeFeed {
+  readonly #records: SignedRecords
+  readonly #state: RecordStore
+  readonly #followers = new Map<string, ChangeFollower>()
+  readonly #unsent = new Set<{ topic: string; name: string }>()
+  readonly #onLost: () => Promise<void>
+  readonly #serial = new SerialByKey()
+  /** The last entry that was handled. The state folder has it too, unless the disk is full. */
+  #position: string | undefined
+  /** The ETag of the feed when it was last handled. */
+  #handled: string | undefined
+
+  /** `state` keeps the position of this replica. `onLost` is called when the feed is gone, as from an emptied bucket. */
+  constructor(records: SignedRecords, state: RecordStore, onLost: () => Promise<void>) {
+    this.#onLost = onLost
+    this.#records = records
+    this.#state = state
+  }
+
+  /** Sets the follower of a topic. Call it before the first poll. */
+  follow(topic: string, follower: ChangeFollower): void {
+    this.#followers.set(topic, follower)
+  }
+
+  /** Call it after the records were written. This replica is told too. If the bucket fails, the next poll tries again. */
+  async announce(topic: string, names: readonly string[]): Promise<void> {
+    for (const name of names) this.#unsent.add({ topic, name })
+    await this.#send().catch((error: unknown) => {
+      if (!isBucketFailure(error)) throw error
+    })
+  }
+
+  /** Creates the feed if there is none. It always has an entry, so that every replica notices when it is lost. @throws MirrorError `BUCKET_*` */
+  async create(): Promise<void> {
+    const first = [{ id: randomUUID(), topic: 'start', name: '' }]
+    await this.#records.update(KEY, Changes, (changes) => (changes ? undefined : first)).catch(skipInvalid)
+  }
+
+  /** Passes new entries to their followers. @throws MirrorError `BUCKET_*`, `STORAGE_*`; what followers throw */
+  poll(): Promise<void> {
+    return this.#serial.run('poll', async () => {
+      await this.#send()
+      const etag = await this.#records.etag(KEY)
+      if (etag === undefined) {
+        await this.#onLost()
+        await this.create()
+      }
+      if (etag !== undefined && this.#handled === etag) return
+      await this.#handle((await this.#records.read(KEY, Changes).catch(skipInvalid)) ?? [])
+      this.#handled = etag
+    })
+  }
+
+  async #send(): Promise<void> {
+    const unsent = [...this.#unsent]
+    if (unsent.length === 0) return
+    const added = () => unsent.map((change) => ({ id: randomUUID(), ...change }))
+    await this.#records.update(KEY, Changes, (changes = []) => [...changes, ...added()].slice(-MAX_CHANGES), {
+      repair: true,
+    })
+    for (const change of unsent) this.#unsent.delete(change)
+  }
+
+  async #handle(changes: z.infer<typeof Changes>): Promise<void> {
+    const position = this.#position ?? (await this.#state.get(KEY))
+    const index = changes.findIndex(({ id }) => id === position)
+    if (index >= 0) {
+      for (const { id, topic, name } of changes.slice(index + 1)) {
+        await this.#followers.get(topic)?.changed(name).catch(skipInvalid)
+        this.#position = id
+      }
+    } else {
+      for (const follower of this.#followers.values()) await follower.changedAll()
+    }
+    this.#position = changes.at(-1)?.id ?? ''
+    // A purge must work on a full disk. An older position only makes the next start read some records again.
+    await this.#state.put(KEY, this.#position).catch(() => undefined)
+  }
+}

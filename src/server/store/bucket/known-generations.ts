@@ -1,0 +1,35 @@
+import { LRUCache } from 'lru-cache'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import type { Log } from '../../../base/log.ts'
+import type { RecordKey, RecordStore } from '../record-store.ts'
+
+/** The newest generation of each record that this replica has seen in the bucket. It survives restarts with the state folder. */
+export class KnownGenerations {
+  readonly #state: RecordStore
+  readonly #log: Log
+  readonly #recent = new LRUCache<string, number>({ max: 10_000 })
+  readonly #serial = new SerialByKey()
+
+  constructor(state: RecordStore, log: Log) {
+    this.#state = state
+    this.#log = log
+  }
+
+  /** 0 for a record that was never seen. @throws MirrorError `STORAGE_FAILED` */
+  async get(key: RecordKey): Promise<number> {
+    const known = this.#recent.get(key.join('\0')) ?? (await this.#state.get(['generations', ...key]))
+    return typeof known === 'number' ? known : 0
+  }
+
+  /** Does nothing if a newer one is known. On a full disk it is kept in memory. @throws MirrorError `STORAGE_FAILED` */
+  raise(key: RecordKey, generation: number): Promise<void> {
+    const name = key.join('\0')
+    return this.#serial.run(name, async () => {
+      if (generation <= (await this.get(key))) return
+      this.#recent.set(name, generation)
+      await this.#state.put(['generations', ...key], generation).catch((err: unknown) => {
+        this.#log.warn({ record: key.join('/'), err }, 'could not save the generation of a shared record')
+      })
+    })
+  }
+}

@@ -1,0 +1,290 @@
+import { Readable } from 'node:stream'
+import {
+  AbortMultipartUploadCommand,
+  type CompletedPart,
+  CompleteMultipartUploadCommand,
+  CreateMultipartUploadCommand,
+  DeleteObjectCommand,
+  GetObjectCommand,
+  HeadObjectCommand,
+  ListObjectsCommand,
+  ListObjectsV2Command,
+  type ListObjectsV2CommandOutput,
+  PutObjectCommand,
+  type PutObjectCommandInput,
+  type S3Client,
+  UploadPartCommand,
+} from '@aws-sdk/client-s3'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Bucket, BucketObserver, MultipartUpload, ObjectBody, ObjectStat, UploadSource } from './bucket.ts'
+import { createS3Client, type S3Location } from './s3-client.ts'
+import { S3Dialect } from './s3-dialect.ts'
+import { explainS3Error, ifAbsent, ifOvertaken, type Operation, type SdkError, unavailable } from './s3-error.ts'
+
+/** The longest silence in a request. SeaweedFS takes up to 18 seconds to decide between writers of one object. */
+const SILENCE_MS: Readonly<Record<Operation, number>> = { read: 10_000, list: 10_000, delete: 10_000, write: 30_000 }
+/** Leaves time for a pause that the server asks for. */
+const MIN_SILENCE_MS = 2_000
+const MAX_TEXT_BYTES = 32_000_000
+/** A page has 1,000 objects. */
+const MAX_PAGES = 1_000
+
+interface Request {
+  readonly abortSignal: AbortSignal
+  restartLimit(): void
+  /** Restarts the time limit with each chunk. */
+  watch(bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array>
+}
+
+interface S3Options {
+  readonly observer?: BucketObserver
+  /** Shortens the time that a request waits for a silent server. */
+  readonly maxSilenceMs?: number
+}
+
+/** Makes no request yet. The caller disposes of the bucket. */
+export function openS3Bucket(location: S3Location, options: S3Options = {}): Bucket {
+  return new S3Bucket(location, options)
+}
+
+class S3Bucket implements Bucket {
+  readonly name: string
+  readonly #client: S3Client
+  readonly #bucket: string
+  readonly #prefix: string
+  readonly #observer: BucketObserver | undefined
+  readonly #maxSilenceMs: number
+  readonly #encryption: Pick<PutObjectCommandInput, 'ServerSideEncryption' | 'SSEKMSKeyId'>
+  readonly #dialect = new S3Dialect()
+  readonly #closed = new AbortController()
+  /** The server's time minus `performance.now()`. */
+  #clockOffset: number | undefined
+  /** When the first request since the last sign of life started. */
+  #silentSince: number | undefined
+
+  constructor(location: S3Location, { observer, maxSilenceMs = Infinity }: S3Options) {
+    const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
+    const client = createS3Client(location)
+    const [name = '', ...folders] = bucket.split('/').filter((part) => part !== '')
+    this.name = endpoint === undefined ? bucket : `${bucket} at ${endpoint}`
+    this.#client = client
+    this.#bucket = name
+    this.#prefix = folders.map((folder) => `${folder}/`).join('')
+    this.#encryption = { ServerSideEncryption: encryption, SSEKMSKeyId: kmsKeyId }
+    this.#observer = observer
+    this.#maxSilenceMs = Math.max(maxSilenceMs, MIN_SILENCE_MS)
+    client.middlewareStack.add(
+      (next) => async (request) => {
+        const answer = await next(request)
+        this.#silentSince = undefined
+        const date = Date.parse((answer.response as { headers: Record<string, string> }).headers.date ?? '')
+        if (!Number.isNaN(date)) this.#setClock(date - performance.now())
+        return answer
+      },
+      { step: 'deserialize', priority: 'low' },
+    )
+  }
+
+  now(): number {
+    return this.#clockOffset === undefined ? Date.now() : Math.round(performance.now() + this.#clockOffset)
+  }
+
+  silentForMs(): number {
+    return this.#silentSince === undefined ? 0 : performance.now() - this.#silentSince
+  }
+
+  read(name: string): Promise<{ text: string; etag: string } | undefined> {
+    return this.#get(name, async ({ bytes, etag }) => {
+      const chunks: Uint8Array[] = []
+      let size = 0
+      for await (const chunk of bytes) {
+        size += chunk.length
+        if (size > MAX_TEXT_BYTES) break
+        chunks.push(chunk)
+      }
+      return { text: Buffer.concat(chunks).toString(), etag }
+    })
+  }
+
+  write(name: string, text: string, { replaces }: { replaces: string | undefined }): Promise<string | undefined> {
+    const object = { ...this.#locate(name), ...this.#encryption, Body: text, ContentType: 'application/json' }
+    const put = (condition: { IfNoneMatch: '*' } | { IfMatch: string }) =>
+      this.#request('write', async (request) => {
+        const send = (checksum: object) => {
+          request.restartLimit()
+          return this.#client.send(new PutObjectCommand({ ...object, ...condition, ...checksum }), request)
+        }
+        return (await this.#dialect.upload(() => [text], send, request.abortSignal).catch(ifOvertaken))?.ETag
+      })
+    return replaces === undefined
+      ? put({ IfNoneMatch: '*' })
+      : this.#dialect.ifMatch(replaces, (IfMatch) => put({ IfMatch }))
+  }
+
+  download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+    return this.#get(name, receive, signal)
+  }
+
+  async upload(name: string, body: UploadSource): Promise<void> {
+    await this.#put(body, (content, request) =>
+      this.#client.send(new PutObjectCommand({ ...this.#locate(name), ...this.#encryption, ...content }), request),
+    )
+  }
+
+  async beginUpload(name: string): Promise<MultipartUpload> {
+    const client = this.#client
+    const begin = new CreateMultipartUploadCommand({ ...this.#locate(name), ...this.#encryption })
+    const { UploadId } = await this.#request('write', (request) => client.send(begin, request))
+    const upload = { ...this.#locate(name), UploadId }
+    const Parts: CompletedPart[] = []
+    let isComplete = false
+    return {
+      add: async (body) => {
+        const part = { ...upload, PartNumber: Parts.length + 1 }
+        const { ETag } = await this.#put(body, (content, request) =>
+          client.send(new UploadPartCommand({ ...part, ...content }), request),
+        )
+        Parts.push({ ETag, PartNumber: part.PartNumber })
+      },
+      complete: async () => {
+        const complete = new CompleteMultipartUploadCommand({ ...upload, MultipartUpload: { Parts } })
+        await this.#request('write', (request) => client.send(complete, request))
+        isComplete = true
+      },
+      [Symbol.asyncDispose]: async () => {
+        const abort = new AbortMultipartUploadCommand(upload)
+        // What is left, also after a crash, is for a lifecycle rule.
+        if (!isComplete) await this.#request('delete', (request) => client.send(abort, request)).catch(() => undefined)
+      },
+    }
+  }
+
+  async stat(name: string): Promise<ObjectStat | undefined> {
+    const head = new HeadObjectCommand(this.#locate(name))
+    const found = await this.#request('read', (request) => this.#client.send(head, request).catch(ifAbsent))
+    if (found === undefined) return undefined
+    const { ETag: etag = '', ContentLength: size = 0, VersionId = 'null' } = found
+    return { name, etag, size, modifiedAt: this.#timeOf(found), ...(VersionId !== 'null' && { isVersioned: true }) }
+  }
+
+  async delete(name: string): Promise<{ isRepeated: boolean }> {
+    const command = new DeleteObjectCommand(this.#locate(name))
+    const { $metadata } = await this.#request('delete', (request) =>
+      this.#client.send(command, request).catch((error: SdkError) => ifAbsent(error) ?? error),
+    )
+    return { isRepeated: $metadata?.attempts !== 1 }
+  }
+
+  async *list(prefix: string): AsyncIterable<ObjectStat> {
+    const where = { Bucket: this.#bucket, Prefix: this.#prefix + prefix }
+    let next: string | undefined
+    let Marker: string | undefined
+    for (let pages = 0; pages < MAX_PAGES; pages++) {
+      const page: ListObjectsV2CommandOutput = await this.#request('list', (request) =>
+        Marker === undefined
+          ? this.#client.send(new ListObjectsV2Command({ ...where, ContinuationToken: next }), request)
+          : this.#client.send(new ListObjectsCommand({ ...where, Marker }), request),
+      )
+      for (const { Key = '', ETag = '', Size = 0, ...rest } of page.Contents ?? [])
+        yield { name: Key.slice(this.#prefix.length), etag: ETag, size: Size, modifiedAt: this.#timeOf(rest) }
+      if (!page.IsTruncated) return
+      next = page.NextContinuationToken
+      // Older Ceph and Huawei OBS know only the first version of listing, which continues after a key.
+      Marker = next ? undefined : page.Contents?.at(-1)?.Key
+    }
+    const message = `the bucket ${this.name} has more than a million objects below ${prefix}`
+    throw new MirrorError('BUCKET_REFUSED', message, { operation: 'list' })
+  }
+
+  [Symbol.dispose](): void {
+    this.#closed.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {}))
+    this.#client.destroy()
+  }
+
+  #put<T>(
+    source: UploadSource,
+    send: (content: { Body: Readable; ContentLength: number }, request: Request) => Promise<T>,
+  ): Promise<T> {
+    return this.#request('write', (request) => {
+      const read = () => request.watch(source.read())
+      const sendOnce = (checksum: object): Promise<T> => {
+        const body = Readable.from(read(), { objectMode: false })
+        // The SDK does not notice a body that fails.
+        const failure = new Promise<never>((_, reject) => body.on('error', reject))
+        const content = { Body: body, ContentLength: source.size, ...checksum }
+        return Promise.race([send(content, request), failure]).finally(() => body.destroy())
+      }
+      return this.#dialect.upload(read, sendOnce, request.abortSignal)
+    })
+  }
+
+  #get<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+    const send = async ({ abortSignal, watch }: Request): Promise<T | undefined> => {
+      const found = await this.#client.send(new GetObjectCommand(this.#locate(name)), { abortSignal }).catch(ifAbsent)
+      if (found === undefined) return undefined
+      // A body that fails before `receive` reads it throws then; without a listener it would end the process.
+      const body = (found.Body as Readable).on('error', () => undefined)
+      return await receive({ size: found.ContentLength ?? 0, bytes: watch(body), etag: found.ETag ?? '' }).finally(() =>
+        body.destroy(),
+      )
+    }
+    return this.#request('read', send, signal)
+  }
+
+  async #request<T>(operation: Operation, send: (request: Request) => Promise<T>, leaving?: AbortSignal): Promise<T> {
+    const ended = new AbortController()
+    const silentMs = Math.min(SILENCE_MS[operation], this.#maxSilenceMs)
+    const timer = setTimeout(() => ended.abort(), silentMs)
+    const abortSignal = AbortSignal.any([ended.signal, this.#closed.signal, ...(leaving ? [leaving] : [])])
+    const restartLimit = (): void => void timer.refresh()
+    const onChunk = (): void => {
+      restartLimit()
+      this.#silentSince = undefined
+    }
+    async function* watch(bytes: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+      for await (const chunk of bytes) {
+        onChunk()
+        yield chunk
+      }
+    }
+    let hasCredentials = false
+    this.#silentSince ??= performance.now()
+    try {
+      // The SDK caches credentials. Getting them first tells the errors of STS from those of S3.
+      await untilAborted(this.#client.config.credentials(), abortSignal)
+      hasCredentials = true
+      const result = await untilAborted(send({ abortSignal, restartLimit, watch }), abortSignal)
+      this.#observer?.requested(operation, 'answered')
+      return result
+    } catch (error) {
+      const isSilent = ended.signal.aborted
+      if (!isSilent) this.#silentSince = undefined
+      ended.abort()
+      leaving?.throwIfAborted()
+      if (isMirrorError(error)) throw error
+      const step = hasCredentials ? operation : 'getting credentials'
+      const explained = isSilent
+        ? unavailable(this.name, `${step}: no response in time`, { operation, silentMs })
+        : explainS3Error(error as SdkError, { bucket: this.name, operation, hasCredentials })
+      this.#observer?.requested(operation, explained.code === 'BUCKET_REFUSED' ? 'refused' : 'unavailable')
+      throw explained
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  /** A `Date` header is rounded down and takes time to arrive, so the highest estimate is the best, unless the clock was set back. */
+  #setClock(offset: number): void {
+    const behindMs = (this.#clockOffset ?? Number.NEGATIVE_INFINITY) - offset
+    if (behindMs < 0 || behindMs > SILENCE_MS.write) this.#clockOffset = offset
+  }
+
+  #timeOf({ LastModified }: { LastModified?: Date | undefined }): number {
+    return LastModified?.getTime() ?? this.now()
+  }
+
+  #locate(name: string): { Bucket: string; Key: string } {
+    return { Bucket: this.#bucket, Key: this.#prefix + name }
+  }
+}

@@ -1,0 +1,122 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import type { RecordStore } from '../record-store.ts'
+import { AnnouncedDeletions } from './announced-deletions.ts'
+import type { Bucket } from './bucket.ts'
+import { BucketBlobs, type BucketBlobsParts } from './bucket-blobs.ts'
+import { claimBucket, probeBucket } from './bucket-probe.ts'
+import { BucketWaits } from './bucket-waits.ts'
+import { ChangeFeed } from './change-feed.ts'
+import { FetchLeases } from './fetch-leases.ts'
+import type { FleetKeys } from './fleet-keys.ts'
+import { KnownGenerations } from './known-generations.ts'
+import { SignedRecords } from './signed-records.ts'
+
+/** How long a replica that stops tries to give its leases back. */
+const RELEASE_MS = 4_000
+/** How long a replica that starts waits for a silent bucket. */
+const JOIN_MS = 3_000
+
+/** Work that only makes up for what the change feed missed runs once in this many intervals: every 10 minutes by default. */
+const INTERVALS_PER_SCAN = 120
+
+/** The intervals of a fleet, in milliseconds, as the configuration names them. */
+export interface FleetTiming {
+  readonly syncEvery: number
+  readonly takeoverAfter: number
+  readonly outageTimeout: number
+}
+
+/** The store disposes of the bucket. */
+export interface SharedStoreParts extends Omit<BucketBlobsParts, 'deletions' | 'waits'> {
+  readonly keys: FleetKeys
+  readonly timing: FleetTiming
+  /** The records of this replica alone. */
+  readonly state: RecordStore
+  readonly shutdown: AbortSignal
+}
+
+/** Everything that the replicas of a fleet share. Independent of Terraform. The opener disposes of it, after `shutdown` has fired. */
+export class SharedStore implements AsyncDisposable {
+  readonly bucket: Bucket
+  readonly keys: FleetKeys
+  readonly timing: FleetTiming
+  /** The pause between runs of work that lists the bucket. */
+  readonly scanEveryMs: number
+  readonly records: SignedRecords
+  readonly deletions: AnnouncedDeletions
+  readonly blobs: BucketBlobs
+  readonly leases: FetchLeases
+  readonly changes: ChangeFeed
+  readonly waits: BucketWaits
+  readonly #parts: SharedStoreParts
+  readonly #loops: Promise<void>[] = []
+  #probe: Promise<void> | undefined
+
+  constructor(parts: SharedStoreParts) {
+    const { bucket, keys, timing, state, observer, shutdown, log } = parts
+    const known = new KnownGenerations(state, log)
+    this.#parts = parts
+    this.bucket = bucket
+    this.keys = keys
+    this.timing = timing
+    this.scanEveryMs = INTERVALS_PER_SCAN * timing.syncEvery
+    this.records = new SignedRecords({ bucket, keys, known, assertUsable: () => this.#assertUsable(), observer, log })
+    this.leases = new FetchLeases({ bucket, takeoverAfterMs: timing.takeoverAfter, log })
+    this.changes = new ChangeFeed(this.records, state, () => this.#assertUsable().then(() => claimBucket(bucket, keys)))
+    this.waits = new BucketWaits({ bucket, outageTimeoutMs: timing.outageTimeout, shutdown, log })
+    this.deletions = new AnnouncedDeletions({ bucket, records: this.records, waits: this.waits, shutdown, log })
+    this.blobs = new BucketBlobs({ ...parts, deletions: this.deletions, waits: this.waits })
+  }
+
+  /**
+   * Checks the bucket at the start. A replica also starts during an outage; it then writes no record until the check has passed.
+   * @throws MirrorError `BUCKET_REFUSED`
+   */
+  async join(): Promise<void> {
+    try {
+      await this.waits.unlessSilent(JOIN_MS, () => this.#assertUsable().then(() => this.changes.create()))
+    } catch (err) {
+      if (!isMirrorError(err) || !err.is('BUCKET_UNAVAILABLE')) throw err
+      this.#parts.log.warn({ err }, 'starting without the bucket')
+    }
+  }
+
+  /**
+   * Runs `work` now, and again after each pause, until the process stops. A failure is retried after `syncEvery` at the latest, and
+   * logged once as "could not" and `what`.
+   */
+  repeat(what: string, pauseMs: number, work: () => Promise<void>): void {
+    const { shutdown: signal, log } = this.#parts
+    const retryMs = Math.min(pauseMs, this.timing.syncEvery)
+    const loop = async (): Promise<void> => {
+      let isFailing = false
+      do {
+        try {
+          await work()
+          if (isFailing) log.info(`can ${what} again`)
+          isFailing = false
+        } catch (err) {
+          if (!isFailing && !signal.aborted) log.warn({ err }, `could not ${what}`)
+          isFailing = true
+        }
+      } while (await sleep(isFailing ? retryMs : pauseMs, true, { signal }).catch(() => false))
+    }
+    this.#loops.push(loop())
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await untilAborted(this.leases.releaseAll(), AbortSignal.timeout(RELEASE_MS)).catch(() => undefined)
+    this.bucket[Symbol.dispose]()
+    await Promise.all([...this.#loops, this.waits.idle()])
+  }
+
+  #assertUsable(): Promise<void> {
+    this.#probe ??= probeBucket(this.bucket, this.keys, { join: true }).catch((error: unknown) => {
+      this.#probe = undefined
+      throw error
+    })
+    return this.#probe
+  }
+}

@@ -1,0 +1,184 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { z } from 'zod'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { findRecordKey, recordFile, recordFolder } from '../disk/record-path.ts'
+import type { RecordKey } from '../record-store.ts'
+import type { Bucket, BucketObserver } from './bucket.ts'
+import type { FleetKeys } from './fleet-keys.ts'
+import type { KnownGenerations } from './known-generations.ts'
+
+/** How often an update starts again because another replica wrote first. */
+const MAX_CONFLICTS = 20
+
+export interface SignedRecordsParts {
+  readonly bucket: Bucket
+  readonly keys: FleetKeys
+  readonly known: KnownGenerations
+  /** Awaited before each write. Throws if the bucket must not be written. */
+  readonly assertUsable: () => Promise<void>
+  readonly observer: BucketObserver
+  readonly log: Log
+}
+
+/** A name in the bucket. Anybody who can write to the bucket can add one: only `read` shows that it is a record. */
+export interface ListedRecord {
+  readonly key: RecordKey
+  /** Changes with every write. */
+  readonly etag: string
+}
+
+/** One state of a record. */
+export interface RecordState {
+  readonly etag: string
+  /** At least the time of the write on the clock of the bucket, in milliseconds since 1970. */
+  readonly generation: number
+  /** Undefined if the record is invalid. */
+  readonly content: unknown
+}
+
+interface Found<T> {
+  readonly etag?: string
+  /** The newest one that is known. */
+  readonly generation: number
+  readonly content?: T
+  readonly problem?: MirrorError
+}
+
+/**
+ * JSON records in the bucket, signed with the key of the fleet. A record that was altered, moved to another name, or replaced
+ * with an older state than this replica has seen is reported and never counts as absent. Deleting needs no key, so absence must
+ * never be an instruction: write a record that says "removed" instead.
+ *
+ * Every method makes one try, and throws MirrorError `BUCKET_UNAVAILABLE` or `BUCKET_REFUSED`.
+ */
+export class SignedRecords {
+  /** Called after each write of `update`. */
+  readonly writeListeners = new Set<(key: RecordKey, state: RecordState) => void>()
+  readonly #parts: SignedRecordsParts
+
+  constructor(parts: SignedRecordsParts) {
+    this.#parts = parts
+  }
+
+  /** Undefined if there is none. @throws MirrorError `BUCKET_RECORD_INVALID` */
+  async read<T>(key: RecordKey, schema: z.ZodType<T>): Promise<T | undefined> {
+    const { content, problem } = await this.#find(key, schema)
+    if (problem !== undefined) throw problem
+    return content
+  }
+
+  /** For reading many records: unlike `read`, it does not save the generation. Undefined if there is none. */
+  async inspect(key: RecordKey): Promise<RecordState | undefined> {
+    const { etag, generation, content } = await this.#find(key, z.unknown(), { remember: false })
+    return etag === undefined ? undefined : { etag, generation, content }
+  }
+
+  /**
+   * Creates or changes a record atomically, and returns what it is afterwards. `change` returns undefined to leave it as it is.
+   * After a conflict `change` runs again, possibly on its own result. With `repair`, an invalid record counts as absent: use it
+   * only for what an operator decided.
+   * @throws MirrorError `BUCKET_RECORD_INVALID`; what `change` throws
+   */
+  async update<T>(
+    key: RecordKey,
+    schema: z.ZodType<T>,
+    change: (current: T | undefined) => NoInfer<T> | undefined | Promise<NoInfer<T> | undefined>,
+    { repair = false } = {},
+  ): Promise<T | undefined> {
+    const { bucket, keys, known, assertUsable } = this.#parts
+    const name = recordFile(key)
+    for (let conflicts = 1; conflicts <= MAX_CONFLICTS; conflicts++) {
+      const found = await this.#find(key, schema)
+      if (found.problem !== undefined && !repair) throw found.problem
+      const content = await change(found.content)
+      if (content === undefined) return found.content
+      await assertUsable()
+      // With the time, a record that was deleted and created again is newer than all its earlier states.
+      const generation = Math.max(found.generation + 1, bucket.now())
+      const etag = await bucket.write(name, keys.sign(name, { generation, content }), { replaces: found.etag })
+      if (etag !== undefined) {
+        for (const listener of this.writeListeners) listener(key, { etag, generation, content })
+        await known.raise(key, generation)
+        return content
+      }
+      await sleep(Math.random() * 25 * conflicts)
+    }
+    const message = `other replicas keep changing ${name} in the bucket ${bucket.name}; try again later`
+    throw new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'write' })
+  }
+
+  /** Writes a record that never changes, under a name that nobody else uses. */
+  async add(key: RecordKey, content: unknown): Promise<void> {
+    const { bucket, keys, assertUsable } = this.#parts
+    const name = recordFile(key)
+    await assertUsable()
+    await bucket.write(name, keys.sign(name, { generation: 0, content }), { replaces: undefined })
+  }
+
+  /** A cheap way to see whether a record has changed; undefined if there is none. */
+  async etag(key: RecordKey): Promise<string | undefined> {
+    return (await this.#parts.bucket.stat(recordFile(key)))?.etag
+  }
+
+  /** All names below a prefix, at any depth. The newest ones may be missing. */
+  list(prefix: RecordKey): Promise<ListedRecord[]> {
+    return Array.fromAsync(this.scan(prefix))
+  }
+
+  /** As `list`, with one page in memory at a time. */
+  async *scan(prefix: RecordKey): AsyncIterable<ListedRecord> {
+    for await (const { name, etag } of this.#parts.bucket.list(prefix.length === 0 ? '' : `${recordFolder(prefix)}/`)) {
+      const key = findRecordKey(name)
+      if (key !== undefined) yield { key, etag }
+    }
+  }
+
+  /** Succeeds also if there is none. */
+  async delete(key: RecordKey): Promise<void> {
+    await this.#parts.bucket.delete(recordFile(key))
+  }
+
+  /** Signs a record with the first key, if another key of the fleet signed it. */
+  async signAgain(key: RecordKey): Promise<void> {
+    const { bucket, keys } = this.#parts
+    const name = recordFile(key)
+    const found = await bucket.read(name)
+    const signed = found && keys.verify(name, found.text)
+    if (found === undefined || signed === undefined) return
+    const text = keys.sign(name, signed)
+    if (text !== found.text) await bucket.write(name, text, { replaces: found.etag })
+  }
+
+  async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
+    const { bucket, keys, known } = this.#parts
+    const name = recordFile(key)
+    // Before the request: a write that ends while it runs must not make its answer look outdated.
+    const generation = await known.get(key)
+    const found = await bucket.read(name)
+    if (found === undefined) return { generation }
+    const { etag } = found
+    const refuse = (reason: string): Found<T> => ({ etag, generation, problem: this.#report(name, reason) })
+    const signed = keys.verify(name, found.text)
+    if (signed === undefined) return refuse('it was altered, moved from another name, or signed with another key')
+    if (signed.generation < generation) return refuse('it is older than one that this replica has seen')
+    const parsed = schema.safeParse(signed.content)
+    if (!parsed.success) return refuse('this version of Terramirror cannot read it')
+    if (remember) await known.raise(key, signed.generation)
+    return { etag, generation: signed.generation, content: parsed.data }
+  }
+
+  #report(record: string, reason: string): MirrorError {
+    const { bucket, observer, log } = this.#parts
+    const message = `rejected ${record} in the bucket ${bucket.name}: ${reason}; an operator must replace it`
+    const err = new MirrorError('BUCKET_RECORD_INVALID', message, { record })
+    observer.rejected('record')
+    log.error({ record, err }, 'rejected a record in the bucket')
+    return err
+  }
+}
+
+/** For `catch`: skips an invalid record, which has been reported already. @throws any other error */
+export function skipInvalid(error: unknown): undefined {
+  if (!isMirrorError(error) || !error.is('BUCKET_RECORD_INVALID')) throw error
+}

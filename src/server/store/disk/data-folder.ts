@@ -1,0 +1,158 @@
+import { readdir, readFile, rm, stat, statfs } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { MirrorError } from '../../../base/errors.ts'
+import { FolderLock } from '../../../base/files/folder-lock.ts'
+import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import type { Log } from '../../../base/log.ts'
+import type { BlobStore } from '../blob-store.ts'
+import type { Journal } from '../journal.ts'
+import { KeyvMetadataCache } from '../keyv-metadata-cache.ts'
+import type { MetadataCache } from '../metadata-cache.ts'
+import type { RecordStore } from '../record-store.ts'
+import { writeAtomic } from './atomic-write.ts'
+import { DiskBlobStore } from './disk-blob-store.ts'
+import { DiskJournals } from './disk-journals.ts'
+import { DiskRecordStore } from './disk-record-store.ts'
+import { DATA_FOLDER_MODE, DurableFolders } from './durable-folders.ts'
+import { MetadataFiles } from './metadata-files.ts'
+import { makeRootFolder, rootFolderError } from './root-folder.ts'
+import { StartReserve } from './start-reserve.ts'
+import { DiskWorkspaces, isWorkspaceName } from './workspaces.ts'
+
+/** The format that this version reads and writes. */
+export const FORMAT = 1
+
+/** How to open a data folder. */
+export interface DataFolderOptions {
+  /** Created if it does not exist, with its parents. */
+  readonly dataDir: string
+  readonly log: Log
+  /** Called once if another process takes over the folder. Then this process must stop writing. */
+  readonly onLost?: (() => void) | undefined
+}
+
+/** An open data folder. The opener disposes of it after all use, which releases its lock. */
+export interface DataFolder extends AsyncDisposable {
+  readonly blobs: BlobStore
+  readonly records: RecordStore
+  readonly metadata: MetadataCache
+  readonly workspaces: DiskWorkspaces
+  /** Opens `NAME.ndjson`, for data that may be lost. The caller disposes of it, before the folder. @throws MirrorError `STORAGE_FAILED` */
+  openJournal(name: string): Promise<Journal>
+  /** Bytes that this process may still write to the file system. @throws MirrorError `STORAGE_FAILED` */
+  freeBytes(): Promise<number>
+  /** The number and size of damaged files in the quarantine. @throws MirrorError `STORAGE_FAILED` */
+  measureQuarantine(): Promise<{ readonly files: number; readonly bytes: number }>
+  /** Deletes a damaged blob. False if the quarantine does not have it. @throws MirrorError `STORAGE_FAILED` */
+  deleteQuarantined(digest: string): Promise<boolean>
+  /** Absolute. */
+  readonly dataDir: string
+}
+
+/**
+ * Opens the data folder for this process only, and deletes unfinished files of earlier ones. Its contents:
+ *
+ *     format      the number of its format
+ *     lock        the process that writes here
+ *     blobs/      sha256/ab/<digest>, read-only
+ *     records/    JSON, durable
+ *     metadata/   JSON, may be lost
+ *     tmp/        unfinished files
+ *     quarantine/ damaged files
+ *     reserve     space for the next start on a full disk
+ *     NAME.ndjson journals that may be lost
+ *     trust/      copies of the certificates that clients must trust, readable by everybody
+ *
+ * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another format; `STORAGE_FULL`,
+ * `STORAGE_FAILED`
+ */
+export async function openDataFolder(options: DataFolderOptions): Promise<DataFolder> {
+  const dataDir = resolve(options.dataDir)
+  const { log } = options
+  const folders = new DurableFolders(dataDir)
+  const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_FOLDER_MODE } as const
+  const reserve = new StartReserve(dataDir, ['inventory.ndjson'])
+  try {
+    await makeRootFolder(root)
+    const isNew = (await readFormat(dataDir)) === undefined
+    await folders.ensure(folders.tmp)
+    const lock = await reserve.use(() =>
+      FolderLock.acquire({ folder: dataDir, key: 'dataDir', log, onLost: options.onLost }),
+    )
+    try {
+      if (isNew) await writeAtomic(folders, join(dataDir, 'format'), `${FORMAT}\n`)
+      for (const name of ['blobs/sha256', 'records', 'metadata', 'quarantine'])
+        await folders.ensure(join(dataDir, name))
+      await removeLeftovers(folders.tmp, log)
+    } catch (error) {
+      await lock[Symbol.asyncDispose]()
+      throw error
+    }
+    const journals = new DiskJournals(folders, dataDir, log)
+    return {
+      dataDir,
+      blobs: new DiskBlobStore(folders),
+      records: new DiskRecordStore(folders, log),
+      metadata: new KeyvMetadataCache({ store: new MetadataFiles(folders), log }),
+      workspaces: new DiskWorkspaces(folders.tmp),
+      openJournal: (name) => journals.open(name),
+      freeBytes: () => withStorageErrors('read', dataDir, () => freeBytes(dataDir)),
+      measureQuarantine: () => withStorageErrors('read', folders.quarantine, () => measure(folders.quarantine)),
+      deleteQuarantined(digest) {
+        const path = join(folders.quarantine, digest)
+        return withStorageErrors('delete', path, async () => (await unlessMissing(rm(path), false)) !== false)
+      },
+      async [Symbol.asyncDispose]() {
+        await journals.close()
+        await withStorageErrors('release', dataDir, () => lock[Symbol.asyncDispose]())
+        await reserve.keep()
+      },
+    }
+  } catch (error) {
+    throw await rootFolderError(root, error)
+  }
+}
+
+/** The data folder, of any mirror, at or above an absolute path; undefined if there is none. */
+export async function findDataFolder(path: string): Promise<string | undefined> {
+  const format = await readFile(join(path, 'format'), 'utf8').catch(() => '')
+  if (/^\d+\s*$/.test(format)) return path
+  return dirname(path) === path ? undefined : findDataFolder(dirname(path))
+}
+
+/** Undefined in a new folder. @throws MirrorError `CONFIGURATION` for another format */
+async function readFormat(dataDir: string): Promise<number | undefined> {
+  const file = join(dataDir, 'format')
+  const text = await unlessMissing(readFile(file, 'utf8'), undefined)
+  if (text === undefined) return undefined
+  const format = /^\d{1,9}\s*$/.test(text) ? Number(text) : undefined
+  if (format === FORMAT) return format
+  const found = format === undefined ? `${file} is not a number` : `it has format ${format}`
+  const advice = format !== undefined && format > FORMAT ? 'Use the newer version that wrote it' : 'Restore it'
+  const message = `Cannot use data directory ${dataDir}: ${found}, and this version reads format ${FORMAT}. ${advice}, or choose another dataDir.`
+  throw new MirrorError('CONFIGURATION', message, { key: 'dataDir' })
+}
+
+/** Deletes unfinished files and workspaces in `tmp`, and nothing else. */
+async function removeLeftovers(tmp: string, log: Log): Promise<void> {
+  const entries = await readdir(tmp, { withFileTypes: true })
+  const leftovers = entries.filter((entry) => entry.isFile() || (entry.isDirectory() && isWorkspaceName(entry.name)))
+  for (const entry of leftovers) await rm(join(tmp, entry.name), { recursive: true, force: true })
+  if (leftovers.length > 0) log.info({ files: leftovers.length }, 'deleted unfinished files of an earlier run')
+}
+
+async function freeBytes(dataDir: string): Promise<number> {
+  const { bavail, bsize } = await statfs(dataDir)
+  return bavail * bsize
+}
+
+async function measure(folder: string): Promise<{ files: number; bytes: number }> {
+  const sum = { files: 0, bytes: 0 }
+  for (const entry of await unlessMissing(readdir(folder, { withFileTypes: true, recursive: true }), [])) {
+    if (!entry.isFile()) continue
+    const facts = await unlessMissing(stat(join(entry.parentPath, entry.name)), undefined)
+    sum.files += 1
+    sum.bytes += facts?.size ?? 0
+  }
+  return sum
+}

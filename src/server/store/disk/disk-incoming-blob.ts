@@ -1,0 +1,109 @@
+import { createHash } from 'node:crypto'
+import { MirrorError } from '../../../base/errors.ts'
+import { storageError } from '../../../base/files/storage-error.ts'
+import type { BlobReader, BlobStat, IncomingBlob } from '../blob-store.ts'
+import type { DurableFolders } from './durable-folders.ts'
+import { GrowingFile } from './growing-file.ts'
+
+/** Moves a finished file to its place in the store. */
+export type Keep = (file: GrowingFile, digest: string, size: number) => Promise<BlobStat>
+
+/** A new blob of a `DiskBlobStore`, in a temporary file. */
+export class DiskIncomingBlob implements IncomingBlob {
+  readonly #folders: DurableFolders
+  readonly #keep: Keep
+  #file: GrowingFile | undefined
+  #hash = createHash('sha256')
+  #size = 0
+  #digest: string | undefined
+  #kept: BlobStat | undefined
+  #disposed = false
+
+  private constructor(folders: DurableFolders, file: GrowingFile, keep: Keep) {
+    this.#folders = folders
+    this.#file = file
+    this.#keep = keep
+  }
+
+  static async create(folders: DurableFolders, keep: Keep): Promise<DiskIncomingBlob> {
+    return new DiskIncomingBlob(folders, await GrowingFile.open(folders), keep)
+  }
+
+  get size(): number {
+    return this.#size
+  }
+
+  /** Nothing to check: writes fail when the disk is full. */
+  async expect(): Promise<void> {}
+
+  async append(bytes: Uint8Array): Promise<void> {
+    const file = this.#open()
+    if (this.#digest !== undefined) throw closedError('its digest was taken')
+    this.#hash.update(bytes)
+    this.#size += bytes.length
+    try {
+      await file.append(bytes)
+    } catch (error) {
+      // Frees the space on a full disk at once, not only when the caller disposes of this.
+      await this.#discard()
+      throw storageError('write', file.path, error)
+    }
+  }
+
+  /** Uses another file, so that followers of the old bytes do not see new ones. */
+  async restart(): Promise<void> {
+    if (this.#kept !== undefined || this.#disposed) throw closedError('it is committed or disposed of')
+    await this.#discard()
+    try {
+      this.#file = await GrowingFile.open(this.#folders)
+    } catch (error) {
+      throw storageError('restart', this.#folders.tmp, error)
+    }
+    this.#hash = createHash('sha256')
+    this.#size = 0
+    this.#digest = undefined
+  }
+
+  follow(): BlobReader {
+    return this.#open().follow()
+  }
+
+  digest(): string {
+    this.#digest ??= this.#hash.digest('hex')
+    return this.#digest
+  }
+
+  async commit(): Promise<BlobStat> {
+    if (this.#kept !== undefined) return this.#kept
+    const file = this.#open()
+    try {
+      this.#kept = await this.#keep(file, this.digest(), this.#size)
+      return this.#kept
+    } catch (error) {
+      throw storageError('commit', file.path, error)
+    } finally {
+      await this.#discard()
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#disposed = true
+    await this.#discard()
+  }
+
+  #open(): GrowingFile {
+    if (this.#file === undefined) throw closedError('it failed before, or is committed or disposed of')
+    return this.#file
+  }
+
+  /** Deletes the file, unless it was stored under its digest. */
+  async #discard(): Promise<void> {
+    const file = this.#file
+    this.#file = undefined
+    await file?.[Symbol.asyncDispose]()
+  }
+}
+
+function closedError(why: string): MirrorError {
+  return new MirrorError('STORAGE_FAILED', `Cannot write to this blob: ${why}.`, { operation: 'write' })
+}

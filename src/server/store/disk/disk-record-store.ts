@@ -1,0 +1,129 @@
+import { readFile as readFileWithCallback } from 'node:fs'
+import { readdir, rm } from 'node:fs/promises'
+import { dirname, join, relative } from 'node:path'
+import { promisify } from 'node:util'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import type { Log } from '../../../base/log.ts'
+import type { RecordKey, RecordStore } from '../record-store.ts'
+import { moveDurably, writeAtomic } from './atomic-write.ts'
+import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { pruneQuarantine } from './quarantine.ts'
+import { decodeName, recordFile, recordFolder } from './record-path.ts'
+
+/** For small files, this takes less than half the time of `readFile` from `node:fs/promises`. */
+const readFile = promisify(readFileWithCallback)
+
+/**
+ * Records as JSON files of a data folder: `records/<name>/<name>.json`. A record lies beside the folder of the records below
+ * it: `a.json` and `a/b.json`. Writes and deletions of a record keep the order of the calls.
+ */
+export class DiskRecordStore implements RecordStore {
+  readonly #folders: DurableFolders
+  readonly #log: Log
+  readonly #root: string
+  readonly #serial = new SerialByKey()
+
+  constructor(folders: DurableFolders, log: Log) {
+    this.#folders = folders
+    this.#log = log
+    this.#root = join(folders.root, 'records')
+  }
+
+  async get(key: RecordKey): Promise<unknown> {
+    const path = this.#path(key)
+    const text = await this.#read(path)
+    if (text === undefined) return undefined
+    const parsed = parseJson(text)
+    if (parsed !== undefined) return parsed.document
+    return this.#serial.run(path, () => this.#setAsideUnlessRepaired(path))
+  }
+
+  async put(key: RecordKey, document: unknown): Promise<void> {
+    const path = this.#path(key)
+    const text: string | undefined = JSON.stringify(document, null, 2)
+    if (text === undefined) throw new TypeError('a record is a JSON value')
+    await this.#serial.run(path, () =>
+      withStorageErrors('write', path, () => writeAtomic(this.#folders, path, `${text}\n`)),
+    )
+  }
+
+  async delete(key: RecordKey): Promise<void> {
+    const path = this.#path(key)
+    const removeDurably = async () => {
+      await rm(path)
+      await syncFolder(dirname(path))
+    }
+    await this.#serial.run(path, () =>
+      withStorageErrors('delete', path, () => unlessMissing(removeDurably(), undefined)),
+    )
+  }
+
+  async children(prefix: RecordKey): Promise<string[]> {
+    const folder = prefix.length === 0 ? this.#root : join(this.#root, recordFolder(prefix))
+    const encoded = await withStorageErrors('list', folder, () => listNames(folder, ''))
+    const names = new Set(encoded.map(decodeName).filter((name) => name !== undefined))
+    return [...names].sort()
+  }
+
+  #path(key: RecordKey): string {
+    return join(this.#root, recordFile(key))
+  }
+
+  async #read(path: string): Promise<string | undefined> {
+    return withStorageErrors('read', path, () => unlessMissing(readFile(path, 'utf8'), undefined))
+  }
+
+  /** Reads again, because a `put` may have replaced the record since. */
+  async #setAsideUnlessRepaired(path: string): Promise<unknown> {
+    const text = await this.#read(path)
+    if (text === undefined) return undefined
+    const parsed = parseJson(text)
+    if (parsed !== undefined) return parsed.document
+    const aside = join(this.#folders.quarantine, 'records', relative(this.#root, path))
+    try {
+      await withStorageErrors('set aside', path, () => moveDurably(this.#folders, path, aside))
+      await pruneQuarantine(this.#folders.quarantine)
+      this.#log.error({ path, aside }, 'a record is not JSON; moved it to the quarantine')
+    } catch (error) {
+      // This may happen on a full disk. The record still counts as missing, and nothing else has to fail.
+      this.#log.error({ path, err: error }, 'a record is not JSON, and could not be moved to the quarantine')
+    }
+    return undefined
+  }
+}
+
+function parseJson(text: string): { document: unknown } | undefined {
+  try {
+    return { document: JSON.parse(text) }
+  } catch {
+    return undefined
+  }
+}
+
+/** The encoded names in a folder that lead to a record. `head` is the first part of a long name, from the folders above. */
+async function listNames(folder: string, head: string): Promise<string[]> {
+  const names: string[] = []
+  for (const entry of await unlessMissing(readdir(folder, { withFileTypes: true }), [])) {
+    const path = join(folder, entry.name)
+    if (entry.isFile()) {
+      if (entry.name.endsWith('.json')) names.push(head + entry.name.slice(0, -'.json'.length))
+    } else if (!entry.isDirectory()) {
+    } else if (entry.name.endsWith('%')) {
+      names.push(...(await listNames(path, head + entry.name.slice(0, -1))))
+    } else if (await leadsToRecord(path)) {
+      names.push(head + entry.name)
+    }
+  }
+  return names
+}
+
+/** False for empty folders, which remain after deletions and crashes. */
+async function leadsToRecord(folder: string): Promise<boolean> {
+  const entries = await unlessMissing(readdir(folder, { withFileTypes: true }), [])
+  if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true
+  for (const entry of entries) {
+    if (entry.isDirectory() && (await leadsToRecord(join(folder, entry.name)))) return true
+  }
+  return false
+}

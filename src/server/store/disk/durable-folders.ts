@@ -1,0 +1,90 @@
+import { mkdir, open } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import { errnoOf } from '../../../base/files/storage-error.ts'
+
+/** Permissions for the folders and files of a store. */
+export interface Modes {
+  readonly folder: number
+  readonly file: number
+}
+
+/** For cached content: the user and group of this process. */
+export const GROUP_MODES: Modes = { folder: 0o750, file: 0o640 }
+/** For the data folder itself: everybody can pass through to a folder that is open to them, but nobody else sees its names. */
+export const DATA_FOLDER_MODE = 0o751
+/** For secret or personal data: only the user of this process. */
+export const PRIVATE_MODES: Modes = { folder: 0o700, file: 0o600 }
+
+/**
+ * Creates folders below a data folder durably: they survive a power failure, because their parents are synced too. All
+ * methods throw plain system errors, which the stores convert.
+ */
+export class DurableFolders {
+  /** The data folder itself; it must exist. Absolute. */
+  readonly root: string
+  /** For unfinished files. They are never served, and deleted at the next start. */
+  readonly tmp: string
+  /** For damaged files. */
+  readonly quarantine: string
+  readonly modes: Modes
+  readonly #known = new LRUCache<string, true>({ max: 10_000 })
+  readonly #pending = new Map<string, Promise<void>>()
+
+  constructor(root: string, modes: Modes = GROUP_MODES) {
+    this.root = root
+    this.modes = modes
+    this.tmp = join(root, 'tmp')
+    this.quarantine = join(root, 'quarantine')
+  }
+
+  /** Creates a folder and its parents, unless they exist. */
+  async ensure(folder: string): Promise<void> {
+    if (folder === this.root || this.#known.has(folder)) return
+    const pending = this.#pending.get(folder)
+    if (pending !== undefined) return pending
+    const made = this.#make(folder).finally(() => this.#pending.delete(folder))
+    this.#pending.set(folder, made)
+    return made
+  }
+
+  /** Runs `action` in a folder. Creates the folder first, and again if another program has deleted it. */
+  async within<T>(folder: string, action: () => Promise<T>): Promise<T> {
+    await this.ensure(folder)
+    try {
+      return await action()
+    } catch (error) {
+      if (errnoOf(error) !== 'ENOENT') throw error
+      this.#known.clear()
+      await this.ensure(folder)
+      return action()
+    }
+  }
+
+  async #make(folder: string): Promise<void> {
+    const parent = dirname(folder)
+    await this.ensure(parent)
+    try {
+      await mkdir(folder, { mode: this.modes.folder })
+    } catch (error) {
+      if (errnoOf(error) !== 'EEXIST') throw error
+    }
+    // Syncs an existing folder too, because its creator may have been killed before it could.
+    await syncFolder(parent)
+    this.#known.set(folder, true)
+  }
+}
+
+/** Syncs the entries of a folder, if the file system supports that. */
+export async function syncFolder(folder: string): Promise<void> {
+  // Windows cannot sync a directory.
+  if (process.platform === 'win32') return
+  const handle = await open(folder, 'r')
+  try {
+    await handle.sync()
+  } catch (error) {
+    if (!['EINVAL', 'ENOTSUP', 'ENOSYS'].includes(errnoOf(error) ?? '')) throw error
+  } finally {
+    await handle.close()
+  }
+}

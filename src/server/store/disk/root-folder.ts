@@ -1,0 +1,71 @@
+import type { Stats } from 'node:fs'
+import { mkdir, stat } from 'node:fs/promises'
+import { dirname } from 'node:path'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { errnoOf, storageError } from '../../../base/files/storage-error.ts'
+import { syncFolder } from './durable-folders.ts'
+
+/** The data folder or state folder of the configuration. */
+export interface RootFolder {
+  /** For messages. */
+  readonly name: 'data directory' | 'state directory'
+  readonly key: 'dataDir' | 'stateDir'
+  /** Absolute. */
+  readonly path: string
+  /** Permissions of the new folder and its new parents. */
+  readonly mode: number
+}
+
+/**
+ * Creates the folder and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
+ * report a read-only file system, and never returns if a parent refuses new folders.
+ */
+export async function makeRootFolder({ path, mode }: Pick<RootFolder, 'path' | 'mode'>): Promise<void> {
+  try {
+    await mkdir(path, { mode })
+  } catch (error) {
+    const parent = dirname(path)
+    if (errnoOf(error) === 'EEXIST' && (await isFolder(path))) return
+    if (errnoOf(error) !== 'ENOENT' || (await isFolder(parent))) throw error
+    await makeRootFolder({ path: parent, mode })
+    return makeRootFolder({ path, mode })
+  }
+  // A parent without read permission cannot be synced, but the folder exists.
+  await syncFolder(dirname(path)).catch(() => undefined)
+}
+
+/** Converts a system error to one that says why the folder cannot be used, and what to do. A `MirrorError` passes through. */
+export async function rootFolderError({ name, key, path }: RootFolder, cause: unknown): Promise<MirrorError> {
+  const remedy = isMirrorError(cause) ? undefined : remedies[errnoOf(cause) ?? '']
+  if (remedy === undefined) return storageError(`open ${name}`, path, cause)
+  const { found, facts } = await nearest(path)
+  const owner = `mode 0${(facts.mode & 0o7777).toString(8)}, owner ${facts.uid}:${facts.gid}`
+  const where = found === path ? owner : `${found} has ${owner}`
+  const message = `Cannot write ${name} ${path} as uid ${process.geteuid?.() ?? 'unknown'}, ${where}: ${errnoOf(cause)}. ${remedy}, or choose another ${key}.`
+  return new MirrorError('CONFIGURATION', message, { key }, cause)
+}
+
+const changeOwner = 'Change its owner'
+const moveAway = 'Move the file that is in its place'
+
+const remedies: Readonly<Record<string, string>> = {
+  EACCES: changeOwner,
+  EPERM: changeOwner,
+  EROFS: 'Its file system is read-only: mount it writable',
+  ENOTDIR: moveAway,
+  EEXIST: moveAway,
+  ENOENT: 'No directory can be created there',
+}
+
+async function isFolder(path: string): Promise<boolean> {
+  return stat(path).then(
+    (facts) => facts.isDirectory(),
+    () => false,
+  )
+}
+
+/** The folder itself, or its nearest existing parent. */
+async function nearest(path: string): Promise<{ found: string; facts: Stats }> {
+  const facts = await stat(path).catch(() => undefined)
+  return facts === undefined ? nearest(dirname(path)) : { found: path, facts }
+}

@@ -1,0 +1,50 @@
+import { randomBytes } from 'node:crypto'
+import { open, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { errnoOf } from '../../../base/files/storage-error.ts'
+
+/** Enough for the lock, a renewed certificate and some lines in journals. */
+const RESERVE_BYTES = 256 * 1024
+
+/**
+ * Disk space for the next start, kept as the file `reserve`. Without it, a process could not even lock its folder on a
+ * full disk: it could not serve what is cached, and neither eviction nor a purge could make room.
+ */
+export class StartReserve {
+  readonly #file: string
+  readonly #expendable: readonly string[]
+
+  /** `expendable`: other files of `folder` that may be lost. They are deleted if the reserve is not enough. */
+  constructor(folder: string, expendable: readonly string[] = []) {
+    this.#file = join(folder, 'reserve')
+    this.#expendable = expendable.map((name) => join(folder, name))
+  }
+
+  /**
+   * Runs `start`. While the disk is full, it deletes one file after the other and tries again.
+   * @throws what `start` throws
+   */
+  async use<T>(start: () => Promise<T>): Promise<T> {
+    for (const file of [this.#file, ...this.#expendable]) {
+      try {
+        return await start()
+      } catch (error) {
+        if (!['ENOSPC', 'EDQUOT'].includes(errnoOf(error) ?? '')) throw error
+        await rm(file, { force: true })
+      }
+    }
+    return await start()
+  }
+
+  /** Creates the reserve, or as much of it as fits. Never rejects. */
+  async keep(): Promise<void> {
+    try {
+      await using file = await open(this.#file, 'a', 0o600)
+      const { size } = await file.stat()
+      // Random bytes, because some file systems compress.
+      if (size < RESERVE_BYTES) await file.appendFile(randomBytes(RESERVE_BYTES - size))
+    } catch {
+      // On a full disk, the reserve is smaller.
+    }
+  }
+}

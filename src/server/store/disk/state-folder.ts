@@ -1,0 +1,93 @@
+import { chmod, readdir, rm, stat } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { FolderLock } from '../../../base/files/folder-lock.ts'
+import { withStorageErrors } from '../../../base/files/storage-error.ts'
+import type { Log } from '../../../base/log.ts'
+import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
+import type { StateStore } from '../state-store.ts'
+import { DiskJournals } from './disk-journals.ts'
+import { DiskRecordStore } from './disk-record-store.ts'
+import { DurableFolders, PRIVATE_MODES } from './durable-folders.ts'
+import { makeRootFolder, rootFolderError } from './root-folder.ts'
+import { StartReserve } from './start-reserve.ts'
+
+/** How to open a state folder. */
+export interface StateFolderOptions {
+  /** Created if it does not exist, with its parents. Only one process may use it. */
+  readonly stateDir: string
+  readonly log: Log
+  /** The folder to lock, by default `stateDir` itself. False if the caller has the lock already. */
+  readonly lockDir?: string | false
+  /** Called once if another process takes over the folder. Then this process must stop writing. */
+  readonly onLost?: (() => void) | undefined
+}
+
+/**
+ * Opens the folder for the private state of this instance. Only its user gets access. Other contents of the folder (`tls/`)
+ * are left alone:
+ *
+ *     lock        the process that writes here, unless the folder is in a data folder with its own lock
+ *     records/    JSON, durable
+ *     journals/   NAME.ndjson, one entry per line, durable
+ *     tmp/        unfinished files; emptied
+ *     quarantine/ damaged files
+ *     reserve     space for the next start on a full disk, beside `lock`
+ *
+ * The caller disposes of it after all use, which closes every journal and releases the lock.
+ * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
+ */
+export async function openStateFolder(options: StateFolderOptions): Promise<StateStore & AsyncDisposable> {
+  const stateDir = resolve(options.stateDir)
+  const folders = new DurableFolders(stateDir, PRIVATE_MODES)
+  const root = { name: 'state directory', key: 'stateDir', path: stateDir, mode: PRIVATE_MODES.folder } as const
+  const journalFolder = join(stateDir, 'journals')
+  await using opened = new AsyncDisposableStack()
+  try {
+    await makeRootFolder(root)
+    const { log, lockDir = stateDir, onLost } = options
+    if (lockDir !== false) {
+      const reserve = new StartReserve(lockDir)
+      opened.defer(() => reserve.keep())
+      const lock = await reserve.use(() => FolderLock.acquire({ folder: lockDir, key: 'stateDir', log, onLost }))
+      opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
+    }
+    let isPrivate = true
+    for (const folder of [folders.tmp, join(stateDir, 'records'), journalFolder]) {
+      await folders.ensure(folder)
+      if (!(await closeToOthers(folder))) isPrivate = false
+    }
+    if (!isPrivate) {
+      const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
+      log.warn({ stateDir }, `chmod has no effect on this volume, so other users may read keys and tokens; ${remedy}`)
+    }
+    await removeLeftovers(folders.tmp)
+  } catch (error) {
+    throw await rootFolderError(root, error)
+  }
+  const journals = new DiskJournals(folders, journalFolder, options.log)
+  opened.defer(() => journals.close())
+  const resources = opened.move()
+  return {
+    records: new DiskRecordStore(folders, options.log),
+    journal: (name) => journals.open(name),
+    journals: () => journals.list(),
+    deleteJournal: (name) => journals.delete(name),
+    [Symbol.asyncDispose]: () => resources.disposeAsync(),
+  }
+}
+
+/** A copied folder may have other permissions. False if the volume does not let them be changed. */
+async function closeToOthers(folder: string): Promise<boolean> {
+  // Windows has no modes. A directory inherits the access rules of its parent.
+  if (process.platform === 'win32') return true
+  const isClosed = async () => ((await stat(folder)).mode & 0o077) === 0
+  if (await isClosed()) return true
+  await chmod(folder, PRIVATE_MODES.folder).catch(ignoreFixedMode)
+  return await isClosed()
+}
+
+async function removeLeftovers(tmp: string): Promise<void> {
+  for (const entry of await readdir(tmp, { withFileTypes: true })) {
+    if (entry.isFile()) await rm(join(tmp, entry.name), { force: true })
+  }
+}

@@ -1,0 +1,86 @@
+import { randomUUID } from 'node:crypto'
+import { open, rm } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { replaceFile } from '../../../base/files/replace-file.ts'
+import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
+import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { SharedHandle } from './shared-handle.ts'
+
+/**
+ * An unfinished file in `tmp/`, until `publish` gives it its name. Disposing deletes it, unless it was published. After a
+ * crash, it is either in `tmp/`, where the next start deletes it, or complete under its name. Throws plain system errors,
+ * which the stores convert.
+ */
+export class TempFile implements AsyncDisposable {
+  readonly path: string
+  readonly #folders: DurableFolders
+  #file: SharedHandle | undefined
+  #size = 0
+
+  private constructor(folders: DurableFolders, path: string, file: SharedHandle) {
+    this.#folders = folders
+    this.path = path
+    this.#file = file
+  }
+
+  /** Creates an empty file. The caller disposes of it. */
+  static async open(folders: DurableFolders): Promise<TempFile> {
+    const path = join(folders.tmp, randomUUID())
+    const handle = await folders.within(folders.tmp, () => open(path, 'wx+', 0o600))
+    return new TempFile(folders, path, new SharedHandle(handle))
+  }
+
+  /** The size of the file, in bytes. */
+  get size(): number {
+    return this.#size
+  }
+
+  /** Appends all of `bytes`. Calls must not overlap. */
+  async write(bytes: Uint8Array): Promise<void> {
+    const { handle } = this.#open()
+    for (let done = 0; done < bytes.length; ) {
+      const { bytesWritten } = await handle.write(bytes, done, bytes.length - done, this.#size)
+      done += bytesWritten
+      this.#size += bytesWritten
+    }
+  }
+
+  /** Syncs the bytes so far, so that `publish` has less to do. An error means that bytes may be lost. */
+  async sync(): Promise<void> {
+    await this.#open().handle.datasync()
+  }
+
+  /** The file handle for a reader. It stays open until the reader releases it, even if the file is published or deleted. */
+  share(): SharedHandle {
+    return this.#open().share()
+  }
+
+  /** Syncs the content, then renames the file durably. Replaces an existing file atomically. */
+  async publish(destination: string, mode: number): Promise<void> {
+    const { handle } = this.#open()
+    const folder = dirname(destination)
+    await handle.chmod(mode).catch(ignoreFixedMode)
+    await handle.sync()
+    await this.#folders.within(folder, () => replaceFile(this.path, destination))
+    await syncFolder(folder)
+    await this.#close()
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#file === undefined) return
+    await this.#close()
+    // If this fails, the next start deletes the file.
+    await rm(this.path, { force: true }).catch(() => undefined)
+  }
+
+  #open(): SharedHandle {
+    if (this.#file === undefined) throw new Error('the temporary file is closed')
+    return this.#file
+  }
+
+  async #close(): Promise<void> {
+    const file = this.#file
+    this.#file = undefined
+    await file?.release()
+  }
+}

@@ -1,0 +1,50 @@
+import { randomUUID } from 'node:crypto'
+import { mkdir, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { storageError, withStorageErrors } from '../../../base/files/storage-error.ts'
+
+const PREFIX = 'work-'
+
+/** True for the name of a folder that `DiskWorkspaces` created. */
+export function isWorkspaceName(name: string): boolean {
+  return name.startsWith(PREFIX)
+}
+
+/** Temporary folders in `tmp/` of the data folder. */
+export class DiskWorkspaces {
+  readonly #tmp: string
+
+  constructor(tmp: string) {
+    this.#tmp = tmp
+  }
+
+  /** Creates an empty folder. The caller disposes of it, which deletes it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  async create(): Promise<DiskWorkspace> {
+    const path = join(this.#tmp, PREFIX + randomUUID())
+    await withStorageErrors('create', path, () => mkdir(path, { mode: 0o700 }))
+    return new DiskWorkspace(path)
+  }
+}
+
+/** A temporary folder. */
+export class DiskWorkspace implements AsyncDisposable {
+  readonly path: string
+
+  constructor(path: string) {
+    this.path = path
+  }
+
+  /** Runs work in this folder, and converts system errors. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  async run<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await work()
+    } catch (error) {
+      throw error instanceof Error && 'syscall' in error ? storageError('write', this.path, error) : error
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    // If this fails, the next start deletes the folder.
+    await rm(this.path, { recursive: true, force: true, maxRetries: 3 }).catch(() => undefined)
+  }
+}

@@ -1,0 +1,102 @@
+import type { Writable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
+import { isMirrorError } from '../../base/errors.ts'
+
+const NO_TIME = new Date(0)
+
+/** A file to add to a tar. */
+export interface TarFile {
+  readonly name: string
+  /** Bytes. `content` must have exactly this size. */
+  readonly size: number
+  readonly mode: number
+  readonly content: Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+}
+
+/**
+ * Adds a file to a tar without time or owner, so that equal files give equal bytes. Add one file at a time.
+ * @throws what `content` throws
+ */
+export async function addTarFile(tar: Pack, { content, ...file }: TarFile): Promise<void> {
+  const packed = Promise.withResolvers<void>()
+  packed.promise.catch(() => undefined)
+  const entry = tar.entry({ ...file, mtime: NO_TIME, uid: 0, gid: 0 }, (error) =>
+    error ? packed.reject(error) : packed.resolve(),
+  )
+  // tar-stream returns a streamx stream, which behaves like one of Node.js but has other types.
+  await pipeline(content, entry as unknown as Writable)
+  await packed.promise
+}
+
+/** Packs files into a tar, as fast as the result is read. @throws what `files` throws */
+export async function* packTar(files: AsyncIterable<TarFile>): AsyncGenerator<Uint8Array, void, undefined> {
+  const tar = createPack()
+  const feeding = (async () => {
+    for await (const file of files) await addTarFile(tar, file)
+    tar.finalize()
+  })()
+  // The reader of the tar gets the error.
+  feeding.catch((error: unknown) => tar.destroy(error instanceof Error ? error : new Error(String(error))))
+  yield* tar as AsyncIterable<Uint8Array>
+  await feeding
+}
+
+/** An entry of a tar that is being read. */
+export interface TarEntry {
+  readonly name: string
+  /** False for folders, links and all else. */
+  readonly isFile: boolean
+  readonly isFolder: boolean
+  readonly size: number
+  /** Can only be read before the next entry is requested. Unread bytes are skipped. */
+  readonly content: Pick<AsyncIterator<Uint8Array>, 'next'>
+}
+
+/** Reads a tar entry by entry. @throws what `archive` throws; `toError(cause)` if it is damaged, incomplete or not a tar */
+export async function* unpackTar(
+  archive: AsyncIterable<Uint8Array>,
+  toError: (cause: unknown) => Error,
+): AsyncGenerator<TarEntry, void, undefined> {
+  const extract = createExtract()
+  let broken: unknown
+  const reading = pipeline(
+    async function* () {
+      try {
+        yield* archive
+      } catch (error) {
+        broken = error
+        throw error
+      }
+    },
+    extract as unknown as Writable,
+  )
+  reading.catch(() => undefined)
+  const explain = (error: unknown): unknown => (error === broken || isMirrorError(error) ? error : toError(error))
+  try {
+    for await (const entry of extract) {
+      const content = explained(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, explain)
+      const { name, type, size = 0 } = entry.header
+      yield { name, isFile: type === 'file', isFolder: type === 'directory', size, content }
+      while ((await content.next()).done !== true);
+    }
+    await reading
+  } catch (error) {
+    throw explain(error)
+  } finally {
+    extract.destroy()
+  }
+}
+
+/** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */
+function explained(
+  content: AsyncIterator<Uint8Array>,
+  explain: (error: unknown) => unknown,
+): Pick<AsyncIterator<Uint8Array>, 'next'> {
+  return {
+    next: () =>
+      content.next().catch((error: unknown) => {
+        throw explain(error)
+      }),
+  }
+}

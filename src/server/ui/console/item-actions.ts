@@ -1,0 +1,210 @@
+import { html } from 'hono/html'
+import { PinName, type PinSet } from '../../../admin-api/changes.ts'
+import type { Fixed } from '../../../admin-api/common.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { requestInvalid } from '../../admin/request-problems.ts'
+import { formatAge, formatCount } from '../format.ts'
+import { formatSize } from '../state-line.ts'
+import { type Action, type Confirmation, checkbox, confirmationPage, resultPage } from './action.ts'
+import { type ConsolePage, type ConsoleVisit, consoleLink, shortName } from './console-visit.ts'
+import { readSubject, type Subject } from './subject.ts'
+
+const MAX_PIN_SETS = 500
+
+interface ItemAction {
+  readonly describe: (
+    visit: ConsoleVisit,
+    subject: Subject,
+  ) => Promise<Pick<Confirmation, 'effects' | 'options' | 'button' | 'isDangerous'>>
+  readonly run: (visit: ConsoleVisit, subject: Subject, form: URLSearchParams) => Promise<ConsolePage | string>
+}
+
+const verify: ItemAction = {
+  describe: async ({ operations }, { cached }) => ({
+    effects: [
+      `Reads ${archives(cached.items.length)} (${formatSize(cached.size)}) again, and compares each with its checksum.`,
+      'Fetches damaged files again.',
+      operations.replica !== undefined && 'Checks only the copies at the replica that runs the job.',
+    ],
+    button: cached.items.length > 0 && 'Verify',
+  }),
+  async run({ operations }, { name, kind, version }) {
+    // The space keeps `aws` from matching `awscc`, and 1.0.1 from matching 1.0.10.
+    const prefix = kind === 'module' && version !== undefined ? name : `${name} `
+    return consoleLink('job', { id: (await operations.verify.start({ prefix, repair: true })).id })
+  },
+}
+
+const refresh: ItemAction = {
+  async describe(_, { cached, version, kind }) {
+    const isWhole = version === undefined && kind !== 'repository'
+    return {
+      effects: [
+        `Requests ${isWhole ? 'the list of versions' : 'it'} from ${cached.origin} again.`,
+        'Cached files stay as they are, unless you replace them.',
+      ],
+      options:
+        !isWhole &&
+        cached.items.length > 0 &&
+        checkbox(
+          'accept',
+          'Replace the cached files if the origin has different files',
+          'Clients whose lock files have the original checksums will then fail.',
+        ),
+      button: 'Refresh',
+    }
+  },
+  async run(visit, { address, version, name }, form) {
+    const request = { address, ...(version && { version }) }
+    const { outcome, added, changes } = await visit.operations.refresh.refresh(request, { accept: form.has('accept') })
+    const said = {
+      unchanged: 'Nothing has changed.',
+      grown: 'The origin has new versions or platforms.',
+      changed: 'The origin has different files.',
+      replaced: 'The cached files were replaced.',
+    }
+    const effects = [
+      said[outcome],
+      added.length > 0 && `New: ${added.join(', ')}.`,
+      ...changes.map(({ filename }) => `Changed: ${filename}`),
+    ]
+    return resultPage(`Refreshed ${shortName(visit, name)}`, effects, consoleLink('item', { q: name }))
+  },
+}
+
+const pin: ItemAction = {
+  describe: async (_, { cached, version, kind }) => ({
+    effects: [
+      `Protects ${archives(cached.items.length)} (${formatSize(cached.size)}) from eviction and purge.`,
+      kind !== 'repository' && version === undefined && 'Also protects versions that are cached later.',
+    ],
+    options: html`<p class="field"><label for="set">Add it to this pin set</label><input type="text" id="set" name="set" value="console" required maxlength="100"></p>`,
+    button: 'Pin',
+  }),
+  async run(visit, { name }, form) {
+    const { pins } = visit.operations
+    const set = PinName.safeParse(form.get('set')).data
+    if (set === undefined)
+      throw requestInvalid(['set: expected lowercase letters, digits, dots, dashes and underscores'])
+    let items: readonly string[] = []
+    try {
+      items = (await pins.get(set)).items
+    } catch (error) {
+      if (!isMirrorError(error) || error.code !== 'ITEM_NOT_FOUND') throw error
+    }
+    await pins.put(set, { items: [...items, name], lockFiles: [], jobs: [] })
+    return resultPage(
+      `Pinned ${shortName(visit, name)}`,
+      [`It is in the set “${set}”.`],
+      consoleLink('item', { q: name }),
+    )
+  },
+}
+
+const unpin: ItemAction = {
+  async describe(visit, { name }) {
+    const sets = await setsWith(visit, name)
+    if (sets.length === 0)
+      return {
+        effects: ['No pin set lists exactly this item. Change the set that covers it with “terramirror pin”.'],
+        button: false,
+      }
+    return {
+      effects: [
+        ...sets.map((set) => `Removes it from the set “${set.name}”.`),
+        'It stays cached until it is evicted or purged.',
+      ],
+      button: 'Unpin',
+    }
+  },
+  async run(visit, { name }) {
+    const { pins } = visit.operations
+    const sets = await setsWith(visit, name)
+    for (const set of sets) {
+      const items = set.items.filter((item) => item !== name)
+      await (items.length === 0 ? pins.delete(set.name) : pins.put(set.name, { items, lockFiles: [], jobs: [] }))
+    }
+    return resultPage(
+      `Unpinned ${shortName(visit, name)}`,
+      [`It was removed from ${formatCount(sets.length, 'set')}.`],
+      consoleLink('item', { q: name }),
+    )
+  },
+}
+
+const purge: ItemAction = {
+  async describe({ catalog, operations, now }, { cached, address }) {
+    const { items, size, hits, lastUsedAt } = catalog.sumUp(
+      address,
+      cached.items.filter((item) => !catalog.isPinned(item)),
+    )
+    const pinned = cached.items.length - items.length
+    return {
+      effects: [
+        `Deletes ${archives(items.length)} (${formatSize(size)})${operations.replica === undefined ? '' : ' from the bucket and all replicas'}.`,
+        pinned > 0 && `Keeps ${formatCount(pinned, 'pinned archive')}.`,
+        hits > 0 &&
+          `Clients downloaded them ${formatCount(hits, 'time')}, last ${formatAge(lastUsedAt, now).toLowerCase()}.`,
+        catalog.isSealed(cached)
+          ? 'This mirror is sealed, so clients cannot get them until you import them again.'
+          : 'The next client waits until they are fetched again.',
+      ],
+      options: checkbox(
+        'forget',
+        'Forget the checksums too',
+        'The mirror then accepts whatever files the origin has next time.',
+      ),
+      button: items.length > 0 && `Purge ${archives(items.length)}`,
+      isDangerous: true,
+    }
+  },
+  async run(visit, { kind, address, version, name }, form) {
+    const { repositories, purge } = visit.operations
+    const options = { forget: form.has('forget') }
+    const { removed, pinned, bytes } = await (kind === 'repository'
+      ? repositories.purge(parseRepositoryName(address), options)
+      : purge.purge({ ...parseFullAddress(address), version }, options))
+    const effects = [
+      `Deleted ${archives(removed.length)} and freed ${formatSize(bytes)}.`,
+      pinned.length > 0 && `Kept ${formatCount(pinned.length, 'pinned archive')}.`,
+    ]
+    return resultPage(`Purged ${shortName(visit, name)}`, effects, consoleLink('item', { q: name }))
+  },
+}
+
+/** What operators can do with an item, by the path of each action. */
+export const ITEM_ACTIONS = Object.fromEntries(
+  Object.entries({ verify, refresh, pin, unpin, purge }).map(([action, { describe, run }]): [string, Action] => [
+    action,
+    {
+      auditName: action,
+      async preview(visit, form) {
+        const subject = await readSubject(visit, form)
+        const title = `${action[0]?.toUpperCase()}${action.slice(1)} ${shortName(visit, subject.name)}?`
+        const back = consoleLink('item', { q: subject.name })
+        return confirmationPage(visit, {
+          ...(await describe(visit, subject)),
+          title,
+          action,
+          fields: [['q', subject.name]],
+          back,
+        })
+      },
+      async run(visit, form, change) {
+        const subject = await readSubject(visit, form)
+        change.target = subject.name
+        return await run(visit, subject, form)
+      },
+    },
+  ]),
+)
+
+async function setsWith({ operations }: ConsoleVisit, name: string): Promise<Fixed<PinSet>[]> {
+  return (await operations.pins.list({ limit: MAX_PIN_SETS })).items.filter(({ items }) => items.includes(name))
+}
+
+function archives(count: number): string {
+  return formatCount(count, 'archive')
+}

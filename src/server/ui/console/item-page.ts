@@ -1,0 +1,135 @@
+import { html } from 'hono/html'
+import type { Fixed } from '../../../admin-api/common.ts'
+import type { Fact } from '../../../admin-api/explain.ts'
+import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { type CatalogItem, platformOf, versionOf } from '../../operations/catalog/cached-address.ts'
+import type { Markup } from '../code-block.ts'
+import { badge, breakable, type Content, pageOf, pager, section, table } from '../elements.ts'
+import { formatAge, formatCount } from '../format.ts'
+import { formatSize } from '../state-line.ts'
+import { type ConsolePage, type ConsoleVisit, consoleLink, mayChange, orNotice, shortName } from './console-visit.ts'
+import { icon } from './icon.ts'
+import { message } from './message.ts'
+import { rejectionTable } from './rejections.ts'
+import { readSubject, type Subject } from './subject.ts'
+import { fetchTable, NOT_RECORDED } from './usage-page.ts'
+
+const MAX_CALLERS = 20
+
+/** The questions that the mirror answers, in its order, by the first word of `Fact.about`. */
+const QUESTIONS: readonly (readonly [string, RegExp])[] = [
+  ['Is it allowed here?', /^policy/],
+  ['Does its origin list it?', /^list/],
+  ['Was it verified?', /^(?:release|platform|trust)/],
+  ['Is it cached?', /^(?:archive|first|repository|ref)/],
+  ['What does its origin say now?', /^/],
+]
+const SEVERITY = {
+  ok: 'ok',
+  missing: 'off',
+  stale: 'warn',
+  changed: 'warn',
+  hidden: 'bad',
+  refused: 'bad',
+  damaged: 'bad',
+} as const
+
+/** Why clients see what they see of an item, who requested it, and what operators can do with it. */
+export async function itemPage(visit: ConsoleVisit): Promise<ConsolePage> {
+  const { operations, url } = visit
+  const subject = await readSubject(visit, url.searchParams)
+  const { address, version, name, cached } = subject
+  const { summary, findings } = await operations.explain.explain(
+    address,
+    version,
+    url.searchParams.get('policy') || undefined,
+  )
+  const state = ({ bad: 'bad', warn: 'warning', ok: 'good', off: 'open' } as const)[severityOf(findings)]
+  const title = [cached.path, version].join(' ').trim()
+  const up =
+    version === undefined ? cached.origin : html`<a href="${consoleLink('item', { q: address })}">${address}</a>`
+  const where = operations.replica === undefined ? '' : ', as this replica sees it'
+  const main = html`<div class="head"><div><p class="up">${up}</p><h1>${breakable(title)}</h1>
+<p>${badge(cached.items.length === 0 && state === 'good' ? 'open' : state, message(summary.replace(name, 'It')))}</p></div></div>
+${section('Why', `In the order that the mirror checks them${where}`, steps(findings))}
+${await orNotice(visit, () => callers(visit, subject))}
+${mayChange(visit) && section('Actions', 'Each action shows a preview first.', actions(visit, subject))}
+${cached.items.length > 0 && section('Cached', `${formatCount(cached.items.length, 'archive')}, ${formatSize(cached.size)}`, archives(visit, subject))}`
+  return { title: shortName(visit, name), tab: 'Items', main }
+}
+
+function severityOf(facts: readonly Fixed<Fact>[]): 'bad' | 'warn' | 'ok' | 'off' {
+  return (
+    (['bad', 'warn', 'ok'] as const).find((level) => facts.some(({ verdict }) => SEVERITY[verdict] === level)) ?? 'off'
+  )
+}
+
+function steps(findings: readonly Fixed<Fact>[]): Markup {
+  const answers = Map.groupBy(findings, ({ about, verdict }) =>
+    QUESTIONS.find(([, pattern]) => pattern.test(verdict === 'changed' ? 'origin' : about)),
+  )
+  return html`<ol class="steps">${QUESTIONS.map((question) => {
+    const facts = answers.get(question)
+    if (facts === undefined) return false
+    // Platforms often share one answer.
+    const lines = [...Map.groupBy(facts, ({ text }) => text)].map(([text, alike]) => {
+      const parts = alike.flatMap(({ about }) => /^(?:platform|archive|tag) (.+)/.exec(about)?.[1] ?? [])
+      const signer = alike[0]?.authentication
+      const details = [parts.join(', '), alike[0]?.code].filter(Boolean)
+      return html`<p>${message(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
+    })
+    return html`<li class="${severityOf(facts)}">${icon(severityOf(facts))}<div><h3>${question[0]}</h3>${lines}</div></li>`
+  })}</ol>`
+}
+
+async function callers(visit: ConsoleVisit, { address, version, name }: Subject): Promise<Markup> {
+  const { activity } = visit.operations
+  const rejections = (await activity.read()).rejections.filter(({ item }) => `${item} `.startsWith(`${name} `))
+  // A module's version need not be a valid constraint.
+  const all = await activity.listFetches({ address, limit: Number.POSITIVE_INFINITY })
+  const fetches = all.items.filter(({ item }) => version === undefined || item === name)
+  const more =
+    fetches.length > MAX_CALLERS &&
+    html`<div class="pager"><a href="${consoleLink('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
+  const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : NOT_RECORDED}</p>`
+  return html`${rejections.length > 0 && section('Rejected requests', '', rejectionTable(visit, rejections, { withRequestId: true }))}
+${section('Last fetched by', 'Clients with a warm plugin cache do not appear.', fetches.length === 0 ? none : html`${fetchTable(visit, fetches.slice(0, MAX_CALLERS))}${more}`)}`
+}
+
+function actions({ catalog }: ConsoleVisit, { name, cached }: Subject): Markup {
+  const pinned = cached.items.filter((item) => catalog.isPinned(item)).length
+  const offer = (label: string, text: string) =>
+    html`<li><a class="button" href="${consoleLink(label.toLowerCase(), { q: name })}">${label}…</a> <span>${text}</span></li>`
+  return html`<ul class="acts">
+${cached.items.length > 0 && offer('Verify', 'Compares the cached files with their checksums.')}
+${offer('Refresh', 'Queries the origin again. Keeps the cached files unless you choose otherwise.')}
+${pinned < cached.items.length && offer('Pin', 'Protects it from eviction and purge.')}
+${pinned > 0 && offer('Unpin', 'Allows it to be evicted and purged again.')}
+${pinned < cached.items.length && offer('Purge', 'Deletes what is not pinned.')}
+</ul>`
+}
+
+/** The platforms of a version, or the versions of an address. */
+function archives({ catalog, url, now }: ConsoleVisit, { kind, address, version, cached }: Subject): Content {
+  const listsVersions = version === undefined && kind !== 'repository'
+  const labelOf = (item: CatalogItem): string =>
+    listsVersions ? versionOf(item) : platformOf(item) || (version ?? cached.path)
+  const groups = Map.groupBy(cached.items, labelOf)
+  const labels: string[] = listsVersions
+    ? sortVersions(new Set(cached.items.map(versionOf))).reverse()
+    : [...groups.keys()]
+  const page = pageOf(labels, url, (label) => label)
+  const rows = page.rows.map((label) => ({ label, ...catalog.sumUp(address, groups.get(label) ?? []) }))
+  const list = table('Cached archives', rows, [
+    {
+      title: listsVersions ? 'Version' : 'Archive',
+      cell: ({ label }) =>
+        listsVersions ? html`<a href="${consoleLink('item', { q: `${address} ${label}` })}">${label}</a>` : label,
+    },
+    { title: 'Pinned', cell: ({ items }) => items.some((item) => catalog.isPinned(item)) && 'Pinned' },
+    { title: 'Last used', style: 'short', cell: ({ lastUsedAt }) => formatAge(lastUsedAt, now) },
+    { title: 'Downloads', style: 'number', cell: ({ hits }) => hits.toLocaleString('en') },
+    { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
+  ])
+  return html`${list}${labels.length > rows.length && pager(url, '', page)}`
+}

@@ -1,0 +1,89 @@
+import { html } from 'hono/html'
+import { DENIALS } from '../../../base/errors.ts'
+import type { Rejection } from '../../operations/activity/activity-log.ts'
+import type { Markup } from '../code-block.ts'
+import { pageOf, pager, table } from '../elements.ts'
+import { formatCount, formatMoment } from '../format.ts'
+import { type ConsoleVisit, itemLink } from './console-visit.ts'
+import { message } from './message.ts'
+
+const ROWS = 10
+const MAX_NAMED_CALLERS = 3
+
+/** What an operator can do, by error code. The first match counts. */
+const REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [/^RELEASE_CHANGED/, 'Ask the publisher why. If the new files are right, refresh the item and replace them.'],
+  [/^(?:SIGNATURE|KEY)_/, 'Ask the publisher which key is right. Until then, use another version.'],
+  [
+    /^(?:CHECKSUM|ARCHIVE_UNSAFE|MODULE_INVALID)/,
+    'Tell the publisher, and use another version. Refresh the item once it is fixed.',
+  ],
+  [/^PLATFORM_NOT_FOUND/, 'Use a version that is published for this platform.'],
+  [/_NOT_FOUND$|^NO_\w+_SERVICE|^INVALID_ADDRESS/, 'Check the address and version in the caller’s configuration.'],
+  [/^NOT_CACHED/, 'Export it from a mirror that is online, and import it here.'],
+  [/^ORIGIN_NOT_ALLOWED/, 'Add it to “origins” or “git”, and to the caller’s policy, if it should be served.'],
+  [/^UPSTREAM_RATE_LIMITED/, 'Wait, or give the mirror a token for that host.'],
+  [/^UPSTREAM_/, 'Check the origin with “terramirror doctor”. Cached items are still served.'],
+  [/^LINK_/, 'Have the caller run the command again.'],
+  [
+    new RegExp(`^(?:${DENIALS.join('|')})`),
+    'Check the caller’s token with “terramirror doctor”, or create one with “terramirror token”.',
+  ],
+  [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize”.'],
+  [/^BUCKET_/, 'Check the bucket with “terramirror doctor”.'],
+  [/^OVERLOADED/, 'Raise the limit that the message names, or add a replica.'],
+]
+
+/** Rejections with their callers, cause and remedy. There is one row for each item and code, the most recent first. */
+export function rejectionTable(
+  visit: ConsoleVisit,
+  rejections: readonly Rejection[],
+  { withRequestId = false } = {},
+): Markup {
+  const keyOf = ({ item, code }: Rejection) => `${item} ${code}`
+  const rows = [
+    ...Map.groupBy(
+      rejections.toSorted((a, b) => b.lastAt - a.lastAt),
+      keyOf,
+    ).values(),
+  ].map((alike) => ({
+    ...(alike[0] as Rejection),
+    count: alike.reduce((sum, { count }) => sum + count, 0),
+    callers: [...new Set(alike.map(({ caller, project }) => project || caller))].filter(Boolean),
+  }))
+  const page = pageOf(rows, visit.url, keyOf, ROWS)
+  const list = table('Rejected requests, the most recent first', page.rows, [
+    {
+      title: 'What',
+      style: 'what',
+      cell: ({ item, callers }) =>
+        html`${item === '' ? 'Access' : itemLink(visit, item)} <small>${nameCallers(callers)}</small>`,
+    },
+    {
+      title: 'When',
+      style: 'when',
+      cell: ({ lastAt, count }) =>
+        html`${formatMoment(lastAt, visit.now)} <small>${formatCount(count, 'time')}</small>`,
+    },
+    {
+      title: 'Why',
+      cell: ({ message: text, code, requestId }) =>
+        html`${message(text)} <small><code>${code}</code>${withRequestId && requestId && html`, request <code>${requestId}</code>`}</small>`,
+    },
+    { title: 'What to do', style: 'what', cell: remedyFor },
+  ])
+  return html`${list}${rows.length > ROWS && pager(visit.url, formatCount(rows.length, 'cause'), page)}`
+}
+
+function nameCallers(callers: readonly string[]): string {
+  const more = callers.length - MAX_NAMED_CALLERS
+  return callers.length === 0
+    ? ''
+    : `for ${callers.slice(0, MAX_NAMED_CALLERS).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
+}
+
+function remedyFor({ code, rule }: Rejection): string {
+  if (rule === 'minimumAge') return 'Wait, or use an older version.'
+  if (rule !== undefined) return 'Use something that the policy allows, or change the policy.'
+  return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Errors”.'
+}

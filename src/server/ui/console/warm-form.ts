@@ -1,0 +1,88 @@
+import { html } from 'hono/html'
+import { WarmRequest } from '../../../admin-api/warm.ts'
+import { parseWarmList } from '../../../terraform/protocol/warm-source.ts'
+import { invalidRequest, requestInvalid } from '../../admin/request-problems.ts'
+import type { Markup } from '../code-block.ts'
+import { formatCount } from '../format.ts'
+import { formatSize } from '../state-line.ts'
+import { type Action, confirmationPage } from './action.ts'
+import { type ConsoleVisit, consoleLink, postForm, shortName } from './console-visit.ts'
+
+const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
+const MAX_PROBLEMS = 20
+const MAX_TEXT_LENGTH = 1_000_000
+
+/** The form that starts a warm job. */
+export function warmForm(visit: ConsoleVisit): Markup {
+  return postForm(
+    visit,
+    'warm-preview',
+    html`<label for="text">Paste a lock file, a <code>.tf</code> file, or a list with one provider or module per line</label>
+<textarea id="text" name="text" rows="8" required spellcheck="false" placeholder="hashicorp/aws ~&gt; 6.0&#10;terraform-aws-modules/vpc/aws 6.5.1"></textarea>
+<fieldset class="row"><legend>Platforms</legend>
+${PLATFORMS.map((name, index) => html`<label><input type="checkbox" name="platform" value="${name}"${index === 0 && html` checked`}><code>${name}</code></label>`)}</fieldset>
+<button class="primary">See what it would fetch</button>`,
+  )
+}
+
+/** The preview is a dry run. */
+export const warmAction: Action = {
+  auditName: 'warm',
+  async preview(visit, form) {
+    const { items, bytes, unknownSizes, coverage } = await visit.operations.warm.plan(
+      { ...readRequest(form), dryRun: true },
+      visit.signal,
+    )
+    const { fetch = [], held = [], ...failed } = Object.groupBy(items, ({ outcome }) => outcome)
+    const problems = [
+      ...Object.values(failed)
+        .flat()
+        .map(({ item, reason }) => `${shortName(visit, item)} cannot be fetched: ${reason}`),
+      ...(coverage?.notCovered ?? [])
+        .filter(({ item }) => item === undefined)
+        .map(({ reason, remedy }) => `Not covered: ${reason}; ${remedy}`),
+    ]
+    const size =
+      unknownSizes === fetch.length
+        ? 'The sizes are not known yet.'
+        : `Downloads ${unknownSizes > 0 ? 'at least ' : ''}${formatSize(bytes)}.`
+    const count = formatCount(fetch.length, 'item')
+    return confirmationPage(visit, {
+      title: fetch.length === 0 ? 'There is nothing to fetch' : `Fetch ${count}?`,
+      effects: [
+        ...fetch.slice(0, MAX_PROBLEMS).map(({ item }) => `Fetches ${shortName(visit, item)}.`),
+        fetch.length > MAX_PROBLEMS && `Fetches ${fetch.length - MAX_PROBLEMS} more.`,
+        fetch.length > 0 && size,
+        held.length > 0 && `Already cached: ${formatCount(held.length, 'item')}.`,
+        ...problems.slice(0, MAX_PROBLEMS),
+        problems.length > MAX_PROBLEMS && `There are ${problems.length - MAX_PROBLEMS} more problems.`,
+      ],
+      action: 'warm',
+      fields: [...form].filter(([name]) => name !== 'csrf'),
+      button: fetch.length > 0 && `Fetch ${count}`,
+      back: 'jobs',
+    })
+  },
+  async run({ operations }, form, change) {
+    const { id } = await operations.warm.start(readRequest(form))
+    change.target = `pasted text: job ${id}`
+    return consoleLink('job', { id })
+  },
+}
+
+/** @throws MirrorError `REQUEST_INVALID` */
+function readRequest(form: URLSearchParams): WarmRequest {
+  const text = (form.get('text') ?? '').replaceAll('\r\n', '\n')
+  if (text.trim() === '') throw requestInvalid(['paste a lock file or a list'])
+  if (text.length > MAX_TEXT_LENGTH) throw requestInvalid(['the text is larger than 1 MB; use "terramirror warm"'])
+  const parsed = WarmRequest.safeParse({ ...readText(text), platforms: form.getAll('platform') })
+  if (!parsed.success) throw invalidRequest('body', parsed.error.issues)
+  return parsed.data
+}
+
+function readText(text: string): object {
+  // Only lock files name a provider by its full address in the header of a block.
+  if (/^[ \t]*provider[ \t]+"[^"/\n]+\//m.test(text)) return { lockFiles: [text] }
+  // With the flag `m`, a line would also start at CR or U+2028, and many of those would take quadratic time.
+  return /(?:^|\n)[^#\n]*\{/.test(text) ? { configuration: { 'main.tf': text } } : parseWarmList(text, 'line')
+}

@@ -1,0 +1,29 @@
+import { html } from 'hono/html'
+import { CA_PLACEHOLDER, TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration.ts'
+import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
+import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
+import type { ClientSetup } from './client-section.ts'
+import { codeBlock, type Markup } from './code-block.ts'
+
+/** How to make git fetch module sources from the mirror. Empty if the visitor may use no repository. */
+export function gitSection({ baseUrl, withToken, authorityPem }: ClientSetup, hosts: GitHosts): Markup {
+  if (Object.keys(hosts).length === 0) return html``
+  const hasOwnAuthority = authorityPem !== undefined
+  const token = withToken ? TOKEN_PLACEHOLDER : undefined
+  const code = formatGitClientConfiguration({
+    target: 'gitconfig',
+    client: 'terraform',
+    baseUrl: baseUrl.href,
+    hosts,
+    hasOwnAuthority,
+    token,
+  })
+  return html`<section aria-labelledby="git">
+<h2 id="git">Set up git</h2>
+<div class="content">
+<p>Modules with a <code>git::</code> source are fetched by git. Add this to its configuration, and they come from this mirror too.</p>
+${codeBlock({ caption: '~/.gitconfig', code })}
+${hasOwnAuthority && html`<p class="note">Replace <code>${CA_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
+</div>
+</section>`
+}

@@ -1,0 +1,96 @@
+import { html } from 'hono/html'
+import {
+  CA_PLACEHOLDER,
+  type Client,
+  formatClientConfiguration,
+  formatShellSetup,
+} from '../../terraform/protocol/client-configuration.ts'
+import {
+  findAudience,
+  formatJobConfiguration,
+  type JobCredentials,
+} from '../../terraform/protocol/job-client-configuration.ts'
+import { type Choice, choiceButtons } from './choice.ts'
+import { CLIENTS, FORMS } from './client-section.ts'
+import { codeBlock, type Markup } from './code-block.ts'
+
+/** What the jobs depend on. */
+export interface JobSubject {
+  readonly baseUrl: string
+  readonly origins: readonly string[]
+  readonly hasOwnAuthority: boolean
+  readonly identities: readonly { readonly audience: string }[]
+}
+
+/** Stands for an audience that the visitor must ask the operator for. */
+export const AUDIENCE_PLACEHOLDER = 'YOUR_AUDIENCE'
+
+const SYSTEMS = [
+  { value: 'github', label: 'GitHub Actions' },
+  { value: 'gitlab', label: 'GitLab CI' },
+  { value: 'pod', label: 'Kubernetes' },
+] as const
+
+/** The choice of the CI system, and of the credentials of its jobs. */
+export const JOB_CHOICE: Choice = { name: 'job', legend: 'Where the job runs', options: SYSTEMS }
+export const CREDENTIALS_CHOICE: Choice = {
+  name: 'credentials',
+  legend: 'What it sends',
+  options: [
+    { value: 'token', label: 'A stored token' },
+    { value: 'jwt', label: 'Its own JWT' },
+  ],
+}
+
+/** The set-up of a CI job that needs no credentials. */
+export function jobSection(subject: JobSubject): Markup {
+  return section(html`<p>A job needs only two environment variables, which any CI system can set. The files that they point to contain no secrets.</p>
+${CLIENTS.map(
+  ({ value, label }) =>
+    html`<div data-client="${value}">${codeBlock({ caption: `Shell, before ${label} runs`, code: jobScript(value, subject) })}</div>`,
+)}`)
+}
+
+/** Jobs with credentials, for each CI system. JWTs are offered only if the mirror has identities. */
+export function authenticatedJobSection(subject: JobSubject): Markup {
+  const { identities, baseUrl, hasOwnAuthority } = subject
+  const takesJwts = identities.length > 0
+  // Audiences that differ may name other teams.
+  const audience = findAudience(identities, baseUrl) ?? AUDIENCE_PLACEHOLDER
+  return section(html`<p>This job uses the client and the setup that you chose above. It contains no secret, so you can commit it.</p>
+<div class="choices">${choiceButtons(JOB_CHOICE)}${takesJwts ? choiceButtons(CREDENTIALS_CHOICE) : ''}</div>
+${takesJwts ? html`<p class="about" data-credentials="jwt">The job needs no stored secret. Ask the people who run this mirror whether it accepts your jobs, and for which audience.</p>` : ''}
+${jobBlocks(subject, { kind: 'token' })}
+${takesJwts ? jobBlocks(subject, { kind: 'jwt', audience }) : ''}
+${hasOwnAuthority ? html`<p class="note">Give the job a copy of <a href="${baseUrl}ca-bundle.pem">ca-bundle.pem</a>, and replace <code>${CA_PLACEHOLDER}</code> with its path.</p>` : ''}`)
+}
+
+function section(content: Markup): Markup {
+  return html`<section aria-labelledby="jobs">
+<h2 id="jobs">In CI</h2>
+<div class="content">
+${content}
+</div>
+</section>`
+}
+
+function jobBlocks(subject: JobSubject, credentials: JobCredentials): Markup[] {
+  return CLIENTS.flatMap(({ value: client, label: clientName }) =>
+    FORMS.flatMap(({ value: form, door, direct }) =>
+      SYSTEMS.map(({ value: system, label }) => {
+        const code = formatJobConfiguration({ ...subject, client, door, direct, system, credentials, gitHosts: {} })
+        return html`<div data-client="${client}" data-form="${form}" data-job="${system}" data-credentials="${credentials.kind}">${codeBlock({ caption: `${label} · ${clientName}`, code })}</div>`
+      }),
+    ),
+  )
+}
+
+function jobScript(client: Client, { baseUrl, hasOwnAuthority }: JobSubject): string {
+  const configuration = formatClientConfiguration({ client, door: 'mirror', direct: false, baseUrl, origins: [] })
+  const trust = [
+    '# ca.pem is the certificate from “Trust its certificate” above.',
+    'cat /etc/ssl/certs/ca-certificates.crt ca.pem > ca-bundle.pem',
+    'export SSL_CERT_FILE="$PWD/ca-bundle.pem"',
+  ]
+  return `${[...formatShellSetup(configuration), ...(hasOwnAuthority ? trust : []), `${client} init`].join('\n')}\n`
+}

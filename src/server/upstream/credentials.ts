@@ -1,0 +1,64 @@
+import { type Authority, authorityOf, parseAuthority } from '../../base/net/authority.ts'
+
+/** Credentials for one host: a bearer token or `user:password`. */
+export interface HostCredentials {
+  readonly token?: string
+  readonly basic?: string
+}
+
+/** The parts of a request, redirected or not, that decide about its credentials. */
+export interface CredentialQuery {
+  readonly url: URL
+  /** The URL is on the host of the original request, and the origin itself named that host. */
+  readonly trusted: boolean
+}
+
+/** Chooses `Authorization` for each single request, so that no credential reaches another host. */
+export interface Credentials {
+  /** The header's value, or undefined if this host gets none. */
+  find(query: CredentialQuery): string | undefined
+  /** The body of an error without secrets: some servers repeat the token that they refused. */
+  redact(body: Buffer): Buffer
+}
+
+/**
+ * The origin's token goes to the origin's own host and port, and to a trusted one. Entries of `hosts` (keyed by
+ * `host[:port]`, 443 if no port is given) go to exactly that host and port; they win over a merely trusted token.
+ */
+export function createCredentials(
+  hostname: string,
+  token: string | undefined,
+  hosts: ReadonlyMap<string, HostCredentials>,
+): Credentials {
+  const own = parseAuthority(hostname)
+  const ownHeader = token === undefined ? undefined : `Bearer ${token}`
+  const headers = new Map<Authority, string>()
+  for (const [host, credentials] of hosts) {
+    const header = formatAuthorization(credentials)
+    if (header !== undefined) headers.set(parseAuthority(host), header)
+  }
+  const secrets = [{ token }, ...hosts.values()].flatMap(secretsOf)
+  return {
+    redact: (body) => {
+      const text = body.toString('utf8')
+      return Buffer.from(secrets.reduce((shown, secret) => shown.replaceAll(secret, '(redacted)'), text))
+    },
+    find({ url, trusted }) {
+      const authority = authorityOf(url)
+      if (authority === own && ownHeader !== undefined) return ownHeader
+      return headers.get(authority) ?? (trusted ? ownHeader : undefined)
+    },
+  }
+}
+
+/** Whole values come before their parts. */
+function secretsOf({ token, basic }: { token?: string | undefined; basic?: string | undefined }): string[] {
+  const password = basic?.slice(basic.indexOf(':') + 1)
+  const encoded = basic === undefined ? undefined : Buffer.from(basic).toString('base64')
+  return [token, encoded, basic, password].filter((secret) => secret !== undefined).filter((secret) => secret !== '')
+}
+
+function formatAuthorization({ token, basic }: HostCredentials): string | undefined {
+  if (token !== undefined) return `Bearer ${token}`
+  return basic === undefined ? undefined : `Basic ${Buffer.from(basic).toString('base64')}`
+}

@@ -1,0 +1,99 @@
+import { z } from 'zod'
+import { isMirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { DiscoveryDocument, findService, type ServiceName } from '../../terraform/protocol/service-discovery.ts'
+
+/** Keeps discovery documents across restarts. A failing store is logged and never fails a request. */
+export interface DiscoveryStore {
+  /** The last value that was set for the key, or undefined. Unknown content is ignored. */
+  get(key: string): Promise<unknown>
+  /** `value` is plain JSON. */
+  set(key: string, value: unknown): Promise<void>
+}
+
+const SERVICES: readonly ServiceName[] = ['providers.v1', 'modules.v1']
+
+/** A document, and when it was fetched in milliseconds since 1970. */
+const RememberedDiscovery = z
+  .object({ fetchedAt: z.number(), document: DiscoveryDocument })
+  .refine(({ document }) => SERVICES.some((service) => findUsable(document, service) !== undefined))
+/** A document, and when it was fetched in milliseconds since 1970. */
+export type RememberedDiscovery = z.infer<typeof RememberedDiscovery>
+
+/** The last good discovery document of one origin, in memory and in a store for the next start. */
+export class DiscoveryMemory {
+  readonly #hostname: Hostname
+  readonly #store: DiscoveryStore
+  readonly #log: Log
+  #loading: Promise<void> | undefined
+  #remembered: RememberedDiscovery | undefined
+
+  constructor(parts: { hostname: Hostname; store: DiscoveryStore; log: Log }) {
+    this.#hostname = parts.hostname
+    this.#store = parts.store
+    this.#log = parts.log
+  }
+
+  /** Undefined before the first document; see `load`. */
+  get current(): RememberedDiscovery | undefined {
+    return this.#remembered
+  }
+
+  /** Reads the document of an earlier process, unless there is a newer one. Never fails. */
+  async load(): Promise<void> {
+    if (this.#remembered !== undefined) return
+    this.#loading ??= this.#load()
+    await this.#loading
+  }
+
+  /** Replaces the document. Never fails. */
+  async keep(remembered: RememberedDiscovery): Promise<void> {
+    this.#remembered = remembered
+    try {
+      await this.#store.set(this.#key, remembered)
+    } catch (error) {
+      this.#warn(error, 'could not be saved')
+    }
+  }
+
+  /** Undefined says nothing about the origin: only a new document can prove that a service does not exist. */
+  findService(service: ServiceName): URL | undefined {
+    return this.#remembered && findUsable(this.#remembered.document, service)
+  }
+
+  /** Whether the document was fetched less than `forMs` ago. After a clock was set back, it counts as old. */
+  isYoung(now: number, forMs: number): boolean {
+    if (this.#remembered === undefined) return false
+    const ageMs = now - this.#remembered.fetchedAt
+    return ageMs >= 0 && ageMs < forMs
+  }
+
+  get #key(): string {
+    return `discovery/${this.#hostname}`
+  }
+
+  async #load(): Promise<void> {
+    try {
+      const { success, data } = RememberedDiscovery.safeParse(await this.#store.get(this.#key))
+      if (success) this.#remembered ??= data
+    } catch (error) {
+      this.#loading = undefined
+      this.#warn(error, 'could not be read')
+    }
+  }
+
+  #warn(error: unknown, what: string): void {
+    const facts = isMirrorError(error) ? { code: error.code, reason: error.message } : { reason: String(error) }
+    this.#log.warn({ hostname: this.#hostname, ...facts }, `the discovery document ${what}`)
+  }
+}
+
+/** The URL of a service; also undefined if no client would use the URL in the document. */
+export function findUsable(document: DiscoveryDocument, service: ServiceName): URL | undefined {
+  try {
+    return findService(document, service)
+  } catch {
+    return undefined
+  }
+}

@@ -1,0 +1,58 @@
+import { Agent, type Dispatcher, Pool } from 'undici'
+import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
+import type { ProxySelector } from '../../base/net/proxy.ts'
+import { createConnector } from './connector.ts'
+import { withLenientResponses } from './lenient-responses.ts'
+import { createProxyDispatcher, createSocksDispatcher } from './proxy-dispatcher.ts'
+import type { TrustedRoots } from './trusted-roots.ts'
+
+/** Clients accept far more than the usual 16 kB. */
+const maxHeaderSize = 1_000_000
+
+/** How an origin's connections are made. */
+export interface DispatcherOptions {
+  /** The origin's `host[:port]`. */
+  readonly hostname: string
+  readonly address: { readonly host: string; readonly port: number } | undefined
+  readonly allowPrivateAddresses: boolean
+  readonly proxies: ProxySelector
+  readonly roots: TrustedRoots
+  readonly connectTimeoutMs: number
+  /** Connections to each host. */
+  readonly connections: number
+}
+
+/** The connections of one origin. Documents have separate ones, so that they never wait for long downloads. */
+export interface Dispatchers {
+  readonly documents: Dispatcher
+  readonly archives: Dispatcher
+}
+
+/**
+ * Creates agents with a pool of connections for each host: guarded, or through a proxy. The origin's own host never
+ * uses a proxy if its address is configured. The caller destroys the agents.
+ */
+export function createDispatchers(options: DispatcherOptions): Dispatchers {
+  const create = () =>
+    new Agent({ allowH2: false, factory: (origin) => createHostDispatcher(new URL(origin), options) })
+  return { documents: create(), archives: create() }
+}
+
+function createHostDispatcher(url: URL, options: DispatcherOptions): Dispatcher {
+  const { roots, connections, connectTimeoutMs: timeoutMs } = options
+  const authority = authorityOf(url)
+  const secureContext = roots.find(authority)
+  const address = authority === parseAuthority(options.hostname) ? options.address : undefined
+  const proxy = address === undefined ? options.proxies.find(url) : undefined
+  if (proxy?.kind === 'socks5') {
+    return createSocksDispatcher(url, { proxy, connections, maxHeaderSize, timeoutMs, secureContext })
+  }
+  if (proxy !== undefined) {
+    const proxySecureContext = roots.find(proxy.authority)
+    return createProxyDispatcher({ proxy, connections, maxHeaderSize, timeoutMs, secureContext, proxySecureContext })
+  }
+  const { allowPrivateAddresses } = options
+  const hostname = bareHostname(url)
+  const connect = createConnector({ hostname, timeoutMs, allowPrivateAddresses, secureContext, address })
+  return new Pool(url, { connections, allowH2: false, maxHeaderSize, connect: withLenientResponses(connect) })
+}

@@ -1,0 +1,79 @@
+import type { Socket } from 'node:net'
+import { authorityOf, bareHostname, parseAuthority } from '../../../base/net/authority.ts'
+import type { HttpProxy, ProxySelector } from '../../../base/net/proxy.ts'
+import { connectThroughSocks } from '../../../base/net/socks.ts'
+import { lookUpHost } from '../name-lookup.ts'
+import type { TrustedRoots } from '../trusted-roots.ts'
+
+/** Opens a plain TCP connection to the host and port of a URL. Fails with `AddressRefused` or with Node's own error. */
+export type Dial = (url: URL) => Promise<Socket>
+
+/** How an origin's connections are made; as `DispatcherOptions`. */
+export interface DialOptions {
+  readonly hostname: string
+  readonly address: { readonly host: string; readonly port: number } | undefined
+  readonly allowPrivateAddresses: boolean
+  readonly proxies: ProxySelector
+  readonly roots: TrustedRoots
+  readonly connectTimeoutMs: number
+}
+
+/**
+ * Makes connections under the address guard of an origin, or through its proxy. The origin's own host is reached at its
+ * configured address.
+ */
+export function createDial(options: DialOptions): Dial {
+  return async (url) => {
+    const address = authorityOf(url) === parseAuthority(options.hostname) ? options.address : undefined
+    const proxy = address === undefined ? options.proxies.find(url) : undefined
+    if (proxy === undefined) return await dialGuarded(url, address, options)
+    if (proxy.kind === 'http') return await dialThrough(proxy, url, options)
+    const destination = { host: bareHostname(url), port: Number(url.port || 443) }
+    return await connectThroughSocks(proxy, destination, options.connectTimeoutMs)
+  }
+}
+
+async function dialGuarded(url: URL, address: DialOptions['address'], options: DialOptions): Promise<Socket> {
+  // Imported at the first use, because undici takes a third of the program's loading time.
+  const { createConnector } = await import('../connector.ts')
+  const { allowPrivateAddresses, connectTimeoutMs: timeoutMs } = options
+  const hostname = bareHostname(url)
+  const connect = createConnector({ hostname, timeoutMs, allowPrivateAddresses, secureContext: undefined, address })
+  const port = url.port || '443'
+  const { promise, resolve, reject } = Promise.withResolvers<Socket>()
+  // The program that uses the connection speaks TLS or ssh itself.
+  connect({ hostname, host: url.host, port, protocol: 'http:' }, (error, socket) =>
+    error === null ? resolve(socket as Socket) : reject(error),
+  )
+  return await promise
+}
+
+async function dialThrough(proxy: HttpProxy, url: URL, { roots, connectTimeoutMs }: DialOptions): Promise<Socket> {
+  const { buildConnector, Client } = await import('undici')
+  const secureContext = roots.find(proxy.authority)
+  const connect = buildConnector({
+    allowH2: false,
+    timeout: connectTimeoutMs,
+    lookup: lookUpHost,
+    secureContext,
+  })
+  const client = new Client(proxy.url.origin, {
+    // undici would expect the certificate of the Host header's name, which is the target and not the proxy.
+    connect: ({ servername: _target, ...proxyOptions }, callback) => connect(proxyOptions, callback),
+    headersTimeout: connectTimeoutMs,
+  })
+  try {
+    const target = authorityOf(url)
+    const { authorization } = proxy
+    const { socket, statusCode } = await client.connect({
+      path: target,
+      headers: { host: target, ...(authorization !== undefined && { 'proxy-authorization': authorization }) },
+    })
+    if (statusCode === 200) return socket as Socket
+    socket.on('error', () => undefined).destroy()
+    throw new Error(`Proxy response (${statusCode}) when CONNECT was sent`)
+  } finally {
+    // The socket of a tunnel no longer belongs to the client.
+    await client.destroy()
+  }
+}

@@ -1,0 +1,210 @@
+import { chmod, copyFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { MirrorError } from '../../../base/errors.ts'
+import { publicRoots } from '../trusted-roots.ts'
+import type { Environment } from './git-command.ts'
+import type { GitCredentials } from './git-credentials.ts'
+import { findLogin } from './git-login.ts'
+import type { TunnelProxy } from './tunnel-proxy.ts'
+
+/** What the environment of one fetch depends on. */
+export interface GitEnvironmentParts {
+  /** A folder for this fetch only. The caller deletes it. */
+  readonly folder: string
+  readonly proxy: TunnelProxy
+  /** By `host[:port]`, as configured. */
+  readonly credentials: ReadonlyMap<string, GitCredentials>
+  /** PEM texts, added to the public roots. */
+  readonly ca: readonly string[]
+  readonly userAgent: string
+  /** For tests: allows `file:` URLs. */
+  readonly allowFile: boolean
+}
+
+/**
+ * Harmless faults in old histories: authors and dates in forms that git no longer writes. A plain clone ignores them too.
+ * A repository with any other fault is refused.
+ */
+const HARMLESS_FAULTS = [
+  'missingTaggerEntry',
+  'zeroPaddedFilemode',
+  'zeroPaddedDate',
+  'badTimezone',
+  'badDate',
+  'badDateOverflow',
+  'badEmail',
+  'badName',
+  'badTagName',
+  'missingEmail',
+  'missingNameBeforeEmail',
+  'missingSpaceBeforeDate',
+  'missingSpaceBeforeEmail',
+  'multipleAuthors',
+]
+
+/** How git checks and stores the objects that it fetches. */
+export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[] = [
+  ['fetch.fsckObjects', 'true'],
+  ...HARMLESS_FAULTS.map((fault) => [`fetch.fsck.${fault}`, 'ignore'] as const),
+  ['fetch.recurseSubmodules', 'false'],
+  ['submodule.recurse', 'false'],
+  // Keep objects in packs. One file for each of millions of objects could use up the inodes of the disk.
+  ['fetch.unpackLimit', '1'],
+  ['transfer.bundleURI', 'false'],
+  ['pack.threads', '1'],
+  // Larger files are streamed instead of loaded into memory.
+  ['core.bigFileThreshold', '16m'],
+  ['gc.auto', '0'],
+  ['maintenance.auto', 'false'],
+  ['safe.directory', '*'],
+  // Git 3 would create reftables, which older versions cannot open.
+  ['init.defaultRefFormat', 'files'],
+]
+
+/**
+ * Makes all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
+ * hook, filter, helper or prompt, speaks only https and ssh, and connects only through our proxy. Secrets are in files of
+ * the folder (mode 0600) and in the environment, never in arguments.
+ */
+export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
+  const { folder, proxy } = parts
+  const files = {
+    ca: join(folder, 'ca.pem'),
+    credentials: join(folder, 'credentials'),
+    ssh: join(folder, 'ssh_config'),
+  }
+  const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
+  await writeFile(files.ca, [...publicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
+  await writeFile(files.credentials, credentialLines(parts.credentials), { mode: 0o600 })
+  await writeFile(files.ssh, await sshConfig(parts), { mode: 0o600 })
+  const settings = gitSettings({ ...parts, files })
+  return {
+    PATH: process.env.PATH ?? '/usr/local/bin:/usr/bin:/bin',
+    HOME: folder,
+    XDG_CONFIG_HOME: folder,
+    TMPDIR: folder,
+    LC_ALL: 'C',
+    GIT_CONFIG_NOSYSTEM: '1',
+    GIT_CONFIG_GLOBAL: '/dev/null',
+    GIT_TERMINAL_PROMPT: '0',
+    GIT_ASKPASS: 'false',
+    SSH_ASKPASS: 'false',
+    GIT_ALLOW_PROTOCOL: parts.allowFile ? 'https:ssh:file' : 'https:ssh',
+    GIT_PROTOCOL_FROM_USER: '0',
+    GIT_NO_REPLACE_OBJECTS: '1',
+    GIT_NO_LAZY_FETCH: '1',
+    GIT_SSH_COMMAND: `ssh -F ${quote(files.ssh)}`,
+    GIT_SSH_VARIANT: 'ssh',
+    TERRAMIRROR_TUNNEL: `${proxy.credentials}@127.0.0.1:${proxy.port}`,
+    GIT_CONFIG_COUNT: String(settings.length),
+    ...Object.fromEntries(
+      settings.flatMap(([key, value], index) => [
+        [`GIT_CONFIG_KEY_${index}`, key],
+        [`GIT_CONFIG_VALUE_${index}`, value],
+      ]),
+    ),
+  }
+}
+
+function gitSettings(
+  parts: GitEnvironmentParts & { files: { ca: string; credentials: string } },
+): (readonly [key: string, value: string])[] {
+  const { proxy, files, userAgent } = parts
+  return [
+    ['core.hooksPath', '/dev/null'],
+    ['core.fsmonitor', 'false'],
+    ['core.attributesFile', '/dev/null'],
+    ['http.proxy', `http://${proxy.credentials}@127.0.0.1:${proxy.port}`],
+    ['http.proxyAuthMethod', 'basic'],
+    ['http.sslVerify', 'true'],
+    // Follows redirects of the first request only. This also rules out alternates (objects in other repositories).
+    ['http.followRedirects', 'initial'],
+    ['http.sslCAInfo', files.ca],
+    // Some hosts recognize git by this prefix, and answer everybody else with a web page.
+    ['http.userAgent', `git/2.0 (${userAgent})`],
+    ['http.lowSpeedLimit', '1000'],
+    ['http.lowSpeedTime', '60'],
+    ['credential.helper', ''],
+    ['credential.helper', `store --file=${quote(files.credentials)}`],
+    ['credential.useHttpPath', 'false'],
+    ['protocol.version', '2'],
+    ...OBJECT_SETTINGS,
+  ]
+}
+
+function credentialLines(credentials: ReadonlyMap<string, GitCredentials>): string {
+  return [...credentials]
+    .map(([host, known]) => {
+      const login = findLogin(host, known)
+      return login === undefined
+        ? ''
+        : `https://${[login.user, login.password].map(encodeURIComponent).join(':')}@${host}\n`
+    })
+    .join('')
+}
+
+/** The `host[:port]` under which ssh credentials are configured. Port 22 is left out. */
+export function sshHost({ hostname, port }: URL): string {
+  return port === '' || port === '22' ? hostname : `${hostname}:${port}`
+}
+
+/** The ssh configuration, with key and known hosts of each host. Hosts without them cannot be reached by ssh. */
+async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<string> {
+  const connect = fileURLToPath(
+    new URL(import.meta.url.endsWith('.ts') ? './ssh-connect.ts' : './ssh-connect.js', import.meta.url),
+  )
+  const lines: string[] = []
+  let count = 0
+  for (const [host, { sshKeyFile, knownHostsFile }] of credentials) {
+    if (sshKeyFile === undefined || knownHostsFile === undefined) continue
+    // ssh refuses keys that other users can read, which mounted secrets often are.
+    const key = join(folder, `key-${count++}`)
+    await copyKey(host, sshKeyFile, key)
+    const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []
+    lines.push(`Match originalhost ${name.replace(/^\[|\]$/g, '')} exec "test %p = ${port}"`)
+    lines.push(`  IdentityFile "${percent(key)}"`, `  UserKnownHostsFile "${percent(knownHostsFile)}"`)
+  }
+  return [
+    ...lines,
+    'Host *',
+    '  BatchMode yes',
+    '  StrictHostKeyChecking yes',
+    '  UpdateHostKeys no',
+    '  UserKnownHostsFile /dev/null',
+    '  GlobalKnownHostsFile /dev/null',
+    '  IdentitiesOnly yes',
+    '  IdentityAgent none',
+    '  ForwardAgent no',
+    '  ForwardX11 no',
+    '  ClearAllForwardings yes',
+    '  PermitLocalCommand no',
+    '  ControlMaster no',
+    '  PreferredAuthentications publickey',
+    '  ServerAliveInterval 15',
+    '  ServerAliveCountMax 4',
+    `  ProxyCommand ${percent(quote(process.execPath))} ${percent(quote(connect))} %h %p`,
+    '',
+  ].join('\n')
+}
+
+async function copyKey(host: string, from: string, to: string): Promise<void> {
+  try {
+    await copyFile(from, to)
+    await chmod(to, 0o600)
+  } catch (error) {
+    const code = error instanceof Error && 'code' in error ? ` (${String(error.code)})` : ''
+    const key = `hosts.${host}.sshKeyFile`
+    throw new MirrorError('CONFIGURATION', `${key}: ${from} cannot be read${code}`, { key }, error)
+  }
+}
+
+/** Escapes percent signs for ssh. */
+function percent(text: string): string {
+  return text.replaceAll('%', '%%')
+}
+
+/** Quotes text for the shell that git and ssh use for commands. */
+function quote(text: string): string {
+  return `'${text.replaceAll("'", `'\\''`)}'`
+}

@@ -1,0 +1,77 @@
+import { dirname } from 'node:path'
+import type { GitSource } from '../../../terraform/protocol/module-source.ts'
+import { type Environment, GitFailed, inRepository, runGit } from './git-command.ts'
+import { resolveRef, unknownRef } from './git-refs.ts'
+
+/** A commit and the local repository that has its objects. */
+export interface FetchedCommit {
+  /** A bare repository. */
+  readonly gitDir: string
+  /** Full id. */
+  readonly commit: string
+  /** True if the ref is a branch. */
+  readonly moving: boolean
+}
+
+export interface FetchParts {
+  /** An empty folder for the new repository. */
+  readonly gitDir: string
+  readonly env: Environment
+  readonly signal: AbortSignal
+}
+
+const WANTED = 'refs/terramirror/wanted'
+/** All branches and tags, as in a clone. */
+const ALL_REFS = ['+refs/heads/*:refs/heads/*', '+refs/tags/*:refs/tags/*']
+
+/**
+ * Fetches the commit that a source names into a new bare repository: only this commit if the server supports that, else
+ * the whole history.
+ * @throws GitFailed; MirrorError `UPSTREAM_INVALID` if the repository does not have the commit; the reason of the signal
+ */
+export async function fetchCommit(source: GitSource, { gitDir, env, signal }: FetchParts): Promise<FetchedCommit> {
+  const git = async (...args: string[]): Promise<string> =>
+    (await runGit(args, { ...inRepository(gitDir, env), signal })).toString('utf8').trim()
+  const { name, commit, moving, format } = await resolveRef(source, { cwd: dirname(gitDir), env, signal })
+  await git('init', '--quiet', '--bare', '--template=', `--object-format=${format}`)
+  const fetch = (...args: string[]) => git('fetch', '--quiet', '--no-tags', '--no-write-fetch-head', ...args)
+  const alone = commit !== undefined && (await fetchAlone(source, `+${name}:${WANTED}`, fetch))
+  if (!alone) await fetch('--', source.url.href, ...ALL_REFS)
+  // The ref may have moved since it was listed, so the fetched commit counts.
+  const found = alone ? await findCommit(git, [WANTED]) : await findCommit(git, [commit, source.ref, name])
+  if (found === undefined) throw unknownRef(source.url, source.ref)
+  return { gitDir, commit: found, moving }
+}
+
+/** Fetches one commit without its history. False if the server does not support that. */
+async function fetchAlone(
+  { url }: GitSource,
+  refspec: string,
+  fetch: (...args: string[]) => Promise<string>,
+): Promise<boolean> {
+  try {
+    await fetch('--depth=1', '--', url.href, refspec)
+    return true
+  } catch (error) {
+    if (error instanceof GitFailed && CANNOT_ALONE.test(error.stderr)) return false
+    throw error
+  }
+}
+
+/** What git reports if a server has no shallow clones, or gives out commits only by the names of refs. */
+const CANNOT_ALONE = /shallow|unadvertised|not our ref|no such remote ref|couldn't find remote ref/i
+
+/** The id of the first name that is a commit in the local repository. */
+async function findCommit(
+  git: (...args: string[]) => Promise<string>,
+  names: readonly (string | undefined)[],
+): Promise<string | undefined> {
+  for (const name of names.filter((text) => text !== undefined)) {
+    try {
+      return await git('rev-parse', '--quiet', '--verify', '--end-of-options', `${name}^{commit}`)
+    } catch (error) {
+      if (!(error instanceof GitFailed)) throw error
+    }
+  }
+  return undefined
+}

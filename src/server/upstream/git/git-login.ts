@@ -1,0 +1,56 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type BasicLogin, formatBasic } from '../../../base/net/basic-login.ts'
+import type { Environment } from './git-command.ts'
+import type { GitCredentials } from './git-credentials.ts'
+import type { TunnelProxy } from './tunnel-proxy.ts'
+
+/** The login that is configured for a host; undefined if there is none. */
+export function findLogin(host: string, { basic, token = '' }: GitCredentials = {}): BasicLogin | undefined {
+  const [user = '', ...rest] = basic?.split(':') ?? [tokenUser(host, token), token]
+  const password = rest.join(':')
+  return password === '' ? undefined : { user, password }
+}
+
+/** The `Authorization` headers to try at a host. Most hosts take a token as a password, some only as a bearer token. */
+export function listAuthorizations(host: string, credentials: GitCredentials | undefined): string[] {
+  const login = findLogin(host, credentials)
+  if (login === undefined) return []
+  return [formatBasic(login), ...(credentials?.token === undefined ? [] : [`Bearer ${credentials.token}`])]
+}
+
+/** Bitbucket Cloud requires one name for a user's API token and another for access tokens. The last name is GitHub's. */
+function tokenUser(host: string, token: string): string {
+  if (host === 'bitbucket.org') return token.startsWith('ATAT') ? 'x-bitbucket-api-token-auth' : 'x-token-auth'
+  return 'x-access-token'
+}
+
+/**
+ * Changes an environment so that git sends a login with every request to the host of `url`. By itself, git sends it only
+ * after a 401, which public repositories never answer, and hosts allow anonymous clients far fewer requests.
+ *
+ * Git would also send it to any host that a redirect leads to, so this environment can connect to no other host.
+ */
+export async function withLogin(
+  env: Environment,
+  { url, authorization, proxy, folder }: { url: URL; authorization: string; proxy: TunnelProxy; folder: string },
+): Promise<Environment> {
+  const path = join(folder, 'login')
+  const header = `Authorization: ${authorization}`.replaceAll(/["\\]/g, '\\$&')
+  const section = `[http "${url.origin}/"]\n\textraHeader = "${header}"\n`
+  await writeFile(path, section, { mode: 0o600 })
+  const count = Number(env.GIT_CONFIG_COUNT)
+  return {
+    ...env,
+    GIT_CONFIG_COUNT: String(count + 3),
+    // The last value counts.
+    [`GIT_CONFIG_KEY_${count}`]: 'http.proxy',
+    [`GIT_CONFIG_VALUE_${count}`]: `http://${proxy.credentialsFor(url)}@127.0.0.1:${proxy.port}`,
+    // The store would forget the login if the host refused it.
+    [`GIT_CONFIG_KEY_${count + 1}`]: 'credential.helper',
+    [`GIT_CONFIG_VALUE_${count + 1}`]: '',
+    // Git 2.31 does not know `GIT_CONFIG_GLOBAL`.
+    [`GIT_CONFIG_KEY_${count + 2}`]: 'include.path',
+    [`GIT_CONFIG_VALUE_${count + 2}`]: path,
+  }
+}

@@ -1,0 +1,157 @@
+import { invalidModule, type SourceEntry } from '../../../terraform/module-archive/tree-layout.ts'
+import { type Environment, type GitCommandOptions, GitFailed, inRepository, runGit } from './git-command.ts'
+import { type GitProcess, startGit } from './git-process.ts'
+
+/** Where the bytes of a file are: an object in one of the fetched repositories. */
+export interface GitPlace {
+  readonly objects: GitObjects
+  readonly id: string
+}
+
+/** A submodule: a folder that stands for a commit of another repository. */
+export interface Gitlink {
+  readonly path: string
+  readonly commit: string
+}
+
+const MAX_TARGET_BYTES = 4_096
+const ENTRY = /^(\d{6}) (blob|commit) ([0-9a-f]+) +(\d+|-)\t(.+)$/s
+
+/**
+ * Reads trees and files directly from a repository's objects. There is never a working tree, so no filter, hook or
+ * line-ending rule can change a file. Disposing ends the git process.
+ */
+export class GitObjects implements AsyncDisposable {
+  readonly #options: GitCommandOptions
+  #reader: Promise<BlobReader> | undefined
+
+  constructor({ gitDir, env, signal }: { gitDir: string; env: Environment; signal: AbortSignal }) {
+    this.#options = { ...inRepository(gitDir, env), signal }
+  }
+
+  /** All files, links and submodules of a commit. @throws GitFailed; MirrorError `MODULE_INVALID` */
+  async list(commit: string, maxFiles: number): Promise<{ entries: SourceEntry<GitPlace>[]; gitlinks: Gitlink[] }> {
+    const output = await runGit(['ls-tree', '-r', '-l', '-z', '--full-tree', commit], this.#options)
+    const entries: SourceEntry<GitPlace>[] = []
+    const gitlinks: Gitlink[] = []
+    for (const line of decode(output).split('\0')) {
+      const [, mode, type, id = '', size, path = ''] = ENTRY.exec(line) ?? []
+      if (type === undefined) continue
+      if (type === 'commit') gitlinks.push({ path, commit: id })
+      else if (mode === '120000') entries.push(await this.#link(path, id, Number(size)))
+      else {
+        const content = { objects: this, id }
+        entries.push({ kind: 'file', path, executable: mode === '100755', size: Number(size), content })
+      }
+      if (entries.length > maxFiles) throw invalidModule(`it has more than ${maxFiles} files`)
+    }
+    return { entries, gitlinks }
+  }
+
+  /** The URLs of submodules by path, from the `.gitmodules` of a commit. Empty if that file cannot be read. */
+  async submoduleUrls(commit: string): Promise<Map<string, string>> {
+    const args = ['config', '--blob', `${commit}:.gitmodules`, '-z', '--list']
+    const settings = new Map<string, { path?: string; url?: string }>()
+    const output = await runGit(args, this.#options).catch((error: unknown) => {
+      if (error instanceof GitFailed) return ''
+      throw error
+    })
+    for (const line of output.toString('utf8').split('\0')) {
+      const [, name, key, value = ''] = /^submodule\.(.*)\.(path|url)\n(.*)$/s.exec(line) ?? []
+      if (name !== undefined && key !== undefined) settings.set(name, { ...settings.get(name), [key]: value })
+    }
+    return new Map([...settings.values()].flatMap(({ path, url }) => (path && url ? [[path, url] as const] : [])))
+  }
+
+  /** The bytes of a file. Reads run one after the other. @throws MirrorError `MODULE_INVALID`, `GIT_UNAVAILABLE`; the reason of the signal */
+  async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
+    this.#reader ??= startGit(['cat-file', '--batch'], this.#options).then((git) => new BlobReader(git))
+    yield* (await this.#reader).read(id, size)
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const reader = await this.#reader?.catch(() => undefined)
+    await reader?.[Symbol.asyncDispose]()
+  }
+
+  async #link(path: string, id: string, size: number): Promise<SourceEntry<GitPlace>> {
+    if (size > MAX_TARGET_BYTES) throw invalidModule('the target of a link is too long')
+    const pieces: Uint8Array[] = []
+    for await (const bytes of this.read(id, size)) pieces.push(bytes)
+    return { kind: 'link', path, target: decode(Buffer.concat(pieces)), from: 'folder' }
+  }
+}
+
+/** Reads many files, one after the other, from one `git cat-file --batch`. */
+class BlobReader implements AsyncDisposable {
+  readonly #git: GitProcess
+  #rest: Buffer = Buffer.alloc(0)
+  #turn: Promise<unknown> = Promise.resolve()
+
+  constructor(git: GitProcess) {
+    this.#git = git
+  }
+
+  async *read(id: string, size: number): AsyncGenerator<Uint8Array> {
+    const before = this.#turn
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#turn = promise
+    await before
+    let left = size + 1
+    try {
+      this.#git.write(`${id}\n`)
+      await this.#header(id, size)
+      while (left > 0) {
+        const bytes = await this.#take(left)
+        left -= bytes.length
+        // git adds a newline after each file.
+        const content = left > 0 ? bytes : bytes.subarray(0, -1)
+        if (content.length > 0) yield content
+      }
+    } finally {
+      // The reader stopped in the middle of a file, so the position in the output is lost.
+      if (left > 0) await this.#git[Symbol.asyncDispose]()
+      resolve()
+    }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#git[Symbol.asyncDispose]()
+  }
+
+  async #header(id: string, size: number): Promise<void> {
+    let line = ''
+    for (;;) {
+      const bytes = await this.#take(256)
+      const end = bytes.indexOf(0x0a)
+      line += bytes.subarray(0, end < 0 ? bytes.length : end).toString('latin1')
+      if (end < 0) continue
+      this.#rest = Buffer.concat([bytes.subarray(end + 1), this.#rest])
+      break
+    }
+    if (line !== `${id} blob ${size}`) throw invalidModule('an object is missing in its repository')
+  }
+
+  async #take(most: number): Promise<Buffer> {
+    if (this.#rest.length === 0) {
+      const { value, done } = await this.#git.output.next()
+      if (done === true) {
+        // If git could not be run, the module is not to blame.
+        await this.#git.exit
+        throw invalidModule('its repository cannot be read completely')
+      }
+      this.#rest = value
+    }
+    const taken = this.#rest.subarray(0, most)
+    this.#rest = this.#rest.subarray(taken.length)
+    return taken
+  }
+}
+
+function decode(bytes: Buffer): string {
+  try {
+    return new TextDecoder('utf-8', { fatal: true }).decode(bytes)
+  } catch (error) {
+    throw invalidModule('it has a path that is not UTF-8', error)
+  }
+}

@@ -1,0 +1,93 @@
+import { text } from 'node:stream/consumers'
+import { Budget } from '../../../base/concurrency/budget.ts'
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { findGitVersionProblem } from '../../../terraform/protocol/git-version.ts'
+import { refusedSource } from '../../../terraform/protocol/module-source.ts'
+import { gitUnavailable, Launcher } from './launcher/launcher.ts'
+import type { GitContext, GitExit } from './launcher/messages.ts'
+
+/** What a shell exits with if it cannot execute a program, or does not find it. */
+const NOT_EXECUTABLE = 126
+const NOT_FOUND = 127
+
+const launcher = new Launcher({ idleMs: 60_000, replyMs: 30_000 })
+/** Every git of this process. Callers have lower limits of their own, so that one kind of work cannot take all of it. */
+const commands = new Budget({ name: 'git commands', total: 128, maxWaitMs: 60_000 })
+const VERSION_MS = 30_000
+/** By `PATH`, which decides which git runs. Failures are not kept, so installing git needs no restart. */
+const versionChecks = new Map<string | undefined, Promise<void>>()
+
+type GitOptions = GitContext & { readonly signal: AbortSignal }
+
+/** A running `git`. Disposing kills it and the processes that it started, and waits for its end. */
+export interface GitProcess extends AsyncDisposable {
+  /** Its standard output, which is complete only if `exit` says so. @throws the reason of the signal */
+  readonly output: AsyncIterableIterator<Buffer>
+  /**
+   * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is not installed, `GIT_UNAVAILABLE` if it crashed or was killed from outside; the
+   * reason of the signal
+   */
+  readonly exit: Promise<GitExit>
+  /** Writes to its standard input. */
+  write(bytes: Uint8Array | string): void
+  /** Closes its standard input. */
+  end(): void
+}
+
+/**
+ * Starts `git`, which `signal` kills. The caller disposes of it.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED` if git is missing or too old, `GIT_UNAVAILABLE`, `OVERLOADED`; the reason of `signal`
+ */
+export async function startGit(args: readonly string[], options: GitOptions): Promise<GitProcess> {
+  const { env, signal } = options
+  signal.throwIfAborted()
+  if (!versionChecks.has(env.PATH)) {
+    const check = checkVersion(env.PATH)
+    versionChecks.set(env.PATH, check)
+    check.catch(() => versionChecks.delete(env.PATH))
+  }
+  await untilAborted(Promise.resolve(versionChecks.get(env.PATH)), signal)
+  return await launch(args, options)
+}
+
+/** An old git would run without its sandbox, and say nothing. */
+async function checkVersion(PATH: string | undefined): Promise<void> {
+  const env = PATH === undefined ? {} : { PATH }
+  await using git = await launch(['--version'], { cwd: '/', env, signal: AbortSignal.timeout(VERSION_MS) })
+  git.end()
+  const [output] = await Promise.all([text(git.output), git.exit])
+  const problem = findGitVersionProblem(output)
+  if (problem !== undefined) throw refusedSource('git', `${problem} on the mirror's machine`)
+}
+
+async function launch(args: readonly string[], { signal, ...context }: GitOptions): Promise<GitProcess> {
+  const share = await commands.acquire(1, signal)
+  const started = launcher.start(args, context)
+  const release = (): void => share[Symbol.dispose]()
+  started.then((git) => git.exit).then(release, release)
+  const { output, write, end, kill, exit: exited } = await started
+  const exit = exited.finally(() => signal.throwIfAborted()).then(assertRan)
+  // The caller learns of both failures when it asks.
+  const ended = exit.catch(() => undefined)
+  output.on('error', () => undefined)
+  const stop = (): void => {
+    signal.removeEventListener('abort', stop)
+    kill()
+    output.destroy(signal.reason)
+  }
+  if (signal.aborted) stop()
+  else signal.addEventListener('abort', stop)
+  const dispose = async (): Promise<void> => {
+    stop()
+    await ended
+  }
+  return { output: output[Symbol.asyncIterator](), exit, write, end, [Symbol.asyncDispose]: dispose }
+}
+
+/** Callers take a git that fails for a sign of a damaged or empty repository. These ends are not. */
+function assertRan(exit: GitExit): GitExit {
+  if (exit.code === NOT_FOUND) throw refusedSource('git', "`git` is not installed on the mirror's machine")
+  if (exit.code === NOT_EXECUTABLE) throw gitUnavailable('the program cannot be executed')
+  if (exit.signal !== null) throw gitUnavailable(`it was killed (${exit.signal})`)
+  return exit
+}

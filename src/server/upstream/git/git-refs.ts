@@ -1,0 +1,85 @@
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { findRemoteRef, type GitSource } from '../../../terraform/protocol/module-source.ts'
+import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
+import { type Environment, runGit } from './git-command.ts'
+
+/** What the ref of a source points to now. */
+export interface ResolvedRef {
+  /** The full name (`refs/tags/v1`, `HEAD`), or the commit's id if the source names a commit. */
+  readonly name: string
+  /** Full id. Undefined for a short id, which only the history can complete. */
+  readonly commit: string | undefined
+  /** True for a branch, which may point to another commit later. */
+  readonly moving: boolean
+  readonly format: ObjectFormat
+}
+
+type ObjectFormat = 'sha1' | 'sha256'
+
+const SHORT_ID = /^[0-9a-f]{4,64}$/
+
+/** The hash function of the repository that has this id. Git fetches only between repositories that use the same one. */
+export function objectFormatOf(id: string | undefined): ObjectFormat {
+  return id?.length === 64 ? 'sha256' : 'sha1'
+}
+
+/**
+ * Asks the repository what a ref points to. As in `git rev-parse`, a tag wins over a branch of the same name.
+ * @throws GitFailed; MirrorError `UPSTREAM_INVALID` if the repository has no such tag or branch and it cannot be a commit
+ */
+export async function resolveRef(
+  { url, ref }: GitSource,
+  { cwd, env, signal }: { cwd: string; env: Environment; signal: AbortSignal },
+): Promise<ResolvedRef> {
+  if (ref !== undefined && isFullCommitId(ref))
+    return { name: ref, commit: ref, moving: false, format: objectFormatOf(ref) }
+  const names = ref === undefined ? ['HEAD'] : candidates(ref)
+  const patterns = names.flatMap((name) => (name.startsWith('refs/tags/') ? [name, `${name}^{}`] : [name]))
+  // A short id does not show the object format, but HEAD does.
+  const output = await runGit(['ls-remote', '--quiet', '--', url.href, 'HEAD', ...patterns], { cwd, env, signal })
+  const found = parseListing(output.toString('utf8'))
+  const format = objectFormatOf(found.values().next().value)
+  for (const name of names) {
+    // Annotated tags have a second line, with the commit.
+    const commit = found.get(`${name}^{}`) ?? found.get(name)
+    if (commit !== undefined) return { name, commit, moving: !name.startsWith('refs/tags/'), format }
+  }
+  if (ref !== undefined && SHORT_ID.test(ref)) return { name: ref, commit: undefined, moving: false, format }
+  throw unknownRef(url, ref)
+}
+
+/** The error for a ref that the repository does not have. */
+export function unknownRef(url: URL, ref: string | undefined): MirrorError<'UPSTREAM_INVALID'> {
+  const upstreamUrl = redactUrl(url)
+  const reason =
+    ref === undefined ? 'it has no default branch' : `it has no tag, branch or commit ${JSON.stringify(ref)}`
+  return new MirrorError(
+    'UPSTREAM_INVALID',
+    `the repository ${upstreamUrl} does not have what the registry names: ${reason}`,
+    {
+      host: url.host,
+      upstreamUrl,
+      reason,
+    },
+  )
+}
+
+function candidates(ref: string): string[] {
+  const remote = findRemoteRef(ref)
+  if (ref.startsWith('refs/')) return [remote ?? ref]
+  const tags = [`refs/${ref}`, `refs/tags/${ref}`].filter(isKnownKind)
+  return [...tags, ...(remote === undefined ? [] : [remote]), `refs/heads/${ref}`]
+}
+
+function isKnownKind(name: string): boolean {
+  return name.startsWith('refs/tags/') || name.startsWith('refs/heads/')
+}
+
+function parseListing(text: string): Map<string, string> {
+  const found = new Map<string, string>()
+  for (const line of text.split('\n')) {
+    const [commit = '', name] = line.split('\t', 2)
+    if (name !== undefined && isFullCommitId(commit)) found.set(name, commit)
+  }
+  return found
+}

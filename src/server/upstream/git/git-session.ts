@@ -1,0 +1,169 @@
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { formatBasic } from '../../../base/net/basic-login.ts'
+import type { ModuleLimits } from '../../../terraform/module-archive/module-tree.ts'
+import { invalidModule, type SourceEntry } from '../../../terraform/module-archive/tree-layout.ts'
+import { type GitSource, parseRemoteSource, refusedSource } from '../../../terraform/protocol/module-source.ts'
+import { AttemptFailed } from '../failure.ts'
+import type { Workspace } from '../module-source/workspace.ts'
+import type { RateLimits } from '../rate-limits.ts'
+import { type Environment, type GitCommandOptions, inRepository, runGit } from './git-command.ts'
+import type { GitCredentials } from './git-credentials.ts'
+import { findRateLimit, gitError, isAccessRefused } from './git-failure.ts'
+import { fetchCommit } from './git-fetch.ts'
+import { listAuthorizations, withLogin } from './git-login.ts'
+import { GitObjects, type GitPlace } from './git-objects.ts'
+import { resolveRef } from './git-refs.ts'
+import type { TunnelProxy } from './tunnel-proxy.ts'
+
+const MAX_SUBMODULES = 100
+const MAX_DEPTH = 5
+
+/** The caller closes all of these. */
+export interface GitSessionParts {
+  readonly workspace: Workspace
+  readonly proxy: TunnelProxy
+  readonly env: Environment
+  /** By `host[:port]`, as configured. */
+  readonly credentials: ReadonlyMap<string, GitCredentials>
+  /** The `Authorization` header that each host accepted last. Sessions share and update it. */
+  readonly accepted: Map<string, string>
+  readonly rateLimits: RateLimits
+  /** Collects what the session opens. The caller closes it after the session. */
+  readonly opened: AsyncDisposableStack
+  readonly signal: AbortSignal
+  readonly limits: ModuleLimits
+  /** Checks a submodule before it is fetched. @throws MirrorError */
+  readonly assertAllowed: (source: GitSource) => void
+}
+
+/** A git that can connect to one host. */
+export interface ConnectedGit {
+  /** A temporary folder. */
+  readonly folder: string
+  /**
+   * Runs a command in the bare repository `cwd`, or without a repository in the folder. Returns its output.
+   * @throws GitFailed; the reason of the signal
+   */
+  run(args: readonly string[], options?: Partial<Omit<GitCommandOptions, 'env' | 'signal'>>): Promise<string>
+}
+
+/** A git that reaches what its environment allows. */
+export function createConnectedGit(folder: string, env: Environment, signal: AbortSignal): ConnectedGit {
+  const run: ConnectedGit['run'] = async (args, { cwd, ...options } = {}) => {
+    const context = cwd === undefined ? { cwd: folder, env } : inRepository(cwd, env)
+    return String(await runGit(args, { ...context, signal, ...options }))
+  }
+  return { folder, run }
+}
+
+/** One fetch: a repository and its submodules. */
+export class GitSession {
+  readonly #parts: GitSessionParts
+  #count = 0
+
+  constructor(parts: GitSessionParts) {
+    this.#parts = parts
+  }
+
+  /**
+   * Runs work of this session, and turns errors of git and of the disk into `MirrorError`.
+   * @throws AttemptFailed for temporary failures; MirrorError; the reason of the signal
+   */
+  async run<T>({ url }: GitSource, work: () => Promise<T>): Promise<T> {
+    const { workspace, proxy, rateLimits, signal } = this.#parts
+    rateLimits.assertOpen(url)
+    try {
+      return await workspace.run(work)
+    } catch (error) {
+      signal.throwIfAborted()
+      const limitStatus = findRateLimit(error)
+      if (limitStatus !== undefined) throw rateLimits.add(url, limitStatus)
+      const failure = gitError(error, url, proxy.failure)
+      throw isPassing(failure) ? new AttemptFailed(failure, 'connection') : failure
+    }
+  }
+
+  /** What the ref of a source points to now. */
+  resolve(source: GitSource): ReturnType<typeof resolveRef> {
+    const { workspace, signal } = this.#parts
+    return this.#withAccess(source, (env) => resolveRef(source, { cwd: workspace.path, env, signal }))
+  }
+
+  /** Runs work with a git that can connect to the host of a source, in the folder of this session. */
+  async connect<T>(source: GitSource, work: (git: ConnectedGit) => Promise<T>): Promise<T> {
+    const { workspace, signal } = this.#parts
+    return await this.#withAccess(source, (env) => work(createConnectedGit(workspace.path, env, signal)))
+  }
+
+  /** The entries of a source and of its submodules, with `prefix` before their paths. */
+  async fetch(
+    source: GitSource,
+    { prefix, depth }: { prefix: string; depth: number },
+  ): Promise<{ entries: SourceEntry<GitPlace>[]; commit: string; moving: boolean }> {
+    const { workspace, env, opened, signal, limits } = this.#parts
+    if (depth > MAX_DEPTH || this.#count > MAX_SUBMODULES)
+      throw invalidModule(`it has more than ${MAX_SUBMODULES} submodules, or they are nested too deeply`)
+    const gitDir = join(workspace.path, `repository-${this.#count++}`)
+    await mkdir(gitDir)
+    const { commit, moving } = await this.#withAccess(source, (access) =>
+      fetchCommit(source, { gitDir, env: access, signal }),
+    )
+    const objects = opened.use(new GitObjects({ gitDir, env, signal }))
+    const { entries: own, gitlinks } = await objects.list(commit, limits.files)
+    const entries = own.map((entry) => ({ ...entry, path: prefix + entry.path }))
+    const urls = gitlinks.length === 0 ? new Map<string, string>() : await objects.submoduleUrls(commit)
+    for (const link of gitlinks) {
+      const url = urls.get(link.path)
+      if (url === undefined) throw invalidModule(`it has a submodule without a URL at ${JSON.stringify(link.path)}`)
+      const inner = submoduleSource(url, source, link.commit)
+      this.#parts.assertAllowed(inner)
+      const place = { prefix: `${prefix}${link.path}/`, depth: depth + 1 }
+      // Errors name the submodule's URL.
+      const found = await this.run(inner, () => this.fetch(inner, place))
+      for (const entry of found.entries) entries.push(entry)
+      if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+    }
+    return { entries, commit, moving }
+  }
+
+  /**
+   * Runs git commands that connect to the host of a source. They send the login of the source, or the configured one of its
+   * host, at once. If the host accepts no form of it, or a redirect leads to another host, they run again as git does it:
+   * without a login until a host asks for one.
+   */
+  async #withAccess<T>({ url, login }: GitSource, work: (env: Environment) => Promise<T>): Promise<T> {
+    const { workspace, proxy, env, credentials, accepted } = this.#parts
+    const forms = login === undefined ? listAuthorizations(url.host, credentials.get(url.host)) : [formatBasic(login)]
+    // Hosts lock accounts after repeated failures, so the form that worked last goes first.
+    const ordered = new Set([...forms.filter((form) => form === accepted.get(url.host)), ...forms])
+    for (const authorization of url.protocol === 'https:' ? ordered : []) {
+      try {
+        const result = await work(await withLogin(env, { url, authorization, proxy, folder: workspace.path }))
+        if (forms.length > 1) accepted.set(url.host, authorization)
+        return result
+      } catch (error) {
+        if (proxy.failure !== undefined || !isAccessRefused(error)) throw error
+      }
+    }
+    return await work(env)
+  }
+}
+
+function isPassing(error: unknown): error is MirrorError {
+  if (!isMirrorError(error)) return false
+  return (
+    error.is('UPSTREAM_UNREACHABLE', 'UPSTREAM_TIMEOUT') ||
+    (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus >= 500)
+  )
+}
+
+/** Relative URLs are relative to the repository's own URL, taken as a folder, with its login. */
+function submoduleSource(address: string, parent: GitSource, commit: string): GitSource {
+  const relative = /^\.\.?\//.test(address)
+  const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address
+  const source = parseRemoteSource(text.startsWith('git::') ? text : `git::${text}`)
+  if (source.kind === 'git') return { ...source, ref: commit, login: relative ? parent.login : source.login }
+  throw refusedSource('git', 'the URL of a submodule is not that of a git repository')
+}

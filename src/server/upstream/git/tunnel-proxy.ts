@@ -1,0 +1,147 @@
+import { randomBytes } from 'node:crypto'
+import { createServer, type IncomingMessage, type Server } from 'node:http'
+import type { AddressInfo, Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { type Authority, authorityOf } from '../../../base/net/authority.ts'
+import { AddressRefused } from '../address-guard.ts'
+import { failureOf } from '../failure.ts'
+import { refused, type UrlRules } from '../url-rules.ts'
+import type { Dial } from './dial.ts'
+
+/** What a tunnel proxy allows. */
+export interface TunnelProxyOptions {
+  /** Checks every host before a connection is made. */
+  readonly urlRules: UrlRules
+  readonly dial: Dial
+  /** Limit of the bytes received over all tunnels together. */
+  readonly maxBytes: number
+  /** Tunnels without any data for this long are closed. */
+  readonly idleTimeoutMs: number
+  /** Called for received bytes. */
+  readonly received: (host: string, bytes: number) => void
+}
+
+/**
+ * A proxy on the loopback interface for the programs of one fetch. They make each connection by CONNECT, so we check it
+ * and open it ourselves, under the rules of the origin. A password keeps other programs on the machine out. The caller
+ * disposes of the proxy, which closes all tunnels.
+ */
+export class TunnelProxy implements AsyncDisposable {
+  readonly #options: TunnelProxyOptions
+  readonly #server: Server
+  /** By the value of `Proxy-Authorization`: the only host that may be reached with it, or `any`. */
+  readonly #logins = new Map<string, Authority | 'any'>()
+  readonly #sockets = new Set<Duplex>()
+  #received = 0
+  #failure: MirrorError | undefined
+
+  private constructor(options: TunnelProxyOptions) {
+    this.#options = options
+    this.#server = createServer((_request, response) => void response.writeHead(405).end())
+    this.#server.on('connect', (request, socket, head) => void this.#connect(request, socket, head))
+  }
+
+  /** Listens on a free port of 127.0.0.1. */
+  static async start(options: TunnelProxyOptions): Promise<TunnelProxy> {
+    const proxy = new TunnelProxy(options)
+    const { promise, resolve, reject } = Promise.withResolvers<void>()
+    proxy.#server.once('error', reject)
+    proxy.#server.listen(0, '127.0.0.1', resolve)
+    await promise
+    return proxy
+  }
+
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port
+  }
+
+  /** `user:password` for programs that may connect to every host that the rules allow. */
+  readonly credentials = this.#addLogin('any')
+
+  /** `user:password` for programs that may connect to the host of `url` only, because they carry its secrets. */
+  credentialsFor(url: URL): string {
+    return this.#addLogin(authorityOf(url))
+  }
+
+  /** Why the first failed connection was refused or closed. The programs know less about it. */
+  get failure(): MirrorError | undefined {
+    return this.#failure
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const socket of this.#sockets) socket.destroy()
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.#server.close(() => resolve())
+    this.#server.closeAllConnections()
+    await promise
+  }
+
+  async #connect(request: IncomingMessage, client: Duplex, head: Buffer): Promise<void> {
+    this.#keep(client)
+    const allowed = this.#logins.get(request.headers['proxy-authorization'] ?? '')
+    if (allowed === undefined) return void client.end('HTTP/1.1 407 Proxy Authentication Required\r\n\r\n')
+    const url = URL.parse(`https://${request.url ?? ''}/`)
+    if (url === null) return void client.end('HTTP/1.1 400 Bad Request\r\n\r\n')
+    if (allowed !== 'any' && allowed !== authorityOf(url)) return void client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    try {
+      this.#options.urlRules(url)
+      const server = await this.#options.dial(url)
+      this.#keep(server)
+      if (client.destroyed) return void server.destroy()
+      this.#join(client, server, { url, head })
+    } catch (error) {
+      this.#failure ??= describe(error, url)
+      client.end('HTTP/1.1 403 Forbidden\r\n\r\n')
+    }
+  }
+
+  #join(client: Duplex, server: Socket, { url, head }: { url: URL; head: Buffer }): void {
+    client.write('HTTP/1.1 200 Connection Established\r\n\r\n')
+    server.write(head)
+    client.pipe(server)
+    server.pipe(client)
+    // `pipe` passes on the end of a stream, but not its failure: the other side would wait forever.
+    client.once('close', () => server.destroy())
+    server.once('close', (hadError: boolean) => hadError && client.destroy())
+    server.setTimeout(this.#options.idleTimeoutMs, () => this.#giveUp(url))
+    server.on('data', (bytes: Buffer) => {
+      this.#received += bytes.length
+      this.#options.received(url.host, bytes.length)
+      if (this.#received > this.#options.maxBytes) this.#cut(tooLarge(url, this.#options.maxBytes))
+    })
+  }
+
+  #giveUp(url: URL): void {
+    const message = `${url.host} sent nothing for ${this.#options.idleTimeoutMs} ms`
+    this.#cut(new MirrorError('UPSTREAM_TIMEOUT', message, { host: url.host, upstreamUrl: redactUrl(url) }))
+  }
+
+  #cut(failure: MirrorError): void {
+    this.#failure ??= failure
+    for (const socket of this.#sockets) socket.destroy()
+  }
+
+  #keep(socket: Duplex): void {
+    this.#sockets.add(socket)
+    socket.on('error', () => socket.destroy())
+    socket.once('close', () => this.#sockets.delete(socket))
+  }
+
+  #addLogin(allowed: Authority | 'any'): string {
+    const login = `terramirror:${randomBytes(24).toString('base64url')}`
+    this.#logins.set(`Basic ${Buffer.from(login).toString('base64')}`, allowed)
+    return login
+  }
+}
+
+function tooLarge(url: URL, maxBytes: number): MirrorError {
+  const message = `${url.host} sends more than the limit of ${maxBytes} bytes for one module`
+  return new MirrorError('UPSTREAM_TOO_LARGE', message, { host: url.host, upstreamUrl: redactUrl(url), maxBytes })
+}
+
+function describe(error: unknown, url: URL): MirrorError {
+  if (error instanceof AddressRefused) return refused(url, error.reason, error)
+  const failure = failureOf(error, { url, signal: new AbortController().signal })
+  return isMirrorError(failure) ? failure : failure.failure
+}

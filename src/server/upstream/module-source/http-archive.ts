@@ -1,0 +1,111 @@
+import { createHash, type Hash } from 'node:crypto'
+import { open } from 'node:fs/promises'
+import { basename } from 'node:path'
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
+import { writeAll } from '../../../terraform/module-archive/spool.ts'
+import { type ArchiveDigest, findListedDigest } from '../../../terraform/protocol/module-checksum.ts'
+import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
+import { invalid, placeOf } from '../failure.ts'
+import type { OriginClient } from '../http-client.ts'
+import type { UpstreamRequest } from '../provider-upstream.ts'
+import { unpackTree } from './unpacked-tree.ts'
+import type { Workspaces } from './workspace.ts'
+
+export interface HttpArchiveParts {
+  readonly client: OriginClient
+  readonly workspaces: Workspaces
+  readonly limits: ModuleLimits
+}
+
+const MAX_CHECKSUM_FILE_BYTES = 1_000_000
+
+/**
+ * Downloads and unpacks the archive of a module. If the source states a checksum, the archive must have it. The caller
+ * disposes of the tree.
+ * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`
+ */
+export async function openHttpArchive(
+  source: HttpArchiveSource,
+  { client, workspaces, limits }: HttpArchiveParts,
+  request: UpstreamRequest & { readonly trusted: boolean },
+): Promise<ModuleTree> {
+  const singleFolder = source.subfolder.split('/', 1)[0] === '*'
+  const fetchTo = async (path: string): Promise<ModuleRevision> => {
+    const digest = await download(source, path, { client, maxBytes: limits.downloadBytes, request })
+    return { kind: 'archive', digest }
+  }
+  return await unpackTree(fetchTo, { workspaces, limits, stated: source.format, singleFolder }, request.signal)
+}
+
+/** Downloads the archive to `path`. Returns its SHA-256. */
+async function download(
+  source: HttpArchiveSource,
+  path: string,
+  {
+    client,
+    maxBytes,
+    request,
+  }: { client: OriginClient; maxBytes: number; request: UpstreamRequest & { trusted: boolean } },
+): Promise<string> {
+  const expected = await findDigest(source, client, request)
+  await using file = await open(path, 'wx', 0o600)
+  const archive = await client.openArchive({ url: source.url, maxBytes, login: source.login, ...request })
+  let position = 0
+  let hashes = startHashes(expected)
+  for await (const piece of archive) {
+    if (piece.kind === 'restart') {
+      await file.truncate(0)
+      position = 0
+      hashes = startHashes(expected)
+      continue
+    }
+    await writeAll(file, piece.bytes, position)
+    position += piece.bytes.length
+    for (const hash of hashes) hash.update(piece.bytes)
+  }
+  const [sha256, stated] = hashes.map((hash) => hash.digest('hex'))
+  if (expected !== undefined && stated !== expected.hex) throw mismatch(source.url, expected, stated ?? '')
+  return sha256 ?? ''
+}
+
+/** The digest that the archive must have according to its source; undefined if the source states none. */
+async function findDigest(
+  { url: archive, checksum, login }: HttpArchiveSource,
+  client: OriginClient,
+  { signal, hops }: UpstreamRequest,
+): Promise<ArchiveDigest | undefined> {
+  if (checksum === undefined || 'hex' in checksum) return checksum
+  const { listedIn } = checksum
+  const { status, body } = await client.fetchDocument({
+    url: listedIn,
+    signal,
+    hops,
+    accept: '*/*',
+    maxBytes: MAX_CHECKSUM_FILE_BYTES,
+    login: listedIn.origin === archive.origin ? login : undefined,
+  })
+  if (status !== 200) {
+    const place = placeOf(listedIn)
+    const message = `the checksum file of a module returned status ${status} from ${place.upstreamUrl}`
+    throw new MirrorError('UPSTREAM_STATUS', message, { ...place, upstreamStatus: status })
+  }
+  const digest = findListedDigest(body.toString('utf8'), { listedIn, archive })
+  if (digest === undefined) throw invalid(listedIn, `it has no checksum of ${basename(archive.pathname)}`)
+  return digest
+}
+
+function startHashes(expected: ArchiveDigest | undefined): Hash[] {
+  return ['sha256', ...(expected === undefined ? [] : [expected.algorithm])].map((algorithm) => createHash(algorithm))
+}
+
+function mismatch(url: URL, { algorithm, hex: expected }: ArchiveDigest, actual: string): MirrorError {
+  const upstreamUrl = redactUrl(url)
+  const message = `the archive at ${upstreamUrl} has ${algorithm} ${actual}, but its registry states ${expected}`
+  return new MirrorError('CHECKSUM_MISMATCH', message, {
+    filename: basename(url.pathname),
+    expected,
+    actual,
+    upstreamUrl,
+  })
+}

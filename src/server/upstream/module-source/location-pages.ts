@@ -1,0 +1,51 @@
+import { isMirrorError } from '../../../base/errors.ts'
+import { findPageLocation, type ModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
+import { invalid } from '../failure.ts'
+import type { OriginClient } from '../http-client.ts'
+import type { UpstreamRequest } from '../provider-upstream.ts'
+
+const MAX_PAGES = 10
+const MAX_PAGE_BYTES = 1_000_000
+
+/**
+ * Follows a location from page to page until it names a repository or an archive. Clients ask a URL without the suffix of
+ * an archive for `terraform-get=1`, and the answer says where the files are. What answers nothing of the kind is taken for
+ * an archive.
+ * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
+ */
+export async function followLocation(
+  location: ModuleLocation,
+  client: OriginClient,
+  request: UpstreamRequest,
+): Promise<ModuleLocation> {
+  let current = location
+  for (let pages = 0; pages <= MAX_PAGES; pages++) {
+    const { source, isArchive } = current
+    if (source.kind !== 'http-archive' || isArchive) return current
+    const next = await askPage(source, client, request)
+    if (next === undefined) return current
+    // The subfolder of the first location is below the one that the page names.
+    const subfolder = [next.source.subfolder, source.subfolder].filter((path) => path !== '').join('/')
+    current = { ...next, source: { ...next.source, subfolder } }
+  }
+  throw invalid(location.source.url, `it leads to more than ${MAX_PAGES} other pages`)
+}
+
+async function askPage(
+  { url, login }: HttpArchiveSource,
+  client: OriginClient,
+  { signal, hops }: UpstreamRequest,
+): Promise<ModuleLocation | undefined> {
+  const page = new URL(url)
+  page.search += `${page.search === '' ? '' : '&'}terraform-get=1`
+  try {
+    const options = { signal, hops, accept: '*/*', maxBytes: MAX_PAGE_BYTES, login }
+    const { status, terraformGet: header, body } = await client.fetchDocument({ url: page, ...options })
+    return status < 300 ? findPageLocation({ url, header, body }) : undefined
+  } catch (error) {
+    // It is an archive.
+    if (isMirrorError(error) && error.is('UPSTREAM_TOO_LARGE')) return undefined
+    throw error
+  }
+}

@@ -1,0 +1,35 @@
+import { createProxySelector } from '../../../base/net/proxy.ts'
+import { createDial } from '../git/dial.ts'
+import type { GitCredentials } from '../git/git-credentials.ts'
+import { GitRepositories, type GitRepositoriesOptions } from '../git/git-repositories.ts'
+import type { OriginClientOptions } from '../origin-client.ts'
+import { createTrustedRoots } from '../trusted-roots.ts'
+import { createUrlRules } from '../url-rules.ts'
+
+/** What git needs in addition to the options of an origin's client. */
+export type OriginRepositoriesOptions = Pick<GitRepositoriesOptions, 'workspaces' | 'limits' | 'allowFile'> & {
+  readonly credentials: ReadonlyMap<string, GitCredentials>
+}
+
+/** Makes access to the git repositories that an origin's documents point to, under the same rules as its other requests. */
+export function createOriginRepositories(client: OriginClientOptions, git: OriginRepositoriesOptions): GitRepositories {
+  const { hostname, token, address, allowedHosts, ca, userAgent, idleTimeoutMs, retries, observer, log } = client
+  const own = git.credentials.get(hostname) ?? (token === undefined ? undefined : { token })
+  return new GitRepositories({
+    ...git,
+    credentials: own === undefined ? git.credentials : new Map([...git.credentials, [hostname, own]]),
+    urlRules: createUrlRules({ ...client, allowHttp: false, hasAddress: address !== undefined, allowedHosts }),
+    dial: createDial({
+      ...client,
+      address,
+      proxies: createProxySelector(client.proxy),
+      roots: createTrustedRoots(ca, client.hosts, client.allowLegacyTls),
+    }),
+    ca,
+    userAgent,
+    idleTimeoutMs,
+    retries,
+    observer,
+    log,
+  })
+}

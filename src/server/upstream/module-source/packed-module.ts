@@ -1,0 +1,37 @@
+import { open } from 'node:fs/promises'
+import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
+import { writeAll } from '../../../terraform/module-archive/spool.ts'
+import { invalidModule } from '../../../terraform/module-archive/tree-layout.ts'
+import { unpackTree } from './unpacked-tree.ts'
+import type { Workspaces } from './workspace.ts'
+
+/** A module archive that a mirror made, and the revision that its record names. */
+export interface PackedModule {
+  /** A `.tar.gz`. */
+  readonly bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>
+  readonly revision: ModuleRevision
+}
+
+/**
+ * Opens a module that another mirror packed, with the same checks as an archive from an origin. The caller disposes of
+ * the tree.
+ * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `bytes` throws
+ */
+export async function openPackedModule(
+  { bytes, revision }: PackedModule,
+  parts: { readonly workspaces: Workspaces; readonly limits: ModuleLimits },
+  signal: AbortSignal,
+): Promise<ModuleTree> {
+  const writeTo = async (path: string): Promise<ModuleRevision> => {
+    await using file = await open(path, 'wx', 0o600)
+    let size = 0
+    for await (const piece of bytes) {
+      size += piece.length
+      if (size > parts.limits.downloadBytes)
+        throw invalidModule(`it is larger than ${parts.limits.downloadBytes} bytes`)
+      await writeAll(file, piece, size - piece.length)
+    }
+    return revision
+  }
+  return await unpackTree(writeTo, { ...parts, stated: 'tar.gz', singleFolder: false }, signal)
+}

@@ -1,0 +1,88 @@
+import { type FileHandle, open } from 'node:fs/promises'
+import { join } from 'node:path'
+import { MirrorError } from '../../../base/errors.ts'
+import type {
+  ModuleFile,
+  ModuleLimits,
+  ModuleRevision,
+  ModuleTree,
+} from '../../../terraform/module-archive/module-tree.ts'
+import type { SpoolPlace } from '../../../terraform/module-archive/spool.ts'
+import { type LaidOutFile, layOutTree, type TreeLayout } from '../../../terraform/module-archive/tree-layout.ts'
+import { unpackInThread } from '../../../terraform/module-archive/unpack-thread.ts'
+import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
+import type { Workspace, Workspaces } from './workspace.ts'
+
+const READ_BYTES = 256 * 1024
+
+export interface UnpackingParts {
+  readonly workspaces: Workspaces
+  readonly limits: ModuleLimits
+  /** The format according to the source. It counts only if the first bytes do not tell the format. */
+  readonly stated: ArchiveFormat | undefined
+  /** All files are in one top folder, which is left out of their paths. */
+  readonly singleFolder: boolean
+}
+
+/**
+ * Unpacks the archive that `fetchTo` writes to the given path. The caller disposes of the tree.
+ * @throws MirrorError `MODULE_INVALID`, `STORAGE_FULL`, `STORAGE_FAILED`; what `fetchTo` throws
+ */
+export async function unpackTree(
+  fetchTo: (path: string) => Promise<ModuleRevision>,
+  { workspaces, limits, stated, singleFolder }: UnpackingParts,
+  signal: AbortSignal,
+): Promise<ModuleTree> {
+  await using opened = new AsyncDisposableStack()
+  const workspace = opened.use(await workspaces.create())
+  return await workspace.run(async () => {
+    const path = join(workspace.path, 'archive')
+    const spoolPath = join(workspace.path, 'spool')
+    const revision = await fetchTo(path)
+    const entries = await unpackInThread({ path, spoolPath, stated, limits }, signal)
+    const layout = layOutTree(entries, { limits, singleFolder })
+    const spool = opened.use(await open(spoolPath, 'r'))
+    return new UnpackedTree(revision, layout, { workspace, spool, resources: opened.move() })
+  })
+}
+
+interface UnpackedTreeParts {
+  readonly workspace: Workspace
+  readonly spool: FileHandle
+  readonly resources: AsyncDisposableStack
+}
+
+class UnpackedTree implements ModuleTree {
+  readonly revision: ModuleRevision
+  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly notes: readonly string[]
+  readonly #parts: UnpackedTreeParts
+
+  constructor(revision: ModuleRevision, layout: TreeLayout<SpoolPlace>, parts: UnpackedTreeParts) {
+    this.revision = revision
+    this.notes = layout.notes
+    this.#parts = parts
+    this.files = new Map(
+      [...layout.files].map(([path, file]) => [path, { ...file, read: () => this.#read(file) }] as const),
+    )
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#parts.resources[Symbol.asyncDispose]()
+  }
+
+  async *#read({ size, content }: LaidOutFile<SpoolPlace>): AsyncGenerator<Uint8Array> {
+    const { spool, workspace } = this.#parts
+    for (let done = 0; done < size; ) {
+      const buffer = Buffer.allocUnsafe(Math.min(READ_BYTES, size - done))
+      const { bytesRead } = await workspace.run(() => spool.read(buffer, 0, buffer.length, content.offset + done))
+      if (bytesRead === 0) {
+        throw new MirrorError('STORAGE_FAILED', 'a temporary file became shorter while it was read', {
+          operation: 'read',
+        })
+      }
+      yield buffer.subarray(0, bytesRead)
+      done += bytesRead
+    }
+  }
+}

@@ -1,0 +1,197 @@
+import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
+import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { goField, isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../../base/json.ts'
+import { mirrorFileName } from '../../../terraform/protocol/mirror-folder.ts'
+import {
+  assertSha256,
+  type PackageHash,
+  parsePackageHash,
+  type Sha256,
+} from '../../../terraform/protocol/package-hash.ts'
+import { formatPlatform, type Platform, parsePlatformName } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import { assertVersion } from '../../../terraform/protocol/version.ts'
+import { invalid, placeOf } from '../failure.ts'
+import type { OriginClient } from '../http-client.ts'
+import type {
+  ArchiveStream,
+  ProviderUpstream,
+  ReleaseQuery,
+  UpstreamRequest,
+  WantedArchive,
+} from '../provider-upstream.ts'
+import { parseJsonAnswer, statusError } from '../registry/origin-answer.ts'
+import { ArchiveDigests, type ArchiveDigestsParts } from './archive-digests.ts'
+
+const MAX_DOCUMENT_BYTES = 5_000_000
+/** Each platform may cost a download. */
+const MAX_PLATFORMS = 64
+
+export interface NetworkMirrorParts extends Omit<ArchiveDigestsParts, 'openArchive'> {
+  /** Ends with a slash. */
+  readonly baseUrl: URL
+  /** Belongs to the caller, who closes it. */
+  readonly client: OriginClient
+  readonly maxArchiveBytes: number
+}
+
+/** One platform of a `VERSION.json`. */
+interface ListedArchive {
+  readonly platform: Platform
+  readonly entry: JsonValue
+  /** Where the document was requested, and where redirects led. */
+  readonly documentUrl: string
+  readonly base: URL
+}
+
+/** An origin that speaks the provider network mirror protocol, which has hashes but no signatures. */
+export class NetworkMirrorUpstream implements ProviderUpstream {
+  readonly #parts: NetworkMirrorParts
+  readonly #digests: ArchiveDigests
+
+  constructor(parts: NetworkMirrorParts) {
+    this.#parts = parts
+    this.#digests = new ArchiveDigests({ ...parts, openArchive: (url, request) => this.#open(url, request) })
+  }
+
+  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+    const { url, members } = await this.#fetch(address, 'index', 'versions', request)
+    if (members === undefined) {
+      const fields = { address: formatProviderAddress(address), upstreamUrl: redactUrl(url), upstreamStatus: 404 }
+      const message = `the network mirror has no provider ${fields.address}: ${fields.upstreamUrl} returned 404`
+      throw new MirrorError('PROVIDER_NOT_FOUND', message, fields)
+    }
+    return parseProviderVersions({ versions: Object.keys(members).map((version) => ({ version })) }, placeOf(url))
+  }
+
+  async details(address: ProviderAddress, version: string): Promise<JsonObject> {
+    const fields = { address: formatProviderAddress(address), version }
+    throw new MirrorError('VERSION_NOT_FOUND', `a network mirror has no details of ${fields.address}`, fields)
+  }
+
+  /** Always has every platform, because the version list does not show that a release has grown. */
+  async release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+    const { address, spelling } = query
+    const { url, members = {} } = await this.#fetch(address, spelling, 'archives', request)
+    const upstreamUrl = redactUrl(url)
+    const listed = Object.entries(members).flatMap(([name, entry]) => {
+      const platform = parsePlatformName(name)
+      return platform === undefined
+        ? []
+        : [{ platform, entry, documentUrl: this.#urlOf(address, spelling).href, base: url }]
+    })
+    if (listed.length > MAX_PLATFORMS) throw invalid(url, `it lists more than ${MAX_PLATFORMS} platforms`)
+    if (listed.length === 0) {
+      const fields = { address: formatProviderAddress(address), version: spelling, upstreamUrl }
+      throw new MirrorError('VERSION_NOT_FOUND', `${upstreamUrl} lists no archive of ${fields.address}`, fields)
+    }
+    const claims = await Promise.all(listed.map((archive) => this.#claim(archive, query, request)))
+    const absent = query.platforms
+      .filter((platform) => !Object.hasOwn(members, formatPlatform(platform)))
+      .map((platform): PlatformClaim => ({ kind: 'absent', platform, upstreamUrl }))
+    return { platforms: [...claims, ...absent], checksums: [] }
+  }
+
+  openArchive(wanted: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream> {
+    return this.#digests.open(wanted, request)
+  }
+
+  async #claim(archive: ListedArchive, query: ReleaseQuery, { hops, signal }: UpstreamRequest): Promise<PlatformClaim> {
+    const { platform, entry, documentUrl, base } = archive
+    const [link, hashes] = isJsonObject(entry) ? [goField(entry, 'url'), goField(entry, 'hashes')] : []
+    const url = typeof link === 'string' && link !== '' ? URL.parse(link, base.href) : null
+    if (url === null || !/^https?:$/.test(url.protocol)) {
+      return failedClaim(platform, base, invalid(base, `${formatPlatform(platform)} has no usable URL`))
+    }
+    const statedHashes = stringElements(hashes).flatMap((text) => parsePackageHash(text) ?? [])
+    const filename = mirrorFileName({ address: query.address, version: assertVersion(query.spelling), platform })
+    const source = { filename, archiveUrl: url.href, documentUrl }
+    const waiting = AbortSignal.any([query.patience, signal])
+    try {
+      const shasum =
+        (await this.#statedDigest(source, statedHashes)) ??
+        (await untilAborted(this.#measure(source, statedHashes, hops), waiting))
+      const document = { ...platform, filename, shasum, download_url: url.href }
+      const unsigned = { protocols: [], signingKeys: [], checksums: undefined, statedHashes }
+      return { kind: 'published', platform, shasum, document, ...unsigned, ...source }
+    } catch (error) {
+      if (isMirrorError(error)) return failedClaim(platform, url, error)
+      if (!waiting.aborted) throw error
+      if (this.#digests.isStalled(source)) {
+        const message = `the download of ${redactUrl(url)} has stalled; try again later`
+        return failedClaim(platform, url, new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)))
+      }
+      const message = `${redactUrl(url)} has no zh: hash, and is still being downloaded to compute one; try again shortly`
+      return { kind: 'failed', platform, error: new MirrorError('UPSTREAM_TIMEOUT', message, placeOf(url)) }
+    }
+  }
+
+  /** Clients accept an archive that has any of its hashes. So several `zh:` say nothing certain, and an `h1:` can outvote one. */
+  async #statedDigest(source: WantedArchive, hashes: readonly PackageHash[]): Promise<Sha256 | undefined> {
+    const [only, ...others] = new Set(hashes.filter((hash) => hash.startsWith('zh:')))
+    if (only === undefined || others.length > 0) return undefined
+    if (hashes.some((hash) => hash !== only) && (await this.#digests.isInDoubt(source))) return undefined
+    return assertSha256(only.slice('zh:'.length))
+  }
+
+  /** @throws MirrorError `CHECKSUM_MISMATCH` if the archive has none of the stated hashes */
+  async #measure(
+    source: WantedArchive & { filename: string },
+    stated: readonly PackageHash[],
+    hops: readonly string[],
+  ): Promise<Sha256> {
+    const { filename, archiveUrl: url } = source
+    const { digest, h1 } = await this.#digests.get(source, stated, hops)
+    const actual = [...h1, `zh:${digest}`]
+    if (stated.length === 0 || stated.some((hash) => actual.includes(hash))) return digest
+    const fields = { filename, expected: stated.join(', '), actual: actual.join(', '), upstreamUrl: redactUrl(url) }
+    const message = `the archive at ${fields.upstreamUrl} has ${fields.actual}, but the network mirror states ${fields.expected}`
+    throw new MirrorError('CHECKSUM_MISMATCH', message, fields)
+  }
+
+  #open(url: URL, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
+    const { client, baseUrl, maxArchiveBytes: maxBytes } = this.#parts
+    return client.openArchive({ url, signal, hops, maxBytes, trusted: url.origin === baseUrl.origin })
+  }
+
+  #urlOf({ hostname, namespace, type }: ProviderAddress, name: string): URL {
+    return new URL(`./${[hostname, namespace, type, name].join('/')}.json`, this.#parts.baseUrl)
+  }
+
+  /** The object under `key` in `NAME.json`. `members` is undefined after a 404. */
+  async #fetch(
+    address: ProviderAddress,
+    name: string,
+    key: string,
+    { signal, hops, memory }: UpstreamRequest,
+  ): Promise<{ url: URL; members?: JsonObject }> {
+    const answer = await this.#parts.client.fetchDocument({
+      url: this.#urlOf(address, name),
+      signal,
+      hops,
+      memory,
+      maxBytes: MAX_DOCUMENT_BYTES,
+      trusted: true,
+    })
+    if (answer.status === 404) return { url: answer.url }
+    if (answer.status !== 200) throw statusError(answer, 'the network mirror returned status')
+    const document = parseJsonAnswer(answer)
+    const members = isJsonObject(document) ? goField(document, key) : undefined
+    if (!isJsonObject(members)) throw invalid(answer.url, `it is not from a network mirror: it has no object "${key}"`)
+    return { url: answer.url, members }
+  }
+}
+
+/**
+ * A client needs only its own platform, so an archive that cannot be had is left out. That does not apply to a rate limit or
+ * to the mirror's own trouble, which say nothing about this archive.
+ */
+function failedClaim(platform: Platform, url: URL, error: MirrorError): PlatformClaim {
+  if (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 404) {
+    return { kind: 'absent', platform, upstreamUrl: redactUrl(url) }
+  }
+  const isOfArchive = /^(?:UPSTREAM|CHECKSUM)_/.test(error.code) && !error.is('UPSTREAM_RATE_LIMITED')
+  return { kind: 'failed', platform, error, ...(isOfArchive && { isLeftOut: true }) }
+}

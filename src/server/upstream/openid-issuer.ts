@@ -1,0 +1,103 @@
+import { createPublicKey, X509Certificate } from 'node:crypto'
+import { z } from 'zod'
+import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { LoginEndpoints } from '../../terraform/protocol/login.ts'
+import type { OriginClient } from './http-client.ts'
+
+const MAX_BYTES = 1_000_000
+
+/** A JSON Web Key Set with at least one usable key. Parsing drops the other entries, and brings the keys into standard form. */
+export const KeySet = z.object({
+  keys: z
+    .array(z.unknown())
+    .transform((keys) => keys.flatMap(readKey))
+    .refine((keys) => keys.length > 0),
+})
+export type KeySet = z.infer<typeof KeySet>
+
+/** Reads JSON of a known shape; undefined if the text is anything else. */
+export function parseJsonAs<T>(schema: z.ZodType<T>, text: string): T | undefined {
+  try {
+    return schema.parse(JSON.parse(text))
+  } catch {
+    return undefined
+  }
+}
+
+/** Fetches the public keys of an issuer from `keysUrl`, or else by OpenID Connect discovery. @throws MirrorError `UPSTREAM_*` */
+export async function fetchIssuerKeys(
+  { issuer, keysUrl }: { readonly issuer: string; readonly keysUrl?: string },
+  client: OriginClient,
+  signal: AbortSignal,
+): Promise<KeySet> {
+  const fetchJson = createJsonFetcher(client, signal)
+  if (keysUrl !== undefined) return await fetchJson(keysUrl, KeySet, 'a JSON Web Key Set')
+  const base = issuer.replace(/\/$/, '')
+  const discovery = await fetchJson(
+    `${base}/.well-known/openid-configuration`,
+    z.object({ issuer: z.literal([base, `${base}/`]), jwks_uri: z.string() }),
+    `the OpenID configuration of the issuer ${issuer}; if its "issuer" differs from that of the tokens, set "keysUrl"`,
+  )
+  return await fetchJson(discovery.jwks_uri, KeySet, 'a JSON Web Key Set')
+}
+
+/** Fetches the URLs at which people sign in, by OpenID Connect discovery. @throws MirrorError `UPSTREAM_*` */
+export function fetchLoginEndpoints(
+  issuer: string,
+  client: OriginClient,
+  signal: AbortSignal,
+): Promise<LoginEndpoints> {
+  const url = `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`
+  return createJsonFetcher(client, signal)(url, LoginEndpoints, 'an OpenID configuration with https endpoints')
+}
+
+function createJsonFetcher(client: OriginClient, signal: AbortSignal) {
+  return async <T>(url: string, schema: z.ZodType<T>, what: string): Promise<T> => {
+    const accept = 'application/json, application/jwk-set+json'
+    // A Kubernetes API server names its keys by its IP address, and wants the token there too.
+    const answer = await client.fetchDocument({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
+    const fields = { host: answer.url.host, upstreamUrl: redactUrl(answer.url) }
+    if (answer.status !== 200) {
+      const message = `${fields.upstreamUrl} returned ${answer.status}; check "issuer", "keysUrl" and "tokenFile" of the identity`
+      throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: answer.status })
+    }
+    const document = parseJsonAs(schema, answer.body.toString())
+    if (document !== undefined) return document
+    const reason = `it is not ${what}`
+    throw new MirrorError('UPSTREAM_INVALID', `${fields.upstreamUrl} cannot be used: ${reason}`, { ...fields, reason })
+  }
+}
+
+/** Issuers write `null` or an empty text for members that they do not use. */
+const member = z.string().min(1).optional().catch(undefined)
+const PublishedKey = z.looseObject({
+  kid: member,
+  alg: member,
+  use: member,
+  key_ops: z.array(z.string()).catch([]),
+  x5c: z.array(z.string()).catch([]),
+})
+
+/** An entry as a public signing key. Empty for other entries, and for a key whose private part is published. */
+function readKey(entry: unknown): { kty?: string; kid?: string; alg?: string }[] {
+  try {
+    const {
+      kid,
+      alg,
+      use = 'sig',
+      key_ops: operations,
+      x5c: [certificate],
+      ...key
+    } = PublishedKey.parse(entry)
+    const signs =
+      use === 'sig' && (operations.length === 0 || operations.some((each) => /^(?:sign|verify)$/.test(each)))
+    if (!signs || key.d) return []
+    const publicKey =
+      certificate !== undefined && !key.n && !key.x
+        ? new X509Certificate(Buffer.from(certificate, 'base64')).publicKey
+        : createPublicKey({ key, format: 'jwk' })
+    return [{ ...publicKey.export({ format: 'jwk' }), ...(kid && { kid }), ...(alg && { alg }) }]
+  } catch {
+    return []
+  }
+}

@@ -1,0 +1,82 @@
+import type { JsonObject } from '../../base/json.ts'
+import type { Platform } from '../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { ProviderVersions } from '../../terraform/protocol/provider-versions.ts'
+import type { PublishedPlatform, ReleaseClaim } from '../../terraform/protocol/release-claim.ts'
+
+/** What every request to an upstream needs. */
+export interface UpstreamRequest {
+  /** Ends the request: time limit of the work, or shutdown. Never the signal of a single client. */
+  readonly signal: AbortSignal
+  /** Instances of Terramirror that this request has already passed, nearest last. */
+  readonly hops: readonly string[]
+  /**
+   * For lists and details that the caller goes on to process: takes their share of the total for parsed documents. The caller
+   * disposes of it when the result is stored.
+   */
+  readonly memory?: DisposableStack | undefined
+}
+
+/** Which part of a release to request. */
+export interface ReleaseQuery {
+  readonly address: ProviderAddress
+  /** The version in the spelling that the origin lists. */
+  readonly spelling: string
+  /** Requested a few at a time. If empty, the upstream tries the usual ones. */
+  readonly platforms: readonly Platform[]
+  /** Also request, in a second round, the platforms that SHA256SUMS names beyond `platforms`. */
+  readonly extend: boolean
+  /**
+   * From when this fires, one platform with its checksums is enough: those without an answer are then reported as `failed`
+   * (`UPSTREAM_TIMEOUT`).
+   */
+  readonly patience: AbortSignal
+}
+
+/**
+ * A part of an archive that is being received. `restart` means that the upstream could not resume: discard all bytes so
+ * far, because the archive starts again.
+ */
+export type ArchivePiece = { readonly kind: 'bytes'; readonly bytes: Buffer } | { readonly kind: 'restart' }
+
+/** An archive that is being received. Leaving the loop early closes the connection. Can be read once. */
+export interface ArchiveStream extends AsyncIterable<ArchivePiece> {
+  /** Length of the decoded archive in bytes, if the upstream stated it. */
+  readonly size: number | undefined
+}
+
+/** An archive as a release record names it. Most origins need only its URL. */
+export type WantedArchive = Pick<PublishedPlatform, 'archiveUrl'> &
+  Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
+
+/**
+ * Where providers come from. Answers are claims; nothing is verified here. Only if the upstream itself says that
+ * something does not exist, the error is one that `isNotFound` recognizes.
+ */
+export interface ProviderUpstream {
+  /**
+   * All versions that the upstream lists. Unreadable ones are omitted and reported.
+   * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
+   */
+  versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions>
+
+  /**
+   * What the upstream tells people and tools about one version: description, source, publication time. `spelling` is the
+   * version as the upstream lists it. Not every registry has this.
+   * @throws MirrorError `VERSION_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
+   */
+  details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject>
+
+  /**
+   * What the upstream says about the requested platforms of one version, with SHA256SUMS and signature. The claim
+   * includes failures of single platforms and of the checksums; only a failure of everything (discovery) is thrown.
+   * @throws MirrorError `NO_PROVIDER_SERVICE`, `UPSTREAM_*`
+   */
+  release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim>
+
+  /**
+   * Opens the archive that `published` names. Failed transfers are resumed or retried. The caller checks the digest.
+   * @throws MirrorError `UPSTREAM_*`, also while iterating
+   */
+  openArchive(published: WantedArchive, request: UpstreamRequest): Promise<ArchiveStream>
+}

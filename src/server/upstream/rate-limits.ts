@@ -1,0 +1,105 @@
+import { MirrorError } from '../../base/errors.ts'
+import { type Authority, authorityOf } from '../../base/net/authority.ts'
+import { findHeader, type OriginAnswer } from './answer.ts'
+import { parseRetryAfter } from './backoff.ts'
+import { AttemptFailed, placeOf } from './failure.ts'
+
+/** The first pause if an answer does not say how long the limit lasts. Each further one is twice as long. */
+const FIRST_PAUSE_MS = 1_000
+const MAX_GUESSED_PAUSE_MS = 60_000
+const MAX_PAUSE_MS = 300_000
+/** GitHub states the end of its window as seconds since 1970, HCP Terraform as seconds from now. */
+const MAX_RESET_FROM_NOW = 1_000_000_000
+
+interface Pause {
+  readonly sinceMs: number
+  readonly untilMs: number
+  readonly status: number
+}
+
+/**
+ * Remembers which hosts limit our requests, so that none is sent before the limit ends: more requests would only
+ * prolong it.
+ */
+export class RateLimits {
+  readonly #pauses = new Map<Authority, Pause>()
+  readonly #now: () => number
+
+  constructor(now: () => number) {
+    this.#now = now
+  }
+
+  /** @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` while the URL's host limits us */
+  assertOpen(url: URL): void {
+    const pause = this.#pauses.get(authorityOf(url))
+    if (pause !== undefined && this.#isRunning(pause)) throw limited(url, pause.status, pause.untilMs - this.#now())
+  }
+
+  /**
+   * Records a limit if the answer states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
+   * @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` if it does
+   */
+  assertNotLimited(answer: OriginAnswer): void {
+    const { status, url } = answer
+    const authority = authorityOf(url)
+    const previous = this.#pauses.get(authority)
+    const isPaused = previous !== undefined && this.#isRunning(previous)
+    if (!isLimit(answer)) {
+      if (!isPaused) this.#pauses.delete(authority)
+      return
+    }
+    throw this.add(url, status, this.#readPauseMs(answer))
+  }
+
+  /**
+   * Records a limit of the URL's host. Returns the error with which the request fails. `statedMs` is how long the limit
+   * lasts according to the host.
+   */
+  add(url: URL, status: number, statedMs?: number): AttemptFailed {
+    const authority = authorityOf(url)
+    const previous = this.#pauses.get(authority)
+    // Requests that were sent at the same time are limited together. That is one limit, not several.
+    if (statedMs === undefined && previous !== undefined && this.#isRunning(previous))
+      return limited(url, previous.status, previous.untilMs - this.#now())
+    const pauseMs = statedMs ?? this.#guessPauseMs(previous)
+    const sinceMs = this.#now()
+    this.#pauses.set(authority, { sinceMs, untilMs: sinceMs + pauseMs, status })
+    return limited(url, status, pauseMs)
+  }
+
+  /** After the clock was set back, a limit of minutes must not last for hours. */
+  #isRunning({ sinceMs, untilMs }: Pause): boolean {
+    const now = this.#now()
+    return sinceMs <= now && now < untilMs
+  }
+
+  #readPauseMs(answer: OriginAnswer): number | undefined {
+    const now = this.#now()
+    const retryAfterMs = parseRetryAfter(findHeader(answer, 'retry-after'), now)
+    const reset = Number(findHeader(answer, 'x-ratelimit-reset') ?? Number.NaN)
+    const resetMs = reset > MAX_RESET_FROM_NOW ? reset * 1_000 - now : reset * 1_000
+    const pauseMs = retryAfterMs ?? resetMs
+    return pauseMs > 0 ? Math.min(pauseMs, MAX_PAUSE_MS) : undefined
+  }
+
+  /** `previous` ended, and the host has not answered since. */
+  #guessPauseMs(previous: Pause | undefined): number {
+    const endedAgoMs = this.#now() - (previous?.untilMs ?? 0)
+    if (previous === undefined || endedAgoMs < 0 || endedAgoMs > MAX_GUESSED_PAUSE_MS) return FIRST_PAUSE_MS
+    return Math.min(2 * (previous.untilMs - previous.sinceMs), MAX_GUESSED_PAUSE_MS)
+  }
+}
+
+function isLimit(answer: OriginAnswer): boolean {
+  if (answer.status === 429) return true
+  if (answer.status !== 403) return false
+  return findHeader(answer, 'retry-after') !== undefined || findHeader(answer, 'x-ratelimit-remaining') === '0'
+}
+
+function limited(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {
+  const place = placeOf(url)
+  const seconds = Math.ceil(retryAfterMs / 1_000)
+  const message = `${url.host} is rate limiting this mirror (upstream ${upstreamStatus}, ${place.upstreamUrl}); the next request is sent in ${seconds} s`
+  const failure = new MirrorError('UPSTREAM_RATE_LIMITED', message, { ...place, upstreamStatus, retryAfterMs })
+  return new AttemptFailed(failure, 'rate-limit', retryAfterMs)
+}

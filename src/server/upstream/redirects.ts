@@ -1,0 +1,139 @@
+import { performance } from 'node:perf_hooks'
+import type { Dispatcher } from 'undici'
+import { type BasicLogin, formatBasic } from '../../base/net/basic-login.ts'
+import { discard, findHeader, mediaTypeOf, type OriginAnswer } from './answer.ts'
+import type { CredentialQuery, Credentials } from './credentials.ts'
+import { failureOf, invalid } from './failure.ts'
+import type { UpstreamObserver } from './observer.ts'
+import type { RateLimits } from './rate-limits.ts'
+import type { UrlRules } from './url-rules.ts'
+
+/** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
+const PRESIGNED = /[?&](?:X-Amz-Signature|X-Goog-Signature|Signature|sig)=/i
+
+/** The rules that all requests of one origin share. */
+export interface OriginRules {
+  readonly urlRules: UrlRules
+  readonly credentials: Credentials
+  readonly rateLimits: RateLimits
+  readonly observer: UpstreamObserver
+}
+
+/** One GET with its redirects. */
+export interface RedirectedRequest {
+  readonly url: URL
+  readonly dispatcher: Dispatcher
+  /** Without `Authorization`, which is chosen for each host. */
+  readonly headers: Readonly<Record<string, string>>
+  readonly signal: AbortSignal
+  readonly maxRedirects: number
+  /** The host of `url` may receive the origin's token. */
+  readonly trusted: boolean
+  /** For the host of `url`, instead of its configured credentials. */
+  readonly login: BasicLogin | undefined
+  /** Limit for each request until its headers. */
+  readonly headersTimeoutMs: number
+}
+
+/**
+ * Sends a GET, follows redirects and returns the final answer. The rules of the origin apply to every redirect, and
+ * each host gets only its own credentials.
+ * @throws MirrorError, or AttemptFailed where another attempt makes sense
+ */
+export async function openAnswer(rules: OriginRules, request: RedirectedRequest): Promise<OriginAnswer> {
+  const visited = new Set<string>()
+  let { url, trusted } = request
+  for (;;) {
+    visited.add(url.href)
+    const answer = await send(rules, { ...request, url, trusted }, findAuthorization(rules, request, { url, trusted }))
+    const location = isRedirect(answer.status) ? findHeader(answer, 'location') : undefined
+    if (location === undefined) return answer
+    discard(answer)
+    const target = parseLocation(location, url)
+    if (visited.has(target.href)) throw invalid(url, 'it redirects in a loop')
+    if (visited.size > request.maxRedirects) throw invalid(url, `it redirects more than ${request.maxRedirects} times`)
+    // Trust ends permanently with the first redirect to another host.
+    trusted = trusted && target.origin === url.origin
+    url = target
+  }
+}
+
+function findAuthorization(
+  { credentials }: OriginRules,
+  { url: first, login }: RedirectedRequest,
+  query: CredentialQuery,
+): string | undefined {
+  if (isDowngrade(first, query.url)) return undefined
+  return login !== undefined && query.url.origin === first.origin ? formatBasic(login) : credentials.find(query)
+}
+
+/**
+ * Clients send no token for archives and checksums, and object stores reject one, above all beside a presigned URL. Yet some
+ * registries need it there. So the likelier form is sent first, and the other one if the response calls for it.
+ */
+async function send(
+  rules: OriginRules,
+  request: RedirectedRequest,
+  authorization: string | undefined,
+): Promise<OriginAnswer> {
+  const isSigned = PRESIGNED.test(request.url.search)
+  const answer = await sendOnce(rules, request, isSigned ? undefined : authorization)
+  if (authorization === undefined) return answer
+  const { status } = answer
+  // S3, Google Cloud Storage and Azure Blob Storage all report errors in XML.
+  const isFromStore = mediaTypeOf(answer).endsWith('/xml')
+  const triesOther = isSigned
+    ? !isFromStore && [401, 403, 404].includes(status)
+    : !request.trusted && (status === 400 || (isFromStore && [401, 403].includes(status)))
+  if (!triesOther) return answer
+  discard(answer)
+  return await sendOnce(rules, request, isSigned ? authorization : undefined)
+}
+
+async function sendOnce(
+  rules: OriginRules,
+  request: RedirectedRequest,
+  authorization: string | undefined,
+): Promise<OriginAnswer> {
+  const { url, dispatcher, signal, headersTimeoutMs } = request
+  rules.urlRules(url)
+  rules.rateLimits.assertOpen(url)
+  const started = performance.now()
+  rules.observer.sending(url.host, 1)
+  try {
+    const { statusCode, headers, body } = await dispatcher.request({
+      origin: url.origin,
+      path: url.pathname + url.search,
+      method: 'GET',
+      headers: { ...request.headers, ...(authorization !== undefined && { authorization }) },
+      signal,
+      headersTimeout: headersTimeoutMs,
+      // readBody has its own limit, which does not count the time of a slow reader.
+      bodyTimeout: 0,
+    })
+    rules.observer.answered(url.host, statusCode, performance.now() - started)
+    // A body may fail while nobody reads it. The next read reports the error.
+    body.on('error', () => undefined)
+    body.once('close', () => rules.observer.sending(url.host, -1))
+    return { url, status: statusCode, headers, body }
+  } catch (error) {
+    rules.observer.answered(url.host, 'error', performance.now() - started)
+    rules.observer.sending(url.host, -1)
+    throw failureOf(error, { url, signal })
+  }
+}
+
+function isRedirect(status: number): boolean {
+  return [301, 302, 303, 307, 308].includes(status)
+}
+
+function isDowngrade(from: URL, to: URL): boolean {
+  return from.protocol === 'https:' && to.protocol !== 'https:'
+}
+
+function parseLocation(location: string, base: URL): URL {
+  const target = URL.parse(Buffer.from(location, 'latin1').toString('utf8'), base)
+  if (target === null) throw invalid(base, 'it redirects to an invalid URL')
+  target.hash = ''
+  return target
+}

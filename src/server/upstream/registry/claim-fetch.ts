@@ -1,0 +1,245 @@
+import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { type DownloadDocument, parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import type { ChecksumsClaim, PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { DocumentAnswer, OriginClient } from '../http-client.ts'
+import { findOriginText } from '../origin-text.ts'
+import type { ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
+import type { ChecksumsForecast, ChecksumsUrls } from './checksums-forecast.ts'
+import { parseJsonAnswer, statusError } from './origin-answer.ts'
+
+const MAX_DOCUMENT_BYTES = 4_000_000
+const MAX_SUMS_BYTES = 4_000_000
+const MAX_SIGNATURE_BYTES = 256_000
+const MAX_PLATFORMS = 64
+/** Documents that are requested at the same time: origins limit the rate of requests. */
+const GROUP_SIZE = 4
+
+/** What the usual release tool builds, and nearly half of all versions have. Used if a list names no platforms. */
+const COMMON_PLATFORMS: readonly Platform[] = [
+  ...['amd64', 'arm64', '386', 'arm'].map((arch) => ({ os: 'linux', arch })),
+  ...['amd64', 'arm64'].map((arch) => ({ os: 'darwin', arch })),
+  ...['amd64', 'arm64', '386', 'arm'].map((arch) => ({ os: 'windows', arch })),
+  ...['amd64', 'arm64', '386', 'arm'].map((arch) => ({ os: 'freebsd', arch })),
+]
+
+/** A line of SHA256SUMS whose file name ends like that of an archive. */
+const ARCHIVE_LINE = /_([a-z0-9]{1,32})_([a-z0-9]{1,32})\.zip[ \t\r]*$/gm
+
+interface ReleaseOrigin {
+  readonly client: OriginClient
+  /** URL of `NAMESPACE/TYPE/` below the origin's service. */
+  readonly base: URL
+  readonly request: UpstreamRequest
+  readonly forecast: ChecksumsForecast
+}
+
+/**
+ * Requests the platforms of a version, a few at a time. SHA256SUMS and signature are fetched as soon as a document names them.
+ * With `query.extend`, platforms that only SHA256SUMS names are requested too, because clients can use them; they come
+ * last, and those that answer 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
+ * what is missing then, or when the request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
+ */
+export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
+  using fetch = new ReleaseFetch(query, origin)
+  if (query.platforms.length > 0) await fetch.askAll(query.platforms, { guessed: false })
+  else await fetch.askAll(COMMON_PLATFORMS, { guessed: true })
+  return fetch.claim()
+}
+
+/** SHA256SUMS and its signature on their way. */
+interface ChecksumsRequests extends ChecksumsUrls {
+  readonly whole: Promise<Buffer | MirrorError>
+  readonly signed: Promise<Buffer | MirrorError> | undefined
+}
+
+/** The state of one release while its answers arrive. */
+class ReleaseFetch implements Disposable {
+  readonly #query: ReleaseQuery
+  readonly #origin: ReleaseOrigin
+  readonly #signal: AbortSignal
+  /** Ends the requests that are still running. */
+  readonly #enough = new AbortController()
+  /** By `OS_ARCH`, in the order of requests; undefined before the answer, and for a 404 that needs no report. */
+  readonly #claims = new Map<string, PlatformClaim | undefined>()
+  readonly #pairs: ChecksumsUrls[] = []
+  /** Index as in `#pairs`. */
+  readonly #checksums: ChecksumsClaim[] = []
+  /** Requested before any document came. Used only if a document names exactly these URLs. */
+  #early: ChecksumsRequests | undefined
+
+  constructor(query: ReleaseQuery, origin: ReleaseOrigin) {
+    this.#query = query
+    this.#origin = origin
+    this.#signal = AbortSignal.any([origin.request.signal, this.#enough.signal])
+    query.patience.addEventListener('abort', () => this.#endIfEnough(), { once: true, signal: this.#signal })
+    origin.forecast.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
+      if (this.#pairs.length > 0) return
+      this.#early = this.#requestChecksums(urls)
+      // Nobody awaits a wrong forecast.
+      void Promise.allSettled([this.#early.whole, this.#early.signed])
+    })
+  }
+
+  [Symbol.dispose](): void {
+    this.#enough.abort()
+  }
+
+  /** `guessed`: the origin never listed these platforms, so a 404 needs no report. */
+  async askAll(platforms: readonly Platform[], { guessed }: { guessed: boolean }): Promise<void> {
+    // All are entered first, so that none of them counts as guessed when SHA256SUMS names it too.
+    const waiting = platforms.filter((platform) => this.#enter(platform, guessed)).values()
+    const askNext = async (): Promise<void> => {
+      for (const platform of waiting) await this.#ask(platform, guessed)
+    }
+    await Promise.all(Array.from({ length: GROUP_SIZE }, askNext))
+  }
+
+  claim(): ReleaseClaim {
+    const platforms = [...this.#claims.values()].filter((claim) => claim !== undefined)
+    return { platforms, checksums: this.#checksums }
+  }
+
+  /** False if the platform was entered before, or if there are too many. */
+  #enter(platform: Platform, guessed: boolean): boolean {
+    const name = formatPlatform(platform)
+    if (this.#claims.has(name)) return false
+    const isTooMany = this.#claims.size >= MAX_PLATFORMS
+    if (!isTooMany) this.#claims.set(name, undefined)
+    else if (!guessed) this.#claims.set(name, { kind: 'failed', platform, error: this.#tooMany() })
+    return !isTooMany
+  }
+
+  async #ask(platform: Platform, guessed: boolean): Promise<void> {
+    const name = formatPlatform(platform)
+    const answer = await this.#fetchPlatform(platform)
+    if (answer.kind === 'absent' && guessed) return
+    if (answer.kind !== 'published') {
+      this.#claims.set(name, answer)
+      return
+    }
+    const { sumsUrl, signatureUrl, ...published } = answer
+    if (sumsUrl === undefined) {
+      this.#claims.set(name, { ...published, checksums: undefined })
+      this.#endIfEnough()
+      return
+    }
+    const known = this.#pairs.findIndex((pair) => isSamePair(pair, { sumsUrl, signatureUrl }))
+    const checksums = known >= 0 ? known : this.#pairs.push({ sumsUrl, signatureUrl }) - 1
+    this.#claims.set(name, { ...published, checksums })
+    this.#endIfEnough()
+    if (known < 0) await this.#fetchChecksums(checksums, { sumsUrl, signatureUrl })
+  }
+
+  async #fetchPlatform(platform: Platform): Promise<Exclude<PlatformClaim, { kind: 'published' }> | DownloadDocument> {
+    const { client, base, request } = this.#origin
+    const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
+    try {
+      const answer = await client.fetchDocument({
+        url,
+        signal: this.#signal,
+        hops: request.hops,
+        maxBytes: MAX_DOCUMENT_BYTES,
+        trusted: true,
+      })
+      if (answer.status === 404) return absent(platform, answer)
+      if (answer.status !== 200)
+        throw statusError(answer, `the download metadata of ${formatPlatform(platform)} returned status`)
+      return parseDownloadDocument(parseJsonAnswer(answer), { documentUrl: answer.url.href, platform })
+    } catch (error) {
+      return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
+    }
+  }
+
+  #requestChecksums({ sumsUrl, signatureUrl }: ChecksumsUrls): ChecksumsRequests {
+    const whole = this.#fetchFile(sumsUrl, 'checksums', MAX_SUMS_BYTES)
+    const signed =
+      signatureUrl === undefined ? undefined : this.#fetchFile(signatureUrl, 'checksums signature', MAX_SIGNATURE_BYTES)
+    return { sumsUrl, signatureUrl, whole, signed }
+  }
+
+  async #fetchChecksums(index: number, urls: ChecksumsUrls): Promise<void> {
+    const { forecast, base } = this.#origin
+    forecast.learn({ provider: base.href, spelling: this.#query.spelling }, urls)
+    const early = this.#early
+    const { whole, signed } = early !== undefined && isSamePair(early, urls) ? early : this.#requestChecksums(urls)
+    const extended = whole.then((file) =>
+      this.#query.extend && Buffer.isBuffer(file) ? this.#askNamedIn(file) : undefined,
+    )
+    const fetched = Promise.all([whole, signed]).then(([sums, signature]) => {
+      this.#checksums[index] = { ...urls, sums, signature }
+      this.#endIfEnough()
+    })
+    await Promise.all([fetched, extended])
+  }
+
+  #endIfEnough(): void {
+    const { patience } = this.#query
+    if (!patience.aborted) return
+    const isComplete = (claim: PlatformClaim | undefined): boolean =>
+      claim?.kind === 'published' && (claim.checksums === undefined || this.#checksums[claim.checksums] !== undefined)
+    if ([...this.#claims.values()].some(isComplete)) this.#enough.abort(patience.reason)
+  }
+
+  async #askNamedIn(sums: Buffer): Promise<void> {
+    const named: Platform[] = []
+    for (const [, os = '', arch = ''] of sums.toString('latin1').matchAll(ARCHIVE_LINE)) {
+      if (!this.#claims.has(formatPlatform({ os, arch }))) named.push({ os, arch })
+      if (named.length === MAX_PLATFORMS) break
+    }
+    await this.askAll(named, { guessed: true })
+  }
+
+  async #fetchFile(url: string, what: string, maxBytes: number): Promise<Buffer | MirrorError> {
+    const { client, request } = this.#origin
+    try {
+      const answer = await client.fetchDocument({
+        url,
+        signal: this.#signal,
+        hops: request.hops,
+        accept: '*/*',
+        maxBytes,
+      })
+      return answer.status === 200 ? answer.body : statusError(answer, what)
+    } catch (error) {
+      return this.#toMirrorError(error, url)
+    }
+  }
+
+  #tooMany(): MirrorError {
+    const { base } = this.#origin
+    const reason = `it lists more than ${MAX_PLATFORMS} platforms for one version`
+    const message = `${base.host} was not queried for all platforms of ${this.#query.spelling}: ${reason}`
+    return new MirrorError('UPSTREAM_INVALID', message, { host: base.host, upstreamUrl: redactUrl(base), reason })
+  }
+
+  /** When our own time limit ends a request, the error is always a timeout. */
+  #toMirrorError(error: unknown, url: string | URL): MirrorError {
+    if (isMirrorError(error)) return error
+    if (this.#signal.aborted) {
+      const upstreamUrl = redactUrl(url)
+      const { host } = new URL(url)
+      return new MirrorError(
+        'UPSTREAM_TIMEOUT',
+        `no response in time from ${upstreamUrl}`,
+        { host, upstreamUrl },
+        error,
+      )
+    }
+    throw error
+  }
+}
+
+function isSamePair(a: ChecksumsUrls, b: ChecksumsUrls): boolean {
+  return a.sumsUrl === b.sumsUrl && a.signatureUrl === b.signatureUrl
+}
+
+function absent(platform: Platform, answer: DocumentAnswer): PlatformClaim & { kind: 'absent' } {
+  const detail = findOriginText(answer.body, 'json')
+  return { kind: 'absent', platform, upstreamUrl: redactUrl(answer.url), ...(detail === undefined ? {} : { detail }) }
+}
+
+/** `+` is sent unescaped, as Terraform does: static file hosts do not decode it. */
+function encodeVersion(spelling: string): string {
+  return encodeURIComponent(spelling).replaceAll('%2B', '+')
+}

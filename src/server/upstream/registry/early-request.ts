@@ -1,0 +1,32 @@
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import type { Discovery } from '../discovery.ts'
+import type { UpstreamRequest } from '../provider-upstream.ts'
+
+/** How long the first discovery of an origin may take before its result is guessed. */
+const GUESS_AFTER_MS = 250
+
+/**
+ * Calls `ask` with the URL of the origin's provider service. While the very first discovery is slow, it asks at the usual
+ * path on the origin's own host. That answer, or failure, counts only if discovery then names exactly this URL.
+ * @throws MirrorError as `Discovery.serviceBase`; what `ask` throws
+ */
+export async function askProviderService<T>(
+  { hostname, discovery }: { readonly hostname: Hostname; readonly discovery: Discovery },
+  request: UpstreamRequest,
+  ask: (service: URL, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const usual = new URL(`https://${hostname}/v1/providers/`)
+  const finished = new AbortController()
+  let early: Promise<T> | undefined
+  const timer = setTimeout(() => {
+    if (!discovery.isAwaitingFirst) return
+    early = ask(usual, AbortSignal.any([request.signal, finished.signal]))
+    early.catch(() => undefined)
+  }, GUESS_AFTER_MS)
+  try {
+    const { url } = await discovery.serviceBase('providers.v1', request).finally(() => clearTimeout(timer))
+    return await (early !== undefined && url.href === usual.href ? early : ask(url, request.signal))
+  } finally {
+    finished.abort()
+  }
+}

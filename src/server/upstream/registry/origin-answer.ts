@@ -1,0 +1,52 @@
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import type { JsonValue } from '../../../base/json.ts'
+import { measureJson } from '../../../terraform/protocol/json-size.ts'
+import type { DocumentAnswer } from '../http-client.ts'
+import { findOriginText } from '../origin-text.ts'
+
+/** Real documents have at most six levels. Much deeper ones can be parsed, but writing them again overflows the stack. */
+const MAX_NESTING = 100
+/** Twice what a real version list of the largest allowed size would have. */
+const MAX_VALUES = 1_000_000
+
+/**
+ * The JSON of a registry's answer. Like the clients, it accepts any media type, and reads only the first object or list.
+ * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
+ */
+export function parseJsonAnswer(answer: DocumentAnswer): JsonValue {
+  const text = answer.body.toString('utf8')
+  const { end, depth, values } = measureJson(text)
+  if (depth > MAX_NESTING) throw invalidAnswer(answer, `JSON that nests deeper than ${MAX_NESTING} levels`)
+  if (values > MAX_VALUES) throw invalidAnswer(answer, `JSON with more than ${MAX_VALUES} values`)
+  try {
+    return JSON.parse(text.slice(0, end))
+  } catch (error) {
+    throw invalidAnswer(answer, answer.mediaType === 'text/html' ? 'a web page' : 'something that is not JSON', error)
+  }
+}
+
+/** The error for an answer that is not what the protocol says. `found` names what it is instead. */
+export function invalidAnswer(answer: DocumentAnswer, found: string, cause?: unknown): MirrorError {
+  const upstreamUrl = redactUrl(answer.url)
+  const reason = `expected JSON, found ${found} (${answer.mediaType === '' ? 'no media type' : answer.mediaType})`
+  const message = `${upstreamUrl} is not a valid provider registry response: ${reason}`
+  return new MirrorError('UPSTREAM_INVALID', message, { host: answer.url.host, upstreamUrl, reason }, cause)
+}
+
+/** The error for an answer that means neither success nor absence. `what` names what was requested. */
+export function statusError(answer: DocumentAnswer, what: string): MirrorError<'UPSTREAM_STATUS'> {
+  const upstreamUrl = redactUrl(answer.url)
+  const detail = findOriginText(answer.body, 'json')
+  const said = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
+  const message = `${what} ${answer.status} from ${upstreamUrl}${said}${hint(answer.status)}`
+  return new MirrorError('UPSTREAM_STATUS', message, {
+    host: answer.url.host,
+    upstreamUrl,
+    upstreamStatus: answer.status,
+    ...(detail === undefined ? {} : { detail }),
+  })
+}
+
+function hint(status: number): string {
+  return status === 401 || status === 403 ? '; set or check the token of this origin' : ''
+}

@@ -1,0 +1,112 @@
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { isJsonObject, type JsonObject } from '../../../base/json.ts'
+import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { type ModuleLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
+import { type ModuleVersions, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
+import { parseModuleVersion } from '../../../terraform/protocol/version.ts'
+import type { Discovery } from '../discovery.ts'
+import type { DocumentAnswer, DocumentRequest, OriginClient } from '../http-client.ts'
+import type { ModuleSources } from '../module-source/module-sources.ts'
+import type { ModuleTree, ModuleUpstream } from '../module-upstream.ts'
+import type { UpstreamRequest } from '../provider-upstream.ts'
+import { invalidAnswer, parseJsonAnswer, statusError } from './origin-answer.ts'
+
+/** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
+const VERSIONS_LIMITS = { maxBytes: 64_000_000, outlineDepth: 5 }
+/** A location, and whatever else a registry adds. */
+const DOWNLOAD_LIMITS = { maxBytes: 100_000 }
+
+/** The caller closes client and sources. */
+export interface RegistryModuleUpstreamOptions {
+  readonly client: OriginClient
+  readonly discovery: Discovery
+  readonly sources: Pick<ModuleSources, 'open' | 'follow' | 'currentCommit'>
+}
+
+/** An origin that speaks the module registry protocol. */
+export class RegistryModuleUpstream implements ModuleUpstream {
+  readonly #options: RegistryModuleUpstreamOptions
+
+  constructor(options: RegistryModuleUpstreamOptions) {
+    this.#options = options
+  }
+
+  async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions> {
+    const answer = await this.#ask(address, 'versions', request, VERSIONS_LIMITS)
+    const name = formatModuleAddress(address)
+    if (answer.status === 404) throw notFound(address, answer)
+    if (answer.status !== 200) throw statusError(answer, `the list of versions of ${name} returned status`)
+    return parseModuleVersions(parseJsonAnswer(answer), { host: answer.url.host, upstreamUrl: redactUrl(answer.url) })
+  }
+
+  async details(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
+    const answer = await this.#ask(address, encodeURIComponent(spelling), request, {
+      ...VERSIONS_LIMITS,
+      outlineDepth: 1,
+    })
+    const name = formatModuleAddress(address)
+    if (answer.status === 404) throw versionNotFound(name, spelling, answer)
+    if (answer.status !== 200) throw statusError(answer, `the details of ${name} ${spelling} returned status`)
+    const details = parseJsonAnswer(answer)
+    if (!isJsonObject(details)) throw invalidAnswer(answer, 'no object')
+    return details
+  }
+
+  async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation> {
+    let path = `${encodeURIComponent(spelling)}/download`
+    let answer = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+    // Clients request the canonical version, unescaped. Some registries list `v1.0` but know only that path.
+    const clientPath = `${parseModuleVersion(spelling) ?? encodeURIComponent(spelling)}/download`
+    if (answer.status === 404 && clientPath !== path) {
+      path = clientPath
+      answer = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+    }
+    const { status, terraformGet: header, body } = answer
+    const name = formatModuleAddress(address)
+    if (status === 404) throw versionNotFound(name, spelling, answer)
+    if (status !== 200 && status !== 204)
+      throw statusError(answer, `the location of ${name} ${spelling} returned status`)
+    // Clients resolve relative locations against the URL they requested, not the one it redirected to.
+    const endpoint = new URL(path, await this.#moduleBase(address, request))
+    const location = parseModuleLocation({ status, header, body, endpoint })
+    return await this.#options.sources.follow(location, request)
+  }
+
+  open(location: ModuleLocation, request: UpstreamRequest): Promise<ModuleTree> {
+    return this.#options.sources.open(location, request)
+  }
+
+  currentCommit({ source }: ModuleLocation, request: UpstreamRequest): Promise<string | undefined> {
+    return this.#options.sources.currentCommit(source, request)
+  }
+
+  async #ask(
+    address: ModuleAddress,
+    path: string,
+    request: UpstreamRequest,
+    limits: Pick<DocumentRequest, 'maxBytes' | 'outlineDepth'>,
+  ): Promise<DocumentAnswer> {
+    const { signal, hops, memory } = request
+    const url = new URL(path, await this.#moduleBase(address, request))
+    return await this.#options.client.fetchDocument({ url, signal, hops, memory, ...limits, trusted: true })
+  }
+
+  /** URL of `NAMESPACE/NAME/SYSTEM/` below the origin's service. */
+  async #moduleBase({ namespace, name, targetSystem }: ModuleAddress, request: UpstreamRequest): Promise<URL> {
+    const { url } = await this.#options.discovery.serviceBase('modules.v1', request)
+    return new URL(`${[namespace, name, targetSystem].map(encodeURIComponent).join('/')}/`, url)
+  }
+}
+
+function notFound({ hostname, ...rest }: ModuleAddress, answer: DocumentAnswer): MirrorError<'MODULE_NOT_FOUND'> {
+  const address = formatModuleAddress({ hostname, ...rest })
+  const upstreamUrl = redactUrl(answer.url)
+  const message = `${hostname} has no module ${address.slice(hostname.length + 1)}: ${upstreamUrl} returned 404`
+  return new MirrorError('MODULE_NOT_FOUND', message, { address, upstreamUrl, upstreamStatus: 404 })
+}
+
+function versionNotFound(address: string, version: string, answer: DocumentAnswer): MirrorError<'VERSION_NOT_FOUND'> {
+  const upstreamUrl = redactUrl(answer.url)
+  const message = `${address} has no version ${version}: ${upstreamUrl} returned 404`
+  return new MirrorError('VERSION_NOT_FOUND', message, { address, version, upstreamUrl, upstreamStatus: 404 })
+}

@@ -1,0 +1,100 @@
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { isJsonObject, type JsonObject } from '../../../base/json.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { PublishedPlatform, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { Discovery } from '../discovery.ts'
+import type { DocumentAnswer, OriginClient } from '../http-client.ts'
+import type { ArchiveStream, ProviderUpstream, ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
+import { ChecksumsForecast } from './checksums-forecast.ts'
+import { fetchRelease } from './claim-fetch.ts'
+import { askProviderService } from './early-request.ts'
+import { invalidAnswer, parseJsonAnswer, statusError } from './origin-answer.ts'
+
+export interface RegistryUpstreamOptions {
+  /** The origin's host as in provider addresses. */
+  readonly hostname: Hostname
+  /** Belongs to the caller, who closes it. */
+  readonly client: OriginClient
+  readonly discovery: Discovery
+  /** Limit of one archive in bytes. */
+  readonly maxArchiveBytes: number
+}
+
+const MAX_DOCUMENT_BYTES = 5_000_000
+
+/** An origin that speaks the provider registry protocol. */
+export class RegistryUpstream implements ProviderUpstream {
+  readonly #options: RegistryUpstreamOptions
+  readonly #forecast = new ChecksumsForecast()
+
+  constructor(options: RegistryUpstreamOptions) {
+    this.#options = options
+  }
+
+  async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+    const answer = await this.#fetch('versions', address, request)
+    const upstreamUrl = redactUrl(answer.url)
+    if (answer.status === 404) throw this.#notFound(address, upstreamUrl)
+    if (answer.status !== 200)
+      throw statusError(answer, `the list of versions of ${formatProviderAddress(address)} returned status`)
+    return parseProviderVersions(parseJsonAnswer(answer), { host: answer.url.host, upstreamUrl })
+  }
+
+  async details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
+    const answer = await this.#fetch(encodeURIComponent(spelling), address, request)
+    const name = formatProviderAddress(address)
+    if (answer.status === 404) {
+      const upstreamUrl = redactUrl(answer.url)
+      const message = `${address.hostname} has no details of ${name} ${spelling}: ${upstreamUrl} returned 404`
+      const fields = { address: name, version: spelling, upstreamUrl, upstreamStatus: 404 }
+      throw new MirrorError('VERSION_NOT_FOUND', message, fields)
+    }
+    if (answer.status !== 200) throw statusError(answer, `the details of ${name} ${spelling} returned status`)
+    const details = parseJsonAnswer(answer)
+    if (!isJsonObject(details)) throw invalidAnswer(answer, 'no object')
+    return details
+  }
+
+  async release(query: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+    const { client, discovery } = this.#options
+    const { url } = await discovery.serviceBase('providers.v1', request)
+    const base = providerBase(query.address, url)
+    return await fetchRelease(query, { client, base, request, forecast: this.#forecast })
+  }
+
+  openArchive(published: Pick<PublishedPlatform, 'archiveUrl'>, request: UpstreamRequest): Promise<ArchiveStream> {
+    return this.#options.client.openArchive({
+      url: published.archiveUrl,
+      signal: request.signal,
+      hops: request.hops,
+      maxBytes: this.#options.maxArchiveBytes,
+    })
+  }
+
+  /** Fetches a document by its path below `NAMESPACE/TYPE/`. */
+  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentAnswer> {
+    return await askProviderService(this.#options, request, (service, signal) =>
+      this.#options.client.fetchDocument({
+        url: new URL(path, providerBase(address, service)),
+        signal,
+        hops: request.hops,
+        memory: request.memory,
+        maxBytes: MAX_DOCUMENT_BYTES,
+        trusted: true,
+      }),
+    )
+  }
+
+  #notFound({ namespace, type, hostname }: ProviderAddress, upstreamUrl: string): MirrorError {
+    const message = `${this.#options.hostname} has no provider ${namespace}/${type}: ${upstreamUrl} returned 404`
+    const address = formatProviderAddress({ hostname, namespace, type })
+    return new MirrorError('PROVIDER_NOT_FOUND', message, { address, upstreamUrl, upstreamStatus: 404 })
+  }
+}
+
+/** URL of `NAMESPACE/TYPE/` below the origin's service. */
+function providerBase({ namespace, type }: ProviderAddress, service: URL): URL {
+  return new URL(`${encodeURIComponent(namespace)}/${encodeURIComponent(type)}/`, service)
+}

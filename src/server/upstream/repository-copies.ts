@@ -1,0 +1,160 @@
+import type { ModuleFile } from '../../terraform/module-archive/module-tree.ts'
+import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
+import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+
+/** The release tags of a repository with their commits. A release tag never moves once it was seen. */
+export type ReleaseTags = ReadonlyMap<string, string>
+
+/** A release tag that the origin has moved or deleted. */
+export interface MovedTag {
+  readonly tag: string
+  /** The commit that clients get. Undefined if the origin no longer has it, and neither have we. */
+  readonly cached: string | undefined
+  /** Undefined if the origin deleted the tag. */
+  readonly offered: string | undefined
+}
+
+/** How to update a copy. */
+export interface UpdateOptions {
+  /** The release tags that were seen before. */
+  readonly releases: ReleaseTags
+  /** A release tag that may follow its origin this time. */
+  readonly accepted?: string | undefined
+  /** Also fetches these, if the origin has them: full ids of commits on no branch, and refs such as `refs/pull/7/head`. */
+  readonly wanted?: readonly string[] | undefined
+  /** Gets the address that the origin redirects to, even if it is not followed; undefined if there is no redirect. */
+  readonly onListed?: (renamedTo: RepositoryAddress | undefined) => Promise<void>
+  /** Records release tags after their commits were fetched, and before clients see them. Returns all tags that count. */
+  readonly freeze: (releases: ReleaseTags) => Promise<ReleaseTags>
+  readonly signal: AbortSignal
+}
+
+/** The result of an update. */
+export interface UpdatedCopy {
+  /** False if every ref stayed as it was. */
+  readonly isChanged: boolean
+  readonly releases: ReleaseTags
+  readonly moved: readonly MovedTag[]
+  /** The full names of refs that do not follow the origin, because their names conflict with release tags. */
+  readonly overruled: readonly string[]
+  /** Tags that followed a move at the origin, such as `v1` and `latest`. */
+  readonly followed: readonly MovedTag[]
+}
+
+/** All branches and tags of a repository as one file. Unlike a folder, it cannot carry configuration or hooks. */
+export interface Bundle {
+  readonly digest: Sha256
+  /** Bytes. */
+  readonly size: number
+  /** The default branch, such as `refs/heads/main`. The file itself does not name it. */
+  readonly head?: string | undefined
+}
+
+/** A bundle in a temporary file. Disposing deletes the file. */
+export interface CreatedBundle extends Bundle, AsyncDisposable {
+  read(): AsyncIterable<Uint8Array>
+}
+
+/** A bundle from elsewhere. Its digest is not checked yet. */
+export interface IncomingBundle extends Bundle {
+  /** Passes its bytes to `save`. */
+  receive(save: (bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>) => Promise<void>): Promise<void>
+}
+
+/** A folder that stands for a commit of another repository. */
+export interface Submodule {
+  readonly path: string
+  /** As in `.gitmodules`, so it may be relative. */
+  readonly url: string
+  readonly commit: string
+}
+
+/** The files of a commit by path, with links replaced by their targets. The caller disposes of it. */
+export interface CommitTree extends AsyncDisposable {
+  readonly files: ReadonlyMap<string, ModuleFile>
+  readonly submodules: readonly Submodule[]
+}
+
+/** How to check a copy for damage. */
+export interface CheckOptions {
+  readonly signal: AbortSignal
+  /** Awaited after each piece that was read. */
+  readonly onBytes?: (count: number) => Promise<void>
+}
+
+/** A request of git's smart protocol for reading. */
+export interface UploadPackRequest {
+  /** Undefined asks which refs there are. */
+  readonly body: Uint8Array | undefined
+  /** The header `Git-Protocol`, such as `version=2`. */
+  readonly protocol: string | undefined
+  /** Ends git. */
+  readonly signal: AbortSignal
+}
+
+/** A complete copy, as it is on the disk. */
+export interface StoredCopy {
+  readonly address: RepositoryAddress
+  /** Disk blocks. */
+  readonly bytes: number
+  /** Milliseconds since 1970. */
+  readonly usedAt: number
+  /** When a branch or tag last changed here. */
+  readonly changedAt: number
+}
+
+/** Bare copies of git repositories on the disk. */
+export interface RepositoryCopies {
+  /** Every complete copy. Deletes what is left of others. */
+  list(): AsyncIterable<StoredCopy>
+
+  /** Notes that a copy is used now, and measures it. Undefined if there is none. */
+  touch(address: RepositoryAddress): Promise<StoredCopy | undefined>
+
+  /** Deletes a copy. Answers that are being sent from it may fail. */
+  delete(address: RepositoryAddress): Promise<void>
+
+  /** True if there is a complete copy. */
+  has(address: RepositoryAddress): Promise<boolean>
+
+  /**
+   * Fetches what the origin has and the copy lacks, or the whole repository if there is no copy. Release tags stay at their
+   * commits; all other refs follow the origin. Only one update or import of a copy may run at a time.
+   * @throws MirrorError `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`; what `freeze` throws; the reason of the signal
+   */
+  update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy>
+
+  /**
+   * Like `update`, but from a bundle. A bundle may be older than the copy, so refs are not deleted or moved back.
+   * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`; the reason of the signal
+   */
+  import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy>
+
+  /** Bundles a copy; undefined if it has no commits. The caller disposes of the bundle. @throws MirrorError `STORAGE_*` */
+  export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined>
+
+  /** The commits that a bundle of a copy would name, by the full names of their refs. */
+  commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+
+  /** The commit of a tag, a branch or a short id; without `ref`, of the default branch. Undefined if there is none. */
+  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined>
+
+  /** Opens the files of a commit. @throws MirrorError `MODULE_INVALID` */
+  open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree>
+
+  /** True if all packs have their checksums, and no object of a branch or tag is missing. */
+  isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean>
+
+  /**
+   * Joins packs if there are many: each fetch adds one, and many are slow. Drops a copy with a damaged pack, so that the next
+   * update clones it again. Clients are served meanwhile.
+   */
+  tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void>
+
+  /**
+   * Answers a request from the copy. The answer ends with an error if git fails. Undefined if the client wants an object that
+   * is not in the copy. A copy that git finds damaged is dropped, so that the next update clones it again.
+   * @throws MirrorError `REQUEST_INVALID`, `GIT_UNAVAILABLE`
+   */
+  answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined>
+}

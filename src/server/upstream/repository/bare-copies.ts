@@ -1,0 +1,284 @@
+import { readdir, rm, stat, utimes } from 'node:fs/promises'
+import { join, sep } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import { MirrorError } from '../../../base/errors.ts'
+import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { placeOf } from '../failure.ts'
+import { GitFailed } from '../git/git-command.ts'
+import type { GitRepositories } from '../git/git-repositories.ts'
+import type { Workspaces } from '../module-source/workspace.ts'
+import type {
+  CheckOptions,
+  CommitTree,
+  CreatedBundle,
+  IncomingBundle,
+  RepositoryCopies,
+  StoredCopy,
+  UpdatedCopy,
+  UpdateOptions,
+  UploadPackRequest,
+} from '../repository-copies.ts'
+import { createBundle, unpackBundle, withBundleErrors, withNewerRefs } from './bundles.ts'
+import { openCommitTree, resolveCommit } from './commit-tree.ts'
+import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
+import { listRefs, localGit, readRefs, succeeds } from './local-git.ts'
+import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
+import { arePacksWhole } from './pack-check.ts'
+import { RecentAnswers } from './recent-answers.ts'
+import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
+import { answerUploadPack } from './upload-pack.ts'
+import { fetchWanted, type Wanted } from './wanted-commits.ts'
+
+export interface BareCopiesParts {
+  /** The folder of all copies. */
+  readonly folder: string
+  readonly workspaces: Workspaces
+  /** The size limit of a bundle. */
+  readonly maxBytes: Reloadable<number>
+  /** Git under the rules of a host. */
+  readonly repositoriesOf: (host: string) => GitRepositories
+  /** The URL below which a host has its repositories, and which commits it may be asked for. */
+  readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted'>
+  /** Whether every client that may have a repository may also have the one that it was renamed to. */
+  readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+  /** True if a damaged copy stays, because there is nothing to clone it from. */
+  readonly keepsDamaged: (host: string) => boolean
+  readonly shutdown: AbortSignal
+}
+
+const MANY_PACKS = 20
+/** How often the packs of a copy in use are checked for damage. */
+const CHECK_MS = 60 * 60_000
+/** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
+const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
+
+/** Bare repositories below one folder: `github.com/acme/net.git`. */
+export class BareCopies implements RepositoryCopies {
+  readonly #parts: BareCopiesParts
+  readonly #answers = new RecentAnswers()
+  /** Copies whose packs are being joined, so that their temporary files are no leftovers. */
+  readonly #tidying = new Set<string>()
+  /** When the packs of a copy were last checked, by the clock of this process. */
+  readonly #checked = new LRUCache<string, number>({ max: 10_000 })
+  /** Commits that an origin did not have, so that not every update asks for them again. */
+  readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: CHECK_MS })
+  /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
+  readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
+
+  constructor(parts: BareCopiesParts) {
+    this.#parts = parts
+  }
+
+  async *list(): AsyncIterable<StoredCopy> {
+    const { folder } = this.#parts
+    for (const path of await findRepositories(folder)) {
+      const [host = '', ...segments] = path.split(sep)
+      const address = parseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
+      if (await this.has(address)) yield await this.#describe(address)
+      else await rm(join(folder, path), { recursive: true, force: true })
+    }
+  }
+
+  async touch(address: RepositoryAddress): Promise<StoredCopy | undefined> {
+    if (!(await this.has(address))) return undefined
+    const now = new Date()
+    await utimes(join(this.#folderOf(address), 'HEAD'), now, now)
+    return await this.#describe(address)
+  }
+
+  async delete(address: RepositoryAddress): Promise<void> {
+    const copy = this.#folderOf(address)
+    // First, so that a crash leaves no copy that looks complete.
+    await rm(join(copy, 'HEAD'), { force: true })
+    this.#answers.forget(copy)
+    await rm(copy, { recursive: true, force: true })
+  }
+
+  async has(address: RepositoryAddress): Promise<boolean> {
+    return await stat(join(this.#folderOf(address), 'HEAD')).then(
+      () => true,
+      () => false,
+    )
+  }
+
+  async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
+    const { repositoriesOf, settingsOf, mayFollow } = this.#parts
+    const { base, allowsUnlisted } = settingsOf(address.host)
+    const { wanted = [], signal } = options
+    const copy = this.#folderOf(address)
+    const lost = this.#lost.get(copy) ?? new Set()
+    this.#lost.set(copy, lost, { noUpdateTTL: true })
+    return await repositoriesOf(address.host)
+      .connect(sourceOf(address, base), signal, async (git) => {
+        const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollow })
+        const remote = { git, url, lost, refs: parseRefs(listing) }
+        const updated = await this.#follow(address, remote, options)
+        if (wanted.length === 0) return updated
+        return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
+      })
+      .catch(explainAbsence)
+      .finally(() => this.#answers.forget(this.#folderOf(address)))
+  }
+
+  async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
+    const { workspaces } = this.#parts
+    const maxBytes = this.#parts.maxBytes()
+    if (bundle.size > maxBytes) {
+      const message = `its git bundle is larger than the limit of ${maxBytes} bytes (archives.maxArchiveSize)`
+      throw new MirrorError('UPSTREAM_TOO_LARGE', message, {
+        ...placeOf(new URL(`https://${address.host}/${address.path}`)),
+        maxBytes,
+      })
+    }
+    await using workspace = await workspaces.create()
+    return await withBundleErrors(workspace, 'import', async () => {
+      const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
+      const copy = this.#folderOf(address)
+      // This is the only way to repair a copy of a sealed mirror.
+      const updated = (await this.isIntact(address, options))
+        ? await this.#follow(address, { ...remote, refs: await withNewerRefs(remote, copy) }, options)
+        : await cloneCopy(remote, copy, options)
+      if (remote.kept.size === 0) return updated
+      const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
+      return await this.#addWanted(updated, remote, copy, wanted)
+    }).finally(() => this.#answers.forget(this.#folderOf(address)))
+  }
+
+  async export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined> {
+    await using opened = new AsyncDisposableStack()
+    const workspace = opened.use(await this.#parts.workspaces.create())
+    const git = localGit(workspace.path, signal)
+    const bundle = await withBundleErrors(workspace, 'export', () => createBundle(git, this.#folderOf(address)))
+    if (bundle === undefined) return undefined
+    const resources = opened.move()
+    return { ...bundle, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+  }
+
+  async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
+    const copy = this.#folderOf(address)
+    const listing = await listRefs(localGit(copy, signal), copy)
+    return new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseKeptRefs(listing)])
+  }
+
+  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined> {
+    return resolveCommit(this.#folderOf(address), ref ?? 'HEAD', signal)
+  }
+
+  open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree> {
+    return openCommitTree(this.#folderOf(address), commit, signal)
+  }
+
+  async isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean> {
+    const copy = this.#folderOf(address)
+    if (!(await this.has(address)) || !(await arePacksWhole(copy, options))) return false
+    const walk = ['rev-list', '--quiet', '--objects', '--all']
+    return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
+  }
+
+  async tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
+    const cwd = this.#folderOf(address)
+    const checkedAt = this.#checked.get(cwd)
+    if (checkedAt === undefined || performance.now() - checkedAt > CHECK_MS) {
+      this.#checked.set(cwd, performance.now())
+      const inode = await inodeOf(cwd)
+      if (!(await arePacksWhole(cwd, { signal }))) return await this.#drop(address, inode)
+    }
+    const packs = (await readdir(join(cwd, 'objects/pack'))).filter((name) => name.endsWith('.pack'))
+    if (packs.length < MANY_PACKS) return
+    this.#tidying.add(cwd)
+    try {
+      const repack = (...how: string[]) =>
+        localGit(cwd, signal).run(['repack', '--quiet', '-d', '--no-write-bitmap-index', ...how], { cwd })
+      await repack('--geometric=2').catch((error: unknown) => {
+        // Git 2.31 can only rewrite all packs.
+        if (!(error instanceof GitFailed && error.stderr.includes('unknown option'))) throw error
+        return repack('-a', '--keep-unreachable')
+      })
+    } finally {
+      this.#tidying.delete(cwd)
+    }
+  }
+
+  async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
+    return await this.#answers.answer(this.#folderOf(address), request, () => this.#askGit(address, request))
+  }
+
+  async #askGit(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {
+    const copy = this.#folderOf(address)
+    const inode = await inodeOf(copy)
+    return await answerUploadPack(copy, request, async () => {
+      const check = this.#suspected.get(copy) ?? this.isIntact(address, { signal: this.#parts.shutdown })
+      this.#suspected.set(copy, check, { noUpdateTTL: true })
+      if (await check) return false
+      this.#suspected.delete(copy)
+      await this.#drop(address, inode)
+      return true
+    })
+  }
+
+  async #follow(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
+    const copy = this.#folderOf(address)
+    if (!(await this.has(address))) return await cloneCopy(remote, copy, options)
+    await this.#removeLeftovers(copy)
+    try {
+      return await updateCopy(remote, copy, options)
+    } catch (error) {
+      await this.#removeLeftovers(copy)
+      // Git cannot even list the refs if one of their objects is unreadable.
+      const isDamaged = !this.#parts.keepsDamaged(address.host) && !(await succeeds(readRefs(remote.git, copy)))
+      if (isDamaged) return await cloneCopy(remote, copy, options)
+      throw error
+    }
+  }
+
+  async #addWanted(updated: UpdatedCopy, remote: Remote, copy: string, wanted: Wanted): Promise<UpdatedCopy> {
+    try {
+      return (await fetchWanted(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
+    } finally {
+      await this.#removeLeftovers(copy)
+    }
+  }
+
+  async #describe(address: RepositoryAddress): Promise<StoredCopy> {
+    const copy = this.#folderOf(address)
+    const { mtimeMs } = await stat(join(copy, 'HEAD'))
+    const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
+    return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
+  }
+
+  /** Drops a damaged copy, unless it was cloned again meanwhile. Without its HEAD, a copy is not complete. */
+  async #drop(address: RepositoryAddress, inode: number | undefined): Promise<void> {
+    const copy = this.#folderOf(address)
+    if (!this.#parts.keepsDamaged(address.host) && (await inodeOf(copy)) === inode)
+      await rm(join(copy, 'HEAD'), { force: true })
+  }
+
+  /**
+   * A git that failed or was killed leaves unfinished packs, which fill the disk, and lock files, which would stop every
+   * later one.
+   */
+  async #removeLeftovers(copy: string): Promise<void> {
+    if (this.#tidying.has(copy)) return
+    const files = await readdir(copy, { recursive: true })
+    const left = files.filter((file) => TEMPORARY.test(file))
+    await Promise.all(left.map((file) => rm(join(copy, file), { force: true })))
+  }
+
+  #folderOf({ host, path }: RepositoryAddress): string {
+    return join(this.#parts.folder, host.replace(':', '_'), `${path}.git`)
+  }
+}
+
+/** The paths of all bare repositories below a folder. */
+async function findRepositories(folder: string, below = ''): Promise<string[]> {
+  const entries = await readdir(join(folder, below), { withFileTypes: true }).catch(() => [])
+  const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
+  const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(folder, path)))
+  return (await Promise.all(nested)).flat()
+}
+
+async function inodeOf(folder: string): Promise<number | undefined> {
+  return (await stat(folder).catch(() => undefined))?.ino
+}

@@ -1,0 +1,115 @@
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { rm, stat, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { MirrorError } from '../../../base/errors.ts'
+import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { GitFailed } from '../git/git-command.ts'
+import { DISK_FULL, firstComplaint } from '../git/git-failure.ts'
+import { objectFormatOf } from '../git/git-refs.ts'
+import type { ConnectedGit } from '../git/git-session.ts'
+import type { Workspace } from '../module-source/workspace.ts'
+import type { CreatedBundle, IncomingBundle } from '../repository-copies.ts'
+import type { Remote } from './copy-update.ts'
+import { readRefs, succeeds, writeRefs } from './local-git.ts'
+import { collidesWith, KEPT_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf } from './refs.ts'
+
+const FILE = 'repository.bundle'
+
+interface UnpackedBundle extends Remote {
+  /** Its commits that are on no branch or tag, by their refs. */
+  readonly kept: ReadonlyMap<string, string>
+}
+
+/** Writes the bundle of a copy into the folder of `git`. Undefined if the copy has no refs. @throws GitFailed */
+export async function createBundle(
+  git: ConnectedGit,
+  cwd: string,
+): Promise<Omit<CreatedBundle, keyof AsyncDisposable> | undefined> {
+  if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
+  const file = join(git.folder, FILE)
+  await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
+  const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
+  const head = branch === '' ? undefined : `refs/heads/${branch}`
+  return { digest: await hashFile(file), size: (await stat(file)).size, head, read: () => createReadStream(file) }
+}
+
+/**
+ * Unpacks a bundle into a repository in the folder of `git`. A copy fetches from that repository, because git 2.39, for example,
+ * does not check the objects that it takes directly from a bundle.
+ * @throws GitFailed; MirrorError `CHECKSUM_MISMATCH`; what reading the bundle throws
+ */
+export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): Promise<UnpackedBundle> {
+  const { digest: expected, head } = bundle
+  const file = join(git.folder, FILE)
+  await bundle.receive((bytes) => writeFile(file, bytes))
+  const actual = await hashFile(file)
+  if (actual !== expected) {
+    const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
+    throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
+  }
+  const cwd = join(git.folder, 'unpacked')
+  const heads = await git.run(['bundle', 'list-heads', file])
+  const format = objectFormatOf(heads.split(' ', 1)[0])
+  await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${format}`, cwd])
+  await git.run(['bundle', 'unbundle', file], { cwd })
+  await rm(file)
+  await writeRefs(git, cwd, objectsOf(parseRefs(heads)))
+  if (head !== undefined) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
+  return {
+    git,
+    url: pathToFileURL(cwd),
+    refs: { ...(await readRefs(git, cwd)), head },
+    lost: new Set(),
+    kept: parseKeptRefs(heads),
+  }
+}
+
+/** The refs of a bundle, together with those that only the copy has or that are further ahead there. @throws GitFailed */
+export async function withNewerRefs({ git, refs: bundled }: Remote, cwd: string): Promise<Refs> {
+  const cached = await readRefs(git, cwd)
+  const isAhead = async (own: string, other: string): Promise<boolean> =>
+    own !== other && (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd })))
+  const merge = async <T>(own: Iterable<[string, T]>, others: ReadonlyMap<string, T>, commitOf: (ref: T) => string) => {
+    const merged = new Map(others)
+    const collides = collidesWith(others)
+    for (const [name, ref] of own) {
+      const other = others.get(name)
+      const stays = other === undefined ? !collides(name) : await isAhead(commitOf(ref), commitOf(other))
+      if (stays) merged.set(name, ref)
+    }
+    return merged
+  }
+  const releases = releasesOf(cached)
+  const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
+  return {
+    head: bundled.head,
+    branches: await merge(cached.branches, bundled.branches, (commit) => commit),
+    tags: await merge(movingTags, bundled.tags, ({ commit }) => commit),
+  }
+}
+
+/** Turns errors of git and of the disk into `MirrorError`. */
+export async function withBundleErrors<T>(
+  workspace: Workspace,
+  operation: 'import' | 'export',
+  work: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await workspace.run(work)
+  } catch (error) {
+    if (!(error instanceof GitFailed)) throw error
+    const reason = firstComplaint(error.stderr)
+    const message = `cannot ${operation} the git bundle: ${reason}`
+    if (DISK_FULL.test(error.stderr)) throw new MirrorError('STORAGE_FULL', message, { operation })
+    if (operation === 'export') throw new MirrorError('STORAGE_FAILED', message, { operation })
+    throw new MirrorError('MODULE_INVALID', message, { reason })
+  }
+}
+
+async function hashFile(file: string): Promise<Sha256> {
+  const hash = createHash('sha256')
+  for await (const piece of createReadStream(file)) hash.update(piece)
+  return assertSha256(hash.digest('hex'))
+}

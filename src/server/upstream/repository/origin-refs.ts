@@ -1,0 +1,82 @@
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { GitSource } from '../../../terraform/protocol/module-source.ts'
+import {
+  isPublicGitHost,
+  parseRepositoryAddress,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
+import { placeOf } from '../failure.ts'
+import { isNotFound } from '../git/git-failure.ts'
+import type { ConnectedGit } from '../git/git-session.ts'
+import type { UpdateOptions } from '../repository-copies.ts'
+
+/** Where the repositories of a host are fetched, and which redirects are followed. */
+export interface OriginRules extends Pick<UpdateOptions, 'onListed'> {
+  /** The URL that the path of a repository is appended to. */
+  readonly base: string
+  readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+}
+
+/** The output of `git ls-remote`, and the URL that it came from. */
+interface Listed {
+  readonly url: URL
+  readonly listing: string
+}
+
+/** Where a repository most likely is. Azure DevOps rejects `.git` after a name, and has no `_git/` in its ssh paths. */
+export function sourceOf({ path }: RepositoryAddress, base: string): GitSource {
+  const name = /^ssh:\/\/[^/]+\/v3\//.test(base) ? path.replace('_git/', '') : path
+  const url = new URL(base + name + (/(?:^|\/)_git\//.test(path) ? '' : '.git'))
+  return { kind: 'git', url, ref: undefined, subfolder: '', login: undefined }
+}
+
+/**
+ * Lists the refs of the origin, at its new URL if the repository was renamed.
+ * @throws GitFailed; MirrorError `UPSTREAM_REFUSED`; what `onListed` throws
+ */
+export async function listOrigin(
+  git: ConnectedGit,
+  address: RepositoryAddress,
+  { base, mayFollow, onListed }: OriginRules,
+): Promise<Listed> {
+  const { url } = sourceOf(address, base)
+  const listed = await listRemote(git, url).catch(async (error: unknown) => {
+    if (isPublicGitHost(address.host) || !isNotFound(error)) throw error
+    // Plain servers know a repository only with `.git`, or only without.
+    const other = new URL(url.href.endsWith('.git') ? url.href.slice(0, -'.git'.length) : `${url.href}.git`)
+    return await listRemote(git, other).catch(() => Promise.reject(error))
+  })
+  const now = addressAt(listed.url, { address, base })
+  const isRenamed = now.host !== address.host || now.path !== address.path
+  await onListed?.(isRenamed ? now : undefined)
+  if (!isRenamed || (now.host === address.host && mayFollow(address, now))) return listed
+  // The new name may be a secret of another team.
+  const reason = 'it was renamed, and `include` or a policy does not allow its new name'
+  const place = placeOf(url)
+  throw new MirrorError('UPSTREAM_REFUSED', `Refused to follow ${place.upstreamUrl}: ${reason}`, { ...place, reason })
+}
+
+async function listRemote(git: ConnectedGit, url: URL): Promise<Listed> {
+  let messages = ''
+  const onMessages = (stderr: string): void => {
+    messages = stderr
+  }
+  const listing = await git.run(['ls-remote', '--symref', '--', url.href], { onMessages })
+  return { url: new URL(/redirecting to (\S+)/.exec(messages)?.[1] ?? url), listing }
+}
+
+/** The repository that a URL of the origin stands for. */
+function addressAt(url: URL, { address, base }: { address: RepositoryAddress; base: string }): RepositoryAddress {
+  if (url.protocol === 'ssh:') return address
+  const root = new URL(base)
+  const path = url.pathname.slice(url.href.startsWith(root.href) ? root.pathname.length : 1).replace(/\/$/, '')
+  return parseRepositoryAddress(url.host === root.host ? address.host : url.host, path)
+}
+
+/** For `catch`: a 404 of the origin is not an outage. @throws MirrorError `MODULE_NOT_FOUND`; any other error as it is */
+export function explainAbsence(error: unknown): never {
+  if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
+  const { host, upstreamUrl, upstreamStatus } = error.fields
+  const message = `there is no repository ${upstreamUrl}; check its name, and for a private one the token in hosts.${host}`
+  throw new MirrorError('MODULE_NOT_FOUND', message, { address: upstreamUrl, upstreamUrl, upstreamStatus }, error)
+}

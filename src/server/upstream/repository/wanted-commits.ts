@@ -1,0 +1,43 @@
+import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
+import { fetchObjects, isMissingCommit, type Remote } from './copy-update.ts'
+import { listRefs, writeRefs } from './local-git.ts'
+import { KEPT_REFS, parseOtherRefs } from './refs.ts'
+
+/** What to fetch besides branches and tags. */
+export interface Wanted {
+  /** As in `UpdateOptions`. */
+  readonly wanted: readonly string[]
+  /** The refs of the remote that are neither branches nor tags, by their full names. */
+  readonly listed: ReadonlyMap<string, string>
+  /** Also asks for commits that the remote does not list. At GitHub, those include the commits of every fork. */
+  readonly allowsUnlisted: boolean
+}
+
+/**
+ * Fetches commits that are on no branch or tag into a copy, and gives each a ref. Skips those that the remote does not have.
+ * Returns whether the copy changed.
+ * @throws GitFailed
+ */
+export async function fetchWanted(
+  remote: Remote,
+  cwd: string,
+  { wanted, listed, allowsUnlisted }: Wanted,
+): Promise<boolean> {
+  const own = parseOtherRefs(await listRefs(remote.git, cwd))
+  const listedIds = new Set(listed.values())
+  const fetched = new Map<string, string>()
+  for (const name of wanted) {
+    const [ref, id] = isFullCommitId(name) ? [KEPT_REFS + name, name] : [name, listed.get(name)]
+    if (id === undefined || own.get(ref) === id || !(allowsUnlisted || listedIds.has(id))) continue
+    try {
+      await fetchObjects(remote, cwd, new Set([id]))
+      fetched.set(ref, id)
+    } catch (error) {
+      if (!isMissingCommit(error)) throw error
+    }
+  }
+  if (fetched.size === 0) return false
+  await writeRefs(remote.git, cwd, fetched)
+  await remote.git.run(['pack-refs', '--all'], { cwd })
+  return true
+}

@@ -1,0 +1,49 @@
+import { constants } from 'node:crypto'
+import { createSecureContext, getCACertificates, type SecureContext } from 'node:tls'
+import { type Authority, parseAuthority } from '../../base/net/authority.ts'
+
+/** Which certificates are trusted for which host. */
+export interface TrustedRoots {
+  find(authority: Authority): SecureContext
+}
+
+/**
+ * PEM texts of the authorities that are trusted without configuration: those of Node.js, and those of this machine as Go
+ * programs find them (the system's store, `SSL_CERT_FILE`, `SSL_CERT_DIR`).
+ */
+export function publicRoots(): readonly string[] {
+  // Node.js reads the files at the first call, which takes 0.1 s.
+  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
+}
+
+/**
+ * Adds authorities to the public roots: `ca` for every host, each `ca` in `hosts` for its `host[:port]`. PEM texts. As in Go,
+ * every certificate is a trust anchor, also an intermediate or a server's own. `allowLegacyTls` accepts servers without RFC 5746.
+ */
+export function createTrustedRoots(
+  ca: readonly string[],
+  hosts: ReadonlyMap<string, { readonly ca?: string }>,
+  allowLegacyTls = false,
+): TrustedRoots {
+  const own = new Map<Authority, readonly string[]>()
+  for (const [host, options] of hosts) {
+    if (options.ca !== undefined) own.set(parseAuthority(host), [...ca, options.ca])
+  }
+  return { find: (authority) => findRoots(own.get(authority) ?? ca, allowLegacyTls) }
+}
+
+/**
+ * Contexts by their PEM texts. Reading all roots takes tens of milliseconds, and clients can invent any number of hosts
+ * that match a pattern of origins.
+ */
+const made = new Map<string, SecureContext>()
+
+function findRoots(ca: readonly string[], allowLegacyTls: boolean): SecureContext {
+  const key = [allowLegacyTls, ...ca].join('\n')
+  const secureOptions = allowLegacyTls ? constants.SSL_OP_LEGACY_SERVER_CONNECT | constants.SSL_OP_NO_RENEGOTIATION : 0
+  // `ca` replaces the public roots unless it includes them.
+  const roots =
+    made.get(key) ?? createSecureContext({ ca: [...publicRoots(), ...ca], allowPartialTrustChain: true, secureOptions })
+  made.set(key, roots)
+  return roots
+}

@@ -1,0 +1,215 @@
+import { isMirrorError } from '../../base/errors.ts'
+import type { Client } from '../protocol/client-configuration.ts'
+import { FileFault } from './file-fault.ts'
+import { type Hcl1File, parseHcl1 } from './hcl1-syntax.ts'
+import type { Hcl1Item, Hcl1Object } from './hcl1-tree.ts'
+import {
+  checkFlag,
+  type MapEntry,
+  type PlacedText,
+  readMap,
+  readText,
+  readTexts,
+  toObject,
+  toText,
+} from './hcl1-values.ts'
+import { parseProviderSource } from './provider-source.ts'
+
+/** The configuration of a client (`.terraformrc`, `.tofurc`), as Terraform and OpenTofu understand it. */
+export interface ClientSettings {
+  readonly pluginCache: PlacedText | undefined
+  /** Clients use the first one, and complain about more. */
+  readonly installations: readonly Installation[]
+  readonly hosts: readonly HostBlock[]
+  readonly credentials: readonly Credentials[]
+  readonly hasCredentialsHelper: boolean
+  /** What clients complain about and leave out, while they use the rest of the file. */
+  readonly faults: readonly FileFault[]
+}
+
+/** `provider_installation`. */
+export interface Installation {
+  readonly line: number
+  readonly methods: readonly InstallationMethod[]
+  /** Of `dev_overrides`: folders, by the provider that each stands for. */
+  readonly overrides: ReadonlyMap<string, PlacedText>
+}
+
+/** One of the places that providers may come from. */
+export interface InstallationMethod {
+  readonly kind: 'direct' | 'filesystem_mirror' | 'network_mirror' | 'oci_mirror'
+  readonly line: number
+  /** The `url` of a network mirror, the `path` of a filesystem mirror; empty for `direct`. */
+  readonly place: PlacedText
+  readonly include: readonly PlacedText[]
+  readonly exclude: readonly PlacedText[]
+}
+
+/** `host "HOST"`. */
+export interface HostBlock {
+  readonly label: string
+  readonly line: number
+  /** URLs, by the name of the service. */
+  readonly services: ReadonlyMap<string, PlacedText>
+}
+
+/** `credentials "HOST"`. */
+export interface Credentials {
+  readonly label: string
+  readonly line: number
+  readonly token: string | undefined
+}
+
+/** OpenTofu passes over what only Terraform has. */
+const TERRAFORM_FLAGS = ['disable_checkpoint', 'disable_checkpoint_signature']
+const TERRAFORM_MAPS = ['providers', 'provisioners']
+const PLACES = { direct: '', filesystem_mirror: 'path', network_mirror: 'url', oci_mirror: 'repository_template' }
+
+/**
+ * Reads a client's configuration by its own rules: some things are known to Terraform only, some to OpenTofu.
+ * @throws FileFault for what makes clients ignore the whole file, with the line at which they stop
+ */
+export function readClientSettings(text: string, client: Client): ClientSettings {
+  const file = parseHcl1(text)
+  const { root } = file
+  checkFlag(root, 'plugin_cache_may_break_dependency_lock_file')
+  if (client === 'terraform') {
+    for (const name of TERRAFORM_FLAGS) checkFlag(root, name)
+    for (const name of TERRAFORM_MAPS) readMap(root, name)
+  }
+  const [helper, secondHelper] = readMap(root, 'credentials_helper').map(readHelper)
+  const settings = {
+    pluginCache: readText(root, 'plugin_cache_dir'),
+    hosts: readMap(root, 'host').map(readHost),
+    credentials: readMap(root, 'credentials').map(readCredentials),
+    hasCredentialsHelper: helper !== undefined,
+  }
+  const faults: FileFault[] = file.end === undefined ? [] : [file.end]
+  if (secondHelper !== undefined)
+    faults.push(new FileFault('clients accept only one credentials_helper block', secondHelper.line))
+  return { ...settings, installations: new InstallationReader(file, client, faults).read(), faults }
+}
+
+function readHost(entry: MapEntry): HostBlock {
+  const services = readMap(toObject(entry), 'services').flatMap(({ text: name, value, line }) =>
+    value.kind === 'text' ? [[name, { text: value.text, line }] as const] : [],
+  )
+  return { label: entry.text, line: entry.line, services: new Map(services) }
+}
+
+function readCredentials(entry: MapEntry): Credentials {
+  const { items } = toObject(entry)
+  const block = items.find(({ value }) => value.kind === 'object')
+  if (block !== undefined) {
+    throw new FileFault(
+      `Terraform crashes because ${block.keys[0]} is a block: credentials may only have arguments`,
+      block.line,
+    )
+  }
+  const token = items.findLast(({ keys }) => keys[0] === 'token')?.value
+  return { label: entry.text, line: entry.line, token: token?.kind === 'text' ? token.text : undefined }
+}
+
+function readHelper(entry: MapEntry): MapEntry {
+  readTexts(toObject(entry), 'args')
+  return entry
+}
+
+/** Clients read this block by stricter rules, and leave out only what breaks them. */
+class InstallationReader {
+  readonly #file: Hcl1File
+  readonly #client: Client
+  readonly #faults: FileFault[]
+
+  constructor(file: Hcl1File, client: Client, faults: FileFault[]) {
+    this.#file = file
+    this.#client = client
+    this.#faults = faults
+  }
+
+  read(): Installation[] {
+    const installations: Installation[] = []
+    for (const item of this.#file.root.items) {
+      if (item.keys[0] !== 'provider_installation') continue
+      this.#attempt(() => installations.push(this.#readInstallation(item, this.#readBlock(item))))
+    }
+    return installations
+  }
+
+  #attempt(read: () => unknown): void {
+    try {
+      read()
+    } catch (error) {
+      if (!(error instanceof FileFault)) throw error
+      this.#faults.push(error)
+    }
+  }
+
+  #readInstallation({ line, keys }: Hcl1Item, body: Hcl1Object): Installation {
+    const [, label] = keys
+    if (label !== undefined && this.#file.isJson && body.items.length > 0) {
+      throw new FileFault(`${label} must be a list: "${label}": [{ … }]`, line)
+    }
+    const methods: InstallationMethod[] = []
+    const overrides = new Map<string, PlacedText>()
+    for (const item of body.items) {
+      this.#attempt(() => {
+        const inner = this.#readBlock(item)
+        const [kind = ''] = item.keys
+        if (kind !== 'dev_overrides') methods.push(this.#readMethod(kind, inner, item.line))
+        else if (methods.length > 0) throw new FileFault('dev_overrides must come before all other methods', item.line)
+        else this.#readOverrides(inner, overrides)
+      })
+    }
+    return { line, methods, overrides }
+  }
+
+  #readMethod(kind: string, body: Hcl1Object, line: number): InstallationMethod {
+    if (!isMethodKind(kind) || (kind === 'oci_mirror' && this.#client === 'terraform')) {
+      const known = 'direct, filesystem_mirror, network_mirror and dev_overrides'
+      throw new FileFault(`unknown installation method ${kind}: ${this.#client} knows ${known}`, line)
+    }
+    const place = readText(body, PLACES[kind]) ?? { text: '', line }
+    if (kind !== 'direct' && place.text === '') throw new FileFault(`${kind} has no ${PLACES[kind]}`, line)
+    return { kind, line, place, include: readTexts(body, 'include'), exclude: readTexts(body, 'exclude') }
+  }
+
+  #readOverrides({ items }: Hcl1Object, overrides: Map<string, PlacedText>): void {
+    const entries = items.map((item) => [item.keys[0] ?? '', toText(item, item.keys[0] ?? '')] as const)
+    for (const [name, folder] of entries) {
+      this.#attempt(() => {
+        checkProvider(name, folder.line)
+        overrides.set(name, folder)
+      })
+    }
+  }
+
+  /** JSON has no blocks: there an object is enough, but a method is in a list, or clients take it for something else. */
+  #readBlock({ isAssigned, keys, value, line }: Hcl1Item): Hcl1Object {
+    const { isJson } = this.#file
+    const [name = ''] = keys
+    if (value.kind !== 'object' || (isAssigned && !isJson)) {
+      throw new FileFault(
+        isJson ? `${name} must be an object` : `${name} is a block: write ${name} { … } without =`,
+        line,
+      )
+    }
+    if (keys.length > 1 && !isJson) this.#faults.push(new FileFault(`${name} takes no label`, line))
+    return value
+  }
+}
+
+function checkProvider(name: string, line: number): void {
+  // Unlike registries, clients refuse underscores.
+  if (name.includes('_'))
+    throw new FileFault(`${JSON.stringify(name)} is not a provider: names have no underscores`, line)
+  try {
+    parseProviderSource(name)
+  } catch (error) {
+    throw isMirrorError(error) ? new FileFault(error.message, line) : error
+  }
+}
+
+function isMethodKind(kind: string): kind is InstallationMethod['kind'] {
+  return Object.hasOwn(PLACES, kind)
+}

@@ -1,0 +1,215 @@
+import { isMirrorError } from '../../base/errors.ts'
+import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
+import type { Hostname } from '../protocol/hostname.ts'
+import type { ProviderAddress } from '../protocol/provider-address.ts'
+import { parseVersionConstraint } from '../protocol/version-constraint.ts'
+import type {
+  CallDeclaration,
+  Declarations,
+  ProviderDeclaration,
+  ProviderUse,
+  RequirementDeclaration,
+  StaticText,
+  VariableDeclaration,
+} from './configuration-file.ts'
+import { IN_MODULE } from './configuration-file.ts'
+import type { HclItem } from './hcl-body.ts'
+import { type Place, type Problem, problemOf } from './needs.ts'
+import { type ProviderRequirement, ProviderRequirements } from './provider-requirements.ts'
+import { parseProviderSource } from './provider-source.ts'
+
+/** What the files of one module declare together. Nothing is followed. */
+export interface ModuleConfiguration extends Pick<Declarations, 'locals' | 'variables' | 'hasBackend'> {
+  readonly providers: readonly ProviderRequirement[]
+  readonly calls: readonly Placed<CallDeclaration>[]
+  readonly problems: readonly Problem[]
+}
+
+/** More than any real module has. Further items are reported as one problem, so that results stay small. */
+const MAX_ITEMS = 2_000
+const MAX_PROBLEMS = 200
+
+type Placed<T> = T & { readonly file: string }
+
+/** Merges the files of one module as clients do. A fault in one file hides nothing of the others. */
+export class ModuleMerge {
+  readonly #registry: Hostname
+  readonly #requirements = new Map<string, Placed<RequirementDeclaration>[]>()
+  readonly #providerBlocks = new Map<string, Placed<ProviderDeclaration>>()
+  readonly #uses = new Map<string, Placed<ProviderUse>>()
+  /** Imports, and the providers of test files. */
+  readonly #otherUses: Placed<ProviderUse>[] = []
+  readonly #calls = new Map<string, Placed<CallDeclaration>>()
+  readonly #values = {
+    locals: new Map<string, HclItem>(),
+    variables: new Map<string, VariableDeclaration>(),
+    hasBackend: false,
+  }
+  readonly #problems: Problem[] = []
+
+  /** `registry` is the host of providers without one. */
+  constructor(registry: Hostname) {
+    this.#registry = registry
+  }
+
+  add(file: string, parse: () => Declarations): void {
+    const found = this.#read(file, parse)
+    if (found === undefined) return
+    for (const each of found.requirements) {
+      const alike = this.#requirements.get(each.name) ?? []
+      alike.push({ ...each, file })
+      this.#requirements.set(each.name, alike)
+    }
+    for (const each of found.providerBlocks) {
+      this.#addOnce(this.#providerBlocks, `${each.name}.${each.alias}`, { ...each, file }, 'provider configuration')
+    }
+    for (const each of found.uses) {
+      if (each.isImport) this.#otherUses.push({ ...each, file })
+      else this.#addOnce(this.#uses, each.key, { ...each, file }, each.key)
+    }
+    for (const each of found.calls) this.#addOnce(this.#calls, each.name, { ...each, file }, `module ${each.name}`)
+  }
+
+  /** What is set in an override file replaces what was set before, and what it does not set stays. */
+  override(file: string, parse: () => Declarations): void {
+    const found = this.#read(file, parse)
+    if (found === undefined) return
+    for (const each of found.requirements) this.#requirements.set(each.name, [{ ...each, file }])
+    for (const each of found.providerBlocks) {
+      const key = `${each.name}.${each.alias}`
+      const base = this.#providerBlocks.get(key)
+      this.#providerBlocks.set(key, {
+        ...(base ?? each),
+        version: each.version ?? base?.version,
+        file: base?.file ?? file,
+      })
+    }
+    for (const each of found.uses) if (each.explicit) this.#uses.set(each.key, { ...each, file })
+    for (const each of found.calls) {
+      const base = this.#calls.get(each.name)
+      if (base === undefined) this.#missingBase(file, `module ${each.name}`, each.line)
+      else this.#calls.set(each.name, { ...base, attributes: new Map([...base.attributes, ...each.attributes]) })
+    }
+  }
+
+  /** Adds a `provider` block of a test file, which may repeat one of the module. */
+  addTestProvider(use: Placed<Pick<ProviderUse, 'provider' | 'line'>>): void {
+    this.#otherUses.push({ ...use, key: '', explicit: true, isImport: false })
+  }
+
+  merged(): ModuleConfiguration {
+    const providers = new ProviderRequirements()
+    const sources = this.#addRequirements(providers)
+    const sourceOf = (name: string) => (sources.has(name) ? sources.get(name) : this.#implied(name))
+    for (const block of this.#providerBlocks.values()) {
+      const source = this.#attempt(block, () => sourceOf(block.name))
+      const constraint = source && this.#constraint(block.file, block.version)
+      if (source !== undefined) providers.add(source, constraint, block)
+    }
+    const isTofu = this.#registry === DEFAULT_REGISTRIES.tofu
+    const others = this.#otherUses.filter(({ key }) => isTofu || (key !== IN_MODULE && !this.#uses.has(key)))
+    for (const use of [...this.#uses.values(), ...others]) {
+      const source = this.#attempt(use, () => sourceOf(use.provider))
+      if (source !== undefined) providers.add(source, undefined, use)
+    }
+    return {
+      ...this.#values,
+      providers: this.#limit(providers.list(), 'providers'),
+      calls: this.#limit([...this.#calls.values()], 'module calls'),
+      problems: this.#problems.slice(0, MAX_PROBLEMS),
+    }
+  }
+
+  /** The source that each local name stands for; undefined for one that cannot be known. */
+  #addRequirements(providers: ProviderRequirements): ReadonlyMap<string, ProviderAddress | undefined> {
+    const sources = new Map<string, ProviderAddress | undefined>()
+    for (const [name, declarations] of this.#requirements) {
+      const explicit = declarations.find(({ source }) => source !== undefined)
+      const faulty = declarations.some((each) => each.faulty)
+      const first = declarations[0]
+      if (first === undefined) continue
+      const place = { file: (explicit ?? first).file, line: explicit?.source?.line ?? first.line }
+      const source = faulty
+        ? undefined
+        : this.#attempt(place, () =>
+            explicit?.source === undefined
+              ? this.#implied(name)
+              : parseProviderSource(explicit.source.text, this.#registry),
+          )
+      sources.set(name, undefined)
+      if (source === undefined) continue
+      const problems = this.#problems.length
+      const constraints = declarations.map(({ file, version }) => this.#constraint(file, version))
+      // A version that is not understood must not become "any".
+      if (this.#problems.length > problems) continue
+      sources.set(name, source)
+      for (const constraint of constraints) providers.add(source, constraint, first)
+    }
+    return sources
+  }
+
+  #constraint(file: string, version: StaticText | undefined): string | undefined {
+    if (version === undefined) return undefined
+    const known = this.#attempt({ file, line: version.line }, () => parseVersionConstraint(version.text))
+    return known && version.text.trim()
+  }
+
+  #limit<T extends { readonly file: string; readonly line: number }>(items: T[], what: string): T[] {
+    const beyond = items[MAX_ITEMS]
+    if (beyond === undefined) return items
+    // First, so that it is not cut off itself.
+    const reason = `Too large: of ${items.length} ${what}, those after the first ${MAX_ITEMS} are left out`
+    this.#problems.unshift({ file: beyond.file, line: beyond.line, kind: 'unknown', reason })
+    return items.slice(0, MAX_ITEMS)
+  }
+
+  /** `terraform_data` and `terraform_remote_state` are a part of the client. */
+  #implied(name: string): ProviderAddress {
+    return parseProviderSource(name === 'terraform' ? 'terraform.io/builtin/terraform' : name, this.#registry)
+  }
+
+  #read(file: string, parse: () => Declarations): Declarations | undefined {
+    try {
+      const found = parse()
+      for (const { line, message } of found.faults) this.#problem(file, line, message)
+      for (const [name, item] of found.locals) this.#values.locals.set(name, item)
+      const { variables } = this.#values
+      for (const [name, each] of found.variables) variables.set(name, { ...variables.get(name), ...each })
+      this.#values.hasBackend ||= found.hasBackend
+      return found
+    } catch (error) {
+      this.#problems.push(problemOf(error, file))
+      return undefined
+    }
+  }
+
+  #attempt<T>({ file, line }: Place, work: () => T): T | undefined {
+    try {
+      return work()
+    } catch (error) {
+      if (!isMirrorError(error)) throw error
+      this.#problem(file, line, error.message)
+      return undefined
+    }
+  }
+
+  #addOnce<T extends { readonly line: number }>(
+    map: Map<string, Placed<T>>,
+    key: string,
+    each: Placed<T>,
+    what: string,
+  ) {
+    const earlier = map.get(key)
+    if (earlier === undefined) map.set(key, each)
+    else
+      this.#problem(each.file, each.line, `Duplicate ${what}: it is already defined at ${earlier.file}:${earlier.line}`)
+  }
+
+  #missingBase(file: string, what: string, line: number): void {
+    this.#problem(file, line, `Missing base to override: there is no ${what} in a file that is not an override`)
+  }
+
+  #problem(file: string, line: number | undefined, reason: string): void {
+    this.#problems.push({ file, line: line ?? 1, kind: 'invalid', reason })
+  }
+}

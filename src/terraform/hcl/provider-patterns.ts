@@ -1,0 +1,102 @@
+import { isMirrorError } from '../../base/errors.ts'
+import { displayHostname, type Hostname, parseHostname } from '../protocol/hostname.ts'
+import { parseProviderAddress } from '../protocol/provider-address.ts'
+import type { InstallationMethod } from './client-settings.ts'
+
+/** An item of `include` or `exclude`; `*` stands for any name. */
+export interface ProviderPattern {
+  /** A host in the form of `parseHostname`, or `*`. */
+  readonly hostname: string
+  readonly namespace: string
+  readonly type: string
+}
+
+/**
+ * Reads a pattern as clients do: `NAMESPACE/TYPE` or `HOST/NAMESPACE/TYPE`, with `*` for all that follows. `registry` is
+ * the host of those without one. The reason if clients refuse it.
+ */
+export function parsePattern(text: string, registry: string): ProviderPattern | string {
+  const [type = '', namespace = '', host = registry, ...rest] = text.split('/').reverse()
+  if (namespace === '' || rest.length > 0) return 'it has neither the form HOST/NAMESPACE/TYPE nor NAMESPACE/TYPE'
+  const hostname = host === '*' ? host : readHost(host)
+  if (hostname === undefined) return `${host} is not a host name`
+  const address = readNames({ namespace, type })
+  if (address === undefined) return 'names are made of letters, digits and single dashes'
+  if ((hostname === '*' && namespace !== '*') || (namespace === '*' && type !== '*')) {
+    return 'only * may follow a *'
+  }
+  return { hostname, namespace: namespace === '*' ? '*' : address.namespace, type: type === '*' ? '*' : address.type }
+}
+
+/** Clients also accept IP addresses, and a dot at the end. */
+function readHost(text: string): string | undefined {
+  try {
+    return parseHostname(text)
+  } catch (error) {
+    if (!isMirrorError(error)) throw error
+    return /^(?:[a-z\d-]+\.)+(?:[a-z\d-]*)(?::\d+)?$/i.test(text) ? text.toLowerCase() : undefined
+  }
+}
+
+/** Unlike registries, clients refuse underscores. */
+function readNames({ namespace, type }: { namespace: string; type: string }) {
+  const name = (text: string) => (text === '*' ? 'any' : text)
+  try {
+    const parts = { hostname: 'any.example', namespace: name(namespace), type: name(type) }
+    return `${namespace}${type}`.includes('_') ? undefined : parseProviderAddress(parts)
+  } catch (error) {
+    if (!isMirrorError(error)) throw error
+    return undefined
+  }
+}
+
+/** Which providers a client looks for at each of its sources. */
+export class SourceRules {
+  readonly #registry: string
+  readonly #parsed = new Map<string, ProviderPattern | string>()
+
+  /** `registry`: the host of providers that are written without one. */
+  constructor(registry: string) {
+    this.#registry = registry
+  }
+
+  /** Providers of a host that cover all distinctions that the patterns of these sources make. */
+  samples(hostname: string, methods: readonly InstallationMethod[]): ProviderPattern[] {
+    const patterns = methods.flatMap(({ include, exclude }) => this.#parse([...include, ...exclude]))
+    const names = patterns.flatMap(({ namespace, type }) => [`${namespace}/${type}`, `${namespace}/*`])
+    return [...new Set([...names, '*/*'])].map((name) => {
+      const [namespace = '', type = ''] = name.split('/')
+      return { hostname, namespace, type }
+    })
+  }
+
+  /** Whether the client asks this source for the provider. `*` in `provider` is a name that no pattern mentions. */
+  asks({ include, exclude }: InstallationMethod, provider: ProviderPattern): boolean {
+    const isNamed = (texts: InstallationMethod['include']) => this.#parse(texts).some((each) => covers(each, provider))
+    return !isNamed(exclude) && (include.length === 0 || isNamed(include))
+  }
+
+  #parse(texts: InstallationMethod['include']): ProviderPattern[] {
+    return texts.flatMap(({ text }) => {
+      const pattern = this.#parsed.get(text) ?? parsePattern(text, this.#registry)
+      this.#parsed.set(text, pattern)
+      return typeof pattern === 'string' ? [] : [pattern]
+    })
+  }
+}
+
+/** Leaves out patterns that another one includes. */
+export function withoutCovered(patterns: readonly ProviderPattern[]): ProviderPattern[] {
+  return patterns.filter((pattern) => !patterns.some((other) => other !== pattern && covers(other, pattern)))
+}
+
+/** The form that client configurations have. */
+export function formatPattern({ hostname, namespace, type }: ProviderPattern): string {
+  return `${displayHostname(hostname as Hostname)}/${namespace}/${type}`
+}
+
+function covers(pattern: ProviderPattern, provider: ProviderPattern): boolean {
+  return (['hostname', 'namespace', 'type'] as const).every(
+    (part) => pattern[part] === '*' || pattern[part] === provider[part],
+  )
+}

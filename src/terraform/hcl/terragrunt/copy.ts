@@ -1,0 +1,125 @@
+import { posix } from 'node:path'
+import { kindOfFile } from '../file-names.ts'
+import { blocksOf } from '../hcl-body.ts'
+import { originAt, orUnknown, type Reading } from '../needs.ts'
+import { type Directory, joinPath, parentOf, SourceTree } from '../source-tree.ts'
+import { asList, asString, NotConstant, type Value } from '../value.ts'
+import type { GeneratedFile, GeneratedFiles } from './generate.ts'
+import { argumentOf, type Layer } from './layers.ts'
+
+const MAX_WILDCARDS = 4
+
+/** What Terragrunt puts together in its cache before it runs `init` there. */
+export interface CopyParts {
+  readonly module: Directory
+  /** Copied over the module, with its subdirectories. */
+  readonly unit: Directory
+  readonly generated: GeneratedFiles
+  /** True for a file that is left out, by its path from the unit or the module. */
+  readonly isExcluded: (path: string, from: 'unit' | 'module') => boolean
+}
+
+/**
+ * The directory of the module after Terragrunt has copied the unit over it and generated its files. It lists only generated
+ * variable files: the others must be read where they are, which keeps track of the values to send to the mirror.
+ */
+export function copyUnit({ module, unit, generated, isExcluded }: CopyParts): Directory {
+  const { files } = module.tree
+  const inside = (path: string) => posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
+  const copiesOf = (path: string) => {
+    const relative = inside(path)
+    const copies = [
+      { from: 'unit', tree: unit.tree, path: joinPath(unit.path, relative) },
+      { from: 'module', tree: module.tree, path },
+    ] as const
+    return copies.slice(`${relative}/`.startsWith('../') ? 1 : 0).filter(({ from }) => !isExcluded(relative, from))
+  }
+  const findCopy = (path: string) => copiesOf(path).find((each) => each.tree.files.read(each.path) !== undefined)
+  const findGenerated = (path: string): GeneratedFile | undefined => {
+    const file = generated.get(inside(path))
+    return file?.action === 'yield' && findCopy(path) !== undefined ? undefined : file
+  }
+  const routed =
+    <T>(ofGenerated: (file: GeneratedFile) => T, ofCopy: (copy: Directory) => T, otherwise: (path: string) => T) =>
+    (path: string) => {
+      const file = findGenerated(path)
+      const copy = file === undefined ? findCopy(path) : undefined
+      return file ? ofGenerated(file) : copy ? ofCopy(copy) : otherwise(path)
+    }
+  const tree = new SourceTree({
+    ...files,
+    async list(directory) {
+      const names = new Set<string>()
+      let exists = false
+      for (const copy of copiesOf(directory)) {
+        const found = await copy.tree.files.list(copy.path)
+        exists ||= found !== undefined
+        for (const name of found ?? []) {
+          if (kindOfFile(name) !== 'variables' && !isExcluded(inside(joinPath(directory, name)), copy.from))
+            names.add(name)
+        }
+      }
+      for (const [path, { action }] of generated) {
+        if (parentOf(joinPath(module.path, path)) !== directory) continue
+        if (action === 'remove') names.delete(posix.basename(path))
+        else if (findGenerated(joinPath(module.path, path))) names.add(posix.basename(path))
+      }
+      return exists || names.size > 0 ? [...names] : undefined
+    },
+    read: routed(
+      (file) => file.read(),
+      ({ tree, path }) => tree.files.read(path),
+      () => undefined,
+    ),
+    syntax: (path) => findGenerated(path)?.syntax?.(),
+    ...(files.exists && {
+      exists(path) {
+        const file = generated.get(inside(path))
+        if (file !== undefined) return file.action !== 'remove'
+        const known = copiesOf(path).map((copy) => copy.tree.files.exists?.(copy.path))
+        return known.includes(true) || (known.includes(undefined) ? undefined : false)
+      },
+    }),
+    describe: routed(
+      ({ label }) => label,
+      ({ tree, path }) => tree.describe(path),
+      (path) => module.tree.describe(path),
+    ),
+    isOptional: routed(
+      () => true,
+      ({ tree, path }) => tree.files.isOptional?.(path) ?? false,
+      () => false,
+    ),
+    environment: unit.tree.files.environment,
+  })
+  return { tree, path: module.path }
+}
+
+/** Tells whether `exclude_from_copy` matches a path or a directory above it. Reports patterns that cannot be evaluated. */
+export function readExclusions(
+  { tree }: Directory,
+  layers: readonly Layer[],
+  reading: Reading,
+): (path: string) => boolean {
+  const blocks = layers.flatMap((layer) => blocksOf(layer.body, 'terraform').map((block) => ({ layer, block })))
+  // In a shallow merge, Terragrunt keeps the list of the included file even if that has none.
+  const merged = blocks.filter((_, index) => blocks.slice(0, index).every(({ layer }) => layer.isDeep))
+  const patterns = merged.flatMap(({ layer, block }) => {
+    const read = () => asList(argumentOf(layer, 'exclude_from_copy', block.body) ?? []).map(checkPattern)
+    return (
+      orUnknown('exclude_from_copy', originAt({ tree, path: layer.path }, block.line, reading), reading, read) ?? []
+    )
+  })
+  // Unlike those of Node.js, Terragrunt's wildcards match a leading dot.
+  const matches = (path: string, pattern: string) =>
+    posix.matchesGlob(path.replaceAll('.', '·'), pattern.replaceAll('.', '·'))
+  return (path) => path !== '' && patterns.some((pattern) => matches(path, pattern) || matches(path, `${pattern}/**`))
+}
+
+/** The matcher backtracks, so a long pattern could block the process. */
+function checkPattern(pattern: Value): string {
+  const text = joinPath('', asString(pattern))
+  if (text.split(/\*+|,/).length > MAX_WILDCARDS + 1 || /\(|\{.*\.\./.test(text))
+    throw new NotConstant('a pattern is too complex')
+  return text
+}

@@ -1,0 +1,139 @@
+import { posix } from 'node:path'
+import { LOCK_FILE } from '../lock-file.ts'
+import { followCall, readRootModule } from '../module-needs.ts'
+import type { Inputs, TypedInputs } from '../module-scope.ts'
+import { Needs, type Reading, readSeparately } from '../needs.ts'
+import { type Directory, filesInMemory, joinPath, SourceTree } from '../source-tree.ts'
+import { attempt, NotConstant } from '../value.ts'
+import { findVariableArgument } from '../variable-arguments.ts'
+import { VariableFiles } from '../variable-files.ts'
+import { InitArguments } from './arguments.ts'
+import { copyUnit, readExclusions } from './copy.ts'
+import { type GeneratedFiles, generateFiles } from './generate.ts'
+import { findInput, type Layer } from './layers.ts'
+import type { VisibleFiles } from './visible-files.ts'
+
+/** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
+export class UnitInit {
+  readonly #unit: Directory
+  readonly #layers: readonly Layer[]
+  readonly #arguments: InitArguments
+  readonly #upgrades: boolean
+  readonly #isExcluded: (path: string) => boolean
+  readonly #outcomes: readonly GeneratedFiles[]
+
+  /** Call this before the module is fetched, so that a reading which fetches nothing opens the same files. */
+  static async prepare(unit: Directory, layers: readonly Layer[], visible: VisibleFiles, reading: Reading) {
+    return new UnitInit(unit, layers, visible, reading, await generateFiles(unit, layers, reading))
+  }
+
+  private constructor(
+    unit: Directory,
+    layers: readonly Layer[],
+    visible: VisibleFiles,
+    reading: Reading,
+    outcomes: readonly GeneratedFiles[],
+  ) {
+    this.#unit = unit
+    this.#layers = layers
+    this.#arguments = new InitArguments({ tree: visible.tree, path: unit.path }, layers)
+    this.#upgrades = this.#arguments.upgrades
+    this.#isExcluded = readExclusions(unit, layers, reading)
+    this.#outcomes = outcomes
+  }
+
+  /**
+   * Reads the module with the files of the unit, once for each outcome of unknown conditions. `subdirectory` is the part of a
+   * local source after `//`, and undefined for a fetched one.
+   */
+  async read(module: Directory, reading: Reading, subdirectory?: string): Promise<void> {
+    const all: Needs[] = []
+    for (const generated of this.#outcomes) all.push(await this.#readCopy(module, generated, reading, subdirectory))
+    // An outcome that the client would reject is not the real one, unless that goes for all of them.
+    const faultsOf = ({ problems }: Needs) => problems.filter(({ kind }) => kind !== 'unknown').length
+    const fewest = Math.min(...all.map(faultsOf))
+    const isSeparate = all.length > 1 || this.#ignoresOwnLock()
+    for (const { providers, locked, calls, problems, called } of all.filter((each) => faultsOf(each) === fewest)) {
+      const { needs } = isSeparate ? readSeparately(reading) : reading
+      needs.providers.push(...providers)
+      needs.locked.push(...locked)
+      needs.calls.push(...calls)
+      needs.problems.push(...problems)
+      for (const path of called) {
+        const relative = posix.relative(module.tree.absolute(module.path), module.tree.absolute(path))
+        if (module.tree === this.#unit.tree) needs.called.add(path)
+        if (!relative.startsWith('..')) needs.called.add(joinPath(this.#unit.path, relative))
+      }
+    }
+  }
+
+  /** Reads the unit over an empty module, so that the files that it calls are sent before its real module is known. */
+  async openOwnFiles(reading: Reading): Promise<void> {
+    const needs = { ...new Needs(), called: reading.needs.called }
+    await this.read({ tree: new SourceTree(filesInMemory(new Map())), path: '' }, { ...reading, needs })
+  }
+
+  #ignoresOwnLock(): boolean {
+    return this.#upgrades || this.#isExcluded(LOCK_FILE) || this.#outcomes.some((files) => files.has(LOCK_FILE))
+  }
+
+  async #readCopy(
+    module: Directory,
+    generated: GeneratedFiles,
+    reading: Reading,
+    subdirectory?: string,
+  ): Promise<Needs> {
+    const unit = this.#unit
+    const isExcluded = (path: string, from: 'unit' | 'module') => {
+      if (path === LOCK_FILE && this.#upgrades) return true
+      if (from === 'unit') return this.#isExcluded(path)
+      return subdirectory !== undefined && this.#isExcluded(joinPath(subdirectory, path))
+    }
+    const copy = copyUnit({ module, unit, generated, isExcluded })
+    const given: Inputs = (name) => this.#arguments.environmentVariable(name) ?? findInput(this.#layers, name)
+    const inFiles = await readVariableFiles(
+      module.tree === unit.tree && module.path === unit.path ? [unit, copy] : [module, unit, copy],
+    )
+    const { environment } = unit.tree.files
+    const forced: TypedInputs = (name, type) => {
+      const unlessArgument = () => (findVariableArgument(name, environment) === undefined ? inFiles(name) : undefined)
+      const value = attempt(() => this.#arguments.variable(name, type) ?? unlessArgument())
+      if (!(value instanceof NotConstant)) return value
+      const stated = environment?.get(`TF_VAR_${name}`)
+      if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? `Pass --env TF_VAR_${name}=VALUE.`)
+      return type.read(stated)
+    }
+    const { called } = reading.needs
+    const needs: Needs = { ...reading.needs, providers: [], locked: [], calls: [], problems: [], called: new Set() }
+    await readRootModule(copy, { ...reading, needs }, given, forced)
+    // Generated files cannot reach the repository by a relative path, so they use an absolute one.
+    for (const { source, follow, version, ...origin } of needs.calls) {
+      if (!posix.isAbsolute(source)) continue
+      const relative = `./${posix.relative(unit.tree.absolute(unit.path), source)}`
+      await followCall(
+        { from: unit, source: relative, version, origin },
+        { ...reading, needs: { ...needs, called } },
+        follow,
+      )
+    }
+    const calls = needs.calls.filter(({ source }) => !posix.isAbsolute(source))
+    const problems = needs.problems.map((problem) => {
+      const file = [...generated.values()].find(({ label }) => label === problem.file)
+      return (problem.kind !== 'unknown' && file?.doubt?.()) || problem
+    })
+    return { ...needs, calls, problems }
+  }
+}
+
+/** The mirror gets the variable files of a directory as one, so it cannot tell which directory has the last word. */
+async function readVariableFiles(directories: readonly Directory[]): Promise<Inputs> {
+  const all: VariableFiles[] = []
+  for (const each of directories) all.push(VariableFiles.of(each, (await each.tree.files.list(each.path)) ?? []))
+  return (name) => {
+    const [value, ...others] = all.map((files) => files.get(name)).filter((each) => each !== undefined)
+    if (others.every((other) => other === value)) return value
+    throw new NotConstant(
+      `var.${name} differs between the variable files of the unit and those that it replaces or adds to`,
+    )
+  }
+}

@@ -1,0 +1,39 @@
+import { filesInMemory, type SourceFiles, SourceTree } from '../source-tree.ts'
+import { NotConstant, type ObjectValue } from '../value.ts'
+import { VariableFiles } from '../variable-files.ts'
+
+/** Follows the path of a variable file in the name of its redacted form. */
+const REDACTED = '.redacted'
+
+/** A variable file that a Terragrunt file names. It often holds secrets, so the mirror gets only the values that are used. */
+export class NamedVariableFile {
+  readonly #path: string
+  readonly #variables: VariableFiles
+
+  constructor(path: string, text: string) {
+    const name = path.endsWith('.json') ? 'terraform.tfvars.json' : 'terraform.tfvars'
+    this.#path = path
+    this.#variables = VariableFiles.of({ tree: new SourceTree(filesInMemory(new Map([[name, text]]))), path: '' }, [
+      name,
+    ])
+  }
+
+  /** @throws NotConstant if the file is invalid */
+  values(): ObjectValue {
+    return new Map(this.#variables.names().map((name) => [name, () => this.#variables.get(name) ?? null]))
+  }
+
+  /** The file to send in its place. */
+  redacted(): { path: string; text: string } {
+    return { path: this.#path + REDACTED, text: this.#variables.redacted() ?? '' }
+  }
+}
+
+/** The values of the variable file at `path`, from the file itself or from its redacted form. @throws NotConstant */
+export function readVariableFile(files: SourceFiles, path: string): ObjectValue {
+  const tracked = files.variables?.(path)
+  if (tracked !== undefined) return tracked
+  const text = files.read(path + REDACTED)
+  if (text === undefined) throw new NotConstant('it reads a variable file that is not available')
+  return new NamedVariableFile(path + REDACTED, text).values()
+}

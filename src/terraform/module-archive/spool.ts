@@ -1,0 +1,59 @@
+import type { FileHandle } from 'node:fs/promises'
+import { invalidModule } from './tree-layout.ts'
+
+/** The position of a file's bytes in the spool. */
+export interface SpoolPlace {
+  readonly offset: number
+}
+
+/** Limits for what an archive may contain. */
+export interface UnpackLimits {
+  readonly unpackedBytes: number
+  readonly files: number
+}
+
+/** Files of real modules compress up to 30 times; archive bombs a thousand times and more. */
+const MAX_RATIO = 200
+/** The ratio is checked only above this size. */
+const HARMLESS_BYTES = 50_000_000
+
+/** Writes all bytes. On a nearly full disk, `write` may write only some of them without an error. */
+export async function writeAll(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
+  for (let done = 0; done < bytes.length; ) {
+    done += (await handle.write(bytes, done, bytes.length - done, position + done)).bytesWritten
+  }
+}
+
+/** Writes the contents of all files of an archive into one file, so that they can be read in any order later. */
+export class Spool {
+  readonly #handle: FileHandle
+  readonly #limits: UnpackLimits
+  readonly #packedBytes: number
+  #size = 0
+
+  /** The caller closes the handle. `packedBytes` is the size of the archive. */
+  constructor(handle: FileHandle, { limits, packedBytes }: { limits: UnpackLimits; packedBytes: number }) {
+    this.#handle = handle
+    this.#limits = limits
+    this.#packedBytes = packedBytes
+  }
+
+  /** Appends one file. @throws MirrorError `MODULE_INVALID` beyond the limits */
+  async add(content: AsyncIterable<Uint8Array>): Promise<SpoolPlace & { size: number }> {
+    const offset = this.#size
+    for await (const bytes of content) {
+      this.#size += bytes.length
+      this.#assertWithinLimits()
+      await writeAll(this.#handle, bytes, this.#size - bytes.length)
+    }
+    return { offset, size: this.#size - offset }
+  }
+
+  #assertWithinLimits(): void {
+    const { unpackedBytes } = this.#limits
+    if (this.#size > unpackedBytes) throw invalidModule(`it unpacks to more than ${unpackedBytes} bytes`)
+    if (this.#size > HARMLESS_BYTES && this.#size > MAX_RATIO * this.#packedBytes) {
+      throw invalidModule(`it unpacks to more than ${MAX_RATIO} times its size`)
+    }
+  }
+}

@@ -1,0 +1,228 @@
+import { MirrorError } from '../../base/errors.ts'
+import type { ModuleLimits } from './module-tree.ts'
+
+/** A file or link of a source. `content` says where the bytes of a file are. */
+export type SourceEntry<Content> =
+  | {
+      readonly kind: 'file'
+      readonly path: string
+      readonly executable: boolean
+      readonly size: number
+      readonly content: Content
+    }
+  | {
+      readonly kind: 'link'
+      readonly path: string
+      /** As written. Relative to the folder of the link, or to the root for hard links in a tar. */
+      readonly target: string
+      readonly from: 'folder' | 'root'
+    }
+
+/** A file of a `TreeLayout`. */
+export interface LaidOutFile<Content> {
+  readonly executable: boolean
+  readonly size: number
+  readonly content: Content
+}
+
+/** Files by path, sorted by UTF-16 code units, and what was left out. */
+export interface TreeLayout<Content> {
+  readonly files: ReadonlyMap<string, LaidOutFile<Content>>
+  readonly notes: readonly string[]
+}
+
+type Folder<C> = Map<string, Node<C>>
+type Node<C> =
+  | { readonly kind: 'folder'; readonly children: Folder<C> }
+  | { readonly kind: 'file'; readonly file: LaidOutFile<C> }
+  /** `target` is undefined if it is outside the tree. */
+  | { readonly kind: 'link'; readonly target: readonly string[] | undefined }
+
+const MAX_PATH_LENGTH = 4_096
+const MAX_LINK_HOPS = 40
+/** Far deeper than any real module. Links can make deeper paths than an archive or a repository can contain. */
+const MAX_DEPTH = 256
+/** Names looked up while following links. Real modules need a few for each link, and other requests wait meanwhile. */
+const MAX_LINK_STEPS = 2_000_000
+const MAX_NOTES = 20
+
+/**
+ * Turns the entries of a source into plain files. As in clients, a leading `/` is ignored and the last entry of a name wins.
+ * Leaves out `.git`. Replaces links by copies of their targets, because clients do not create links when they unpack an
+ * archive. Links that dangle, loop or leave the tree are left out and noted.
+ * With `singleFolder`, the one folder at the top is left out of all paths (`//*`).
+ * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, if there are no files, or beyond the limits
+ */
+export function layOutTree<Content>(
+  entries: Iterable<SourceEntry<Content>>,
+  { limits, singleFolder }: { limits: ModuleLimits; singleFolder: boolean },
+): TreeLayout<Content> {
+  const root: Folder<Content> = new Map()
+  let count = 0
+  for (const entry of entries) {
+    if (++count > limits.files) throw tooManyFiles(limits)
+    insert(root, entry)
+  }
+  const flattening = new Flattening(root, limits)
+  flattening.add(singleFolder ? onlyFolder(root) : root, [])
+  if (flattening.files.size === 0) throw invalidModule('there are no files in it')
+  // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
+  const sorted = [...flattening.files].sort(([a], [b]) => (a < b ? -1 : 1))
+  return { files: new Map(sorted), notes: flattening.notes }
+}
+
+/** The error for a module whose files cannot be served. */
+export function invalidModule(reason: string, cause?: unknown): MirrorError<'MODULE_INVALID'> {
+  return new MirrorError('MODULE_INVALID', `the module's files are rejected: ${reason}`, { reason }, cause)
+}
+
+function insert<C>(root: Folder<C>, entry: SourceEntry<C>): void {
+  const names = splitPath(entry.path)
+  const name = names.pop()
+  if (name === undefined || name === '.git' || names.includes('.git')) return
+  let folder = root
+  for (const parent of names) folder = folderAt(folder, parent, entry.path)
+  const earlier = folder.get(name)
+  if (earlier?.kind === 'folder') {
+    if (entry.kind === 'file' && entry.size === 0) return
+    throw invalidModule(`${quote(entry.path)} is both a directory and a file`)
+  }
+  if (entry.kind === 'file') {
+    folder.set(name, { kind: 'file', file: { executable: entry.executable, size: entry.size, content: entry.content } })
+    return
+  }
+  const target = linkTarget(entry.from === 'root' ? [] : names, entry.target)
+  // If tar is given a file twice, it stores the second as a hard link to the first.
+  if (earlier === undefined || target?.join('/') !== [...names, name].join('/'))
+    folder.set(name, { kind: 'link', target })
+}
+
+function folderAt<C>(parent: Folder<C>, name: string, path: string): Folder<C> {
+  const found = parent.get(name)
+  // Some zip tools write a directory as an empty entry without the final slash.
+  if (found === undefined || (found.kind === 'file' && found.file.size === 0)) {
+    const children: Folder<C> = new Map()
+    parent.set(name, { kind: 'folder', children })
+    return children
+  }
+  // Unpacking a file below a link would write to the link's target.
+  if (found.kind !== 'folder') throw invalidModule(`${quote(path)} is below something that is not a directory`)
+  return found.children
+}
+
+function splitPath(path: string): string[] {
+  const names = path.split('/').filter((name) => name !== '' && name !== '.')
+  // A backslash separates names on Windows, so clients reject `..\` on every system.
+  if (path.includes('\0') || path.length > MAX_PATH_LENGTH || path.split(/[/\\]/).includes('..'))
+    throw invalidModule(`${quote(path)} is not a path inside it`)
+  return names
+}
+
+/** The names from the root to the target. Undefined if the target leaves the tree. */
+function linkTarget(folder: readonly string[], target: string): string[] | undefined {
+  if (target === '' || target.startsWith('/') || target.length > MAX_PATH_LENGTH) return undefined
+  const names = [...folder]
+  for (const name of target.split('/')) {
+    if (name === '' || name === '.') continue
+    if (name !== '..') names.push(name)
+    else if (names.pop() === undefined) return undefined
+  }
+  return names
+}
+
+function onlyFolder<C>(root: Folder<C>): Folder<C> {
+  const [first, ...others] = root.values()
+  if (first?.kind === 'folder' && others.length === 0) return first.children
+  throw invalidModule(
+    `its location ends in //*, which requires one directory at the top, but it has ${root.size} entries there`,
+  )
+}
+
+class Flattening<C> {
+  readonly files = new Map<string, LaidOutFile<C>>()
+  readonly notes: string[] = []
+  readonly #root: Folder<C>
+  readonly #limits: ModuleLimits
+  /** The folders that we are in. Following a link to one of them would never end. */
+  readonly #within = new Set<Folder<C>>()
+  #bytes = 0
+  #visited = 0
+  #linkSteps = 0
+
+  constructor(root: Folder<C>, limits: ModuleLimits) {
+    this.#root = root
+    this.#limits = limits
+  }
+
+  add(folder: Folder<C>, path: readonly string[]): void {
+    this.#within.add(folder)
+    for (const [name, node] of folder) this.#addNode(node, [...path, name])
+    this.#within.delete(folder)
+  }
+
+  #addNode(node: Node<C>, path: readonly string[]): void {
+    // Links to folders of links can multiply entries without any file.
+    if (++this.#visited > 2 * this.#limits.files) throw tooManyFiles(this.#limits)
+    if (path.length > MAX_DEPTH) throw invalidModule('its directories are nested too deeply once links are followed')
+    const real = node.kind === 'link' ? this.#follow(node.target) : node
+    if (real === undefined) {
+      this.#note(`left out ${quote(path.join('/'))}: the target of the link is not in the module`)
+    } else if (real.kind === 'file') {
+      this.#addFile(real.file, path)
+    } else if (this.#within.has(real.children)) {
+      this.#note(`left out ${quote(path.join('/'))}: the link leads back to a directory that it is in`)
+    } else {
+      this.add(real.children, path)
+    }
+  }
+
+  #addFile(file: LaidOutFile<C>, path: readonly string[]): void {
+    this.#bytes += file.size
+    if (this.#bytes > this.#limits.unpackedBytes) {
+      throw invalidModule(`its files have more than ${this.#limits.unpackedBytes} bytes`)
+    }
+    this.files.set(path.join('/'), file)
+    if (this.files.size > this.#limits.files) throw tooManyFiles(this.#limits)
+  }
+
+  #follow(target: readonly string[] | undefined): Exclude<Node<C>, { kind: 'link' }> | undefined {
+    if (target === undefined) return undefined
+    let names = [...target]
+    let folder = this.#root
+    for (let hops = 0; ; ) {
+      this.#countLinkSteps(1)
+      const name = names.shift()
+      if (name === undefined) return { kind: 'folder', children: folder }
+      const node = folder.get(name)
+      if (node?.kind === 'link') {
+        if (node.target === undefined || ++hops > MAX_LINK_HOPS) return undefined
+        names = [...node.target, ...names]
+        this.#countLinkSteps(names.length)
+        folder = this.#root
+      } else if (node?.kind === 'file') {
+        return names.length === 0 ? node : undefined
+      } else if (node === undefined) {
+        return undefined
+      } else {
+        folder = node.children
+      }
+    }
+  }
+
+  #countLinkSteps(count: number): void {
+    this.#linkSteps += count
+    if (this.#linkSteps > MAX_LINK_STEPS) throw invalidModule('its links lead through too many other links')
+  }
+
+  #note(text: string): void {
+    if (this.notes.length < MAX_NOTES) this.notes.push(text)
+  }
+}
+
+function tooManyFiles({ files }: ModuleLimits): MirrorError<'MODULE_INVALID'> {
+  return invalidModule(`it has more than ${files} files`)
+}
+
+function quote(path: string): string {
+  return JSON.stringify(path.slice(0, 120))
+}

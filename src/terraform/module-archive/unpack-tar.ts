@@ -1,0 +1,76 @@
+import { createReadStream } from 'node:fs'
+import { Readable } from 'node:stream'
+import { pipeline } from 'node:stream/promises'
+import { createGunzip, createZstdDecompress } from 'node:zlib'
+import { extract as createExtract, type Extract } from 'tar-stream'
+import xz from 'xz-decompress'
+import { isMirrorError } from '../../base/errors.ts'
+import type { OuterFormat } from './archive-format.ts'
+import { readBzip2 } from './bzip2-blocks.ts'
+import type { Spool, SpoolPlace, UnpackLimits } from './spool.ts'
+import { invalidModule, type SourceEntry } from './tree-layout.ts'
+
+type TarEntry = Extract extends AsyncIterable<infer Entry> ? Entry : never
+
+const READ_BYTES = 256 * 1024
+/** Clients unpack pipes and devices as empty files. */
+const FILE_TYPES = new Set(['file', 'contiguous-file', 'fifo', 'character-device', 'block-device'])
+
+/**
+ * Unpacks a tar, plain or compressed, into the spool.
+ * @throws MirrorError `MODULE_INVALID`
+ */
+export async function unpackTar(
+  path: string,
+  format: Exclude<OuterFormat, 'zip'>,
+  { spool, limits }: { spool: Spool; limits: UnpackLimits },
+): Promise<SourceEntry<SpoolPlace>[]> {
+  const extract = createExtract()
+  const done = decode(path, format, extract)
+  done.catch(() => undefined)
+  const entries: SourceEntry<SpoolPlace>[] = []
+  try {
+    let count = 0
+    for await (const entry of extract) {
+      const found = await readEntry(entry, spool)
+      if (found !== undefined) entries.push(found)
+      if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+      // Folders too: they make no file, but take time.
+      if (++count > 2 * limits.files) throw invalidModule(`it has more than ${limits.files} files and directories`)
+    }
+    await done
+  } catch (error) {
+    extract.destroy()
+    // The messages of decoders about damaged archives help nobody.
+    throw isMirrorError(error) ? error : invalidModule(`its archive (${format}) is damaged`, error)
+  }
+  return entries
+}
+
+async function decode(path: string, format: Exclude<OuterFormat, 'zip'>, extract: Extract): Promise<void> {
+  if (format === 'bzip2') return await pipeline(Readable.from(readBzip2(path), { highWaterMark: 1 }), extract)
+  const source = createReadStream(path, { highWaterMark: READ_BYTES })
+  if (format === 'tar') return await pipeline(source, extract)
+  if (format === 'xz') return await pipeline(unpackXz(source), extract)
+  return await pipeline(source, format === 'gzip' ? createGunzip() : createZstdDecompress(), extract)
+}
+
+function unpackXz(source: Readable): Readable {
+  const packed = Readable.toWeb(source) as unknown as ConstructorParameters<typeof xz.XzReadableStream>[0]
+  return Readable.fromWeb(new xz.XzReadableStream(packed) as unknown as Parameters<typeof Readable.fromWeb>[0])
+}
+
+/** Undefined for what is neither file nor link: folders come by themselves. */
+async function readEntry(entry: TarEntry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
+  const { name: path, type, mode, linkname } = entry.header
+  if (FILE_TYPES.has(type)) {
+    const { offset, size } = await spool.add(entry as AsyncIterable<Uint8Array>)
+    return { kind: 'file', path, executable: (mode & 0o111) !== 0, size, content: { offset } }
+  }
+  entry.resume()
+  if (type === 'directory') return undefined
+  if (type === 'symlink' || type === 'link') {
+    return { kind: 'link', path, target: linkname, from: type === 'link' ? 'root' : 'folder' }
+  }
+  throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is neither a file nor a link (${String(type)})`)
+}

@@ -1,0 +1,87 @@
+import { open } from 'node:fs/promises'
+import { crc32 } from 'node:zlib'
+import yauzl, { type Entry } from 'yauzl'
+import { isMirrorError } from '../../base/errors.ts'
+import type { Spool, SpoolPlace, UnpackLimits } from './spool.ts'
+import { invalidModule, type SourceEntry } from './tree-layout.ts'
+
+const UNIX = 3
+const FILE_TYPE = 0o170000
+const LINK = 0o120000
+const FOLDER = 0o040000
+const MAX_TARGET_BYTES = 4_096
+const END_SIGNATURE = 'PK\x05\x06'
+/** The end record without its comment. Its last two bytes are the length of the comment. */
+const END_BYTES = 22
+/** How far from the end of the file clients look for the end record. */
+const END_SEARCH_BYTES = 65 * 1024
+
+/**
+ * Unpacks a zip into the spool. Reads its central directory, as clients do.
+ * @throws MirrorError `MODULE_INVALID`
+ */
+export async function unpackZip(
+  path: string,
+  { spool, limits }: { spool: Spool; limits: UnpackLimits },
+): Promise<SourceEntry<SpoolPlace>[]> {
+  const entries: SourceEntry<SpoolPlace>[] = []
+  await trimPadding(path)
+  try {
+    const zip = await yauzl.openPromise(path, { decodeStrings: false })
+    try {
+      if (zip.entryCount > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
+      for await (const entry of zip.eachEntry()) {
+        const found = await readEntry(zip, entry, spool)
+        if (found !== undefined) entries.push(found)
+      }
+    } finally {
+      zip.close()
+    }
+  } catch (error) {
+    throw isMirrorError(error) ? error : invalidModule('its archive (zip) is damaged', error)
+  }
+  return entries
+}
+
+/** Cuts off what follows the end record, such as the padding that bsdtar writes to a pipe. Clients ignore it; yauzl does not. */
+async function trimPadding(path: string): Promise<void> {
+  await using file = await open(path, 'r+')
+  const { size } = await file.stat()
+  const tail = Buffer.alloc(Math.min(size, END_SEARCH_BYTES))
+  await file.read(tail, 0, tail.length, size - tail.length)
+  const start = tail.length < END_BYTES ? -1 : tail.lastIndexOf(END_SIGNATURE, -END_BYTES, 'latin1')
+  if (start < 0) return
+  const padding = tail.length - start - END_BYTES - tail.readUInt16LE(start + END_BYTES - 2)
+  if (padding > 0) await file.truncate(size - padding)
+}
+
+async function readEntry(zip: yauzl.ZipFile, entry: Entry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
+  const path = nameOf(entry)
+  const mode = entry.versionMadeBy >> 8 === UNIX ? entry.externalFileAttributes >>> 16 : 0
+  if (path.endsWith('/') || (mode & FILE_TYPE) === FOLDER) return undefined
+  if (entry.isEncrypted()) throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is encrypted`)
+  if ((mode & FILE_TYPE) === LINK) {
+    let target = ''
+    if (entry.uncompressedSize > MAX_TARGET_BYTES) return { kind: 'link', path, target, from: 'folder' }
+    for await (const bytes of checked(zip, entry)) target += bytes.toString('utf8')
+    return { kind: 'link', path, target, from: 'folder' }
+  }
+  const { offset, size } = await spool.add(checked(zip, entry))
+  return { kind: 'file', path, executable: (mode & 0o111) !== 0, size, content: { offset } }
+}
+
+/** Compares the checksum, as clients do; yauzl does not. */
+async function* checked(zip: yauzl.ZipFile, entry: Entry): AsyncGenerator<Buffer> {
+  let crc = 0
+  for await (const bytes of (await zip.openReadStreamPromise(entry)) as AsyncIterable<Buffer>) {
+    crc = crc32(bytes, crc)
+    yield bytes
+  }
+  if (crc !== entry.crc32) throw invalidModule('its archive (zip) is damaged: a checksum is wrong')
+}
+
+/** Some programs for Windows write backslashes between the names of a path. */
+function nameOf(entry: Entry): string {
+  const name = entry.fileName as unknown as Buffer
+  return new TextDecoder('utf-8', { fatal: false }).decode(name).replaceAll('\\', '/')
+}

@@ -1,0 +1,57 @@
+import { isMirrorError } from '../../base/errors.ts'
+import { parseHostname } from './hostname.ts'
+import { parseModuleAddress } from './module-address.ts'
+import { parseProviderAddress } from './provider-address.ts'
+
+declare const patternBrand: unique symbol
+
+/**
+ * A set of providers (`HOST/NAMESPACE/TYPE`) or modules (`HOST/NAMESPACE/NAME/SYSTEM`), in lower case. A part that is `*`
+ * stands for any name.
+ */
+export type AddressPattern = string & { readonly [patternBrand]: true }
+
+/** What a pattern without a host means, as in Terraform's own configuration. */
+const DEFAULT_HOST = 'registry.terraform.io'
+
+/** Parses a pattern as `include` and `exclude` of clients have them. Undefined if it is not one of this kind. */
+export function parseAddressPattern(text: string, kind: 'provider' | 'module'): AddressPattern | undefined {
+  const given = text.split('/')
+  const length = kind === 'provider' ? 3 : 4
+  const parts = given.length === length - 1 ? [DEFAULT_HOST, ...given] : given
+  if (parts.length !== length) return undefined
+  const [host = '', namespace = '', name = '', targetSystem = ''] = parts.map((part) => (part === '*' ? 'any' : part))
+  // Without this, a module's pattern among the providers would name a host that does not exist, and match nothing.
+  if (parts[0] !== '*' && !/[.:]|^localhost$/.test(host)) return undefined
+  try {
+    const hostname = parseHostname(parts[0] === '*' ? DEFAULT_HOST : host)
+    const address =
+      kind === 'provider'
+        ? parseProviderAddress({ hostname, namespace, type: name })
+        : parseModuleAddress({ hostname, namespace, name, targetSystem })
+    const names = 'type' in address ? [address.type] : [address.name, address.targetSystem]
+    const canonical = [hostname, address.namespace, ...names].map((part, index) => (parts[index] === '*' ? '*' : part))
+    return canonical.join('/').toLowerCase() as AddressPattern
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+/**
+ * Whether the full address of a provider or module is in the set. Letter case does not count: most registries ignore it, so
+ * another spelling must not get around an exclusion.
+ */
+export function matchesAddress(pattern: AddressPattern, address: string): boolean {
+  const wanted = pattern.split('/')
+  const parts = address.toLowerCase().split('/')
+  return parts.length === wanted.length && wanted.every((part, index) => part === '*' || part === parts[index])
+}
+
+/** The addresses that are in both sets; undefined if there are none. Both patterns are of the same kind. */
+export function intersectPatterns(a: AddressPattern, b: AddressPattern): AddressPattern | undefined {
+  const others = b.split('/')
+  const parts = a.split('/').map((part, index) => (part === '*' ? others[index] : part))
+  const both = parts.join('/') as AddressPattern
+  return matchesAddress(b, both) ? both : undefined
+}

@@ -1,0 +1,113 @@
+import { MirrorError, redactInput } from '../../base/errors.ts'
+import type { Hostname } from './hostname.ts'
+import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
+import { formatPlatform, type Platform } from './platform.ts'
+import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
+import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './version.ts'
+
+/** The kinds of versioned items, each with the type of its address. Add a kind here, then follow the compiler's errors. */
+export interface Addresses {
+  provider: ProviderAddress
+  module: ModuleAddress
+}
+
+export type ItemKind = keyof Addresses
+
+export type ItemAddress<K extends ItemKind = ItemKind> = {
+  [P in K]: { readonly kind: P; readonly address: Addresses[P] }
+}[K]
+
+/** An address, possibly narrowed to one version, and to one platform of that version. */
+export type ItemScope = ItemAddress & {
+  readonly version?: Version | undefined
+  readonly platform?: Platform | undefined
+}
+
+/** One version, or one platform of it. */
+export type ItemVersion = ItemScope & { readonly version: Version }
+
+interface Syntax<K extends ItemKind> {
+  /** The fields of an `ItemQuery` that select the segments of an address, in their order. No two kinds have equally many. */
+  readonly segments: readonly ('origin' | 'namespace' | 'name' | 'type')[]
+  readonly hasPlatforms: boolean
+  readonly parse: (text: string) => Addresses[K]
+  readonly format: (address: Addresses[K]) => string
+  readonly parseVersion: (text: string) => Version | undefined
+}
+
+/** How the full address of each kind is written. */
+export const SYNTAX: { readonly [K in ItemKind]: Syntax<K> } = {
+  provider: {
+    segments: ['origin', 'namespace', 'type'],
+    hasPlatforms: true,
+    parse: parseProviderAddressText,
+    format: formatProviderAddress,
+    parseVersion,
+  },
+  module: {
+    segments: ['origin', 'namespace', 'name', 'type'],
+    hasPlatforms: false,
+    parse: parseModuleAddressText,
+    format: formatModuleAddress,
+    parseVersion: parseModuleVersion,
+  },
+}
+
+export const ITEM_KINDS = Object.keys(SYNTAX) as readonly ItemKind[]
+
+/** One implementation of `T` for every kind. */
+export type PerKind<T> = { readonly [K in ItemKind]: { at(address: Addresses[K]): T } }
+
+/** The implementation for an item's kind, bound to its address. */
+export function forAddress<T, K extends ItemKind>(kinds: PerKind<T>, { kind, address }: ItemAddress<K>): T {
+  return kinds[kind].at(address)
+}
+
+/** The kind whose syntax a full address, or a name that begins with one, has. Does not validate the segments. */
+export function findKind(name: string): ItemKind | undefined {
+  const { length } = name.split('/', 6)
+  return ITEM_KINDS.find((kind) => SYNTAX[kind].segments.length === length)
+}
+
+/** The inverse of `formatItemAddress`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+export function parseFullAddress(text: string): ItemAddress {
+  const parseAs = <K extends ItemKind>(kind: K): ItemAddress<K> => ({ kind, address: SYNTAX[kind].parse(text) })
+  // For text of no kind, the most common parser says what is expected.
+  return parseAs(findKind(text) ?? 'provider')
+}
+
+/** Parses text that must be a version of this kind. @throws MirrorError `INVALID_ADDRESS` */
+export function assertItemVersion(kind: ItemKind, text: string): Version {
+  return SYNTAX[kind].parseVersion(text) ?? rejectVersion(text)
+}
+
+/** The full address, with its host. */
+export function formatItemAddress<K extends ItemKind>({ kind, address }: ItemAddress<K>): string {
+  return SYNTAX[kind].format(address)
+}
+
+/** `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or as much of it as the scope has. */
+export function formatItemName(scope: ItemScope): string {
+  const { version, platform } = scope
+  return [formatItemAddress(scope), version, platform && formatPlatform(platform)].filter(Boolean).join(' ')
+}
+
+/**
+ * Parses a provider's `hashicorp/aws` or a module's `terraform-aws-modules/vpc/aws`, with a host before it or not.
+ * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
+ */
+export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
+  const full = namesHost(text) ? text : `${defaultHost}/${text}`
+  if (findKind(full) !== undefined) return parseFullAddress(full)
+  const input = redactInput(text)
+  const forms = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
+  const reason = /:\/\/|\.git$/.test(text) ? `${forms}; a git repository is git::https://HOST/PATH` : forms
+  throw new MirrorError('INVALID_ADDRESS', `not an address: ${JSON.stringify(input)}: ${reason}`, { input, reason })
+}
+
+/** True if the text of an address begins with a host. */
+export function namesHost(text: string): boolean {
+  const parts = text.split('/', 5)
+  // Only hosts have dots or colons, so three segments are never ambiguous.
+  return parts.length === 4 || (parts.length === 3 && /[.:]/.test(parts[0] ?? ''))
+}

@@ -1,0 +1,46 @@
+import { z } from 'zod'
+import type { JsonObject } from '../../base/json.ts'
+
+/** Where a mirror tells anyone how to sign in, below its base URL. */
+export const LOGIN_PATH = 'v1/login'
+
+/** The scope that requests a refresh token. */
+export const OFFLINE_SCOPE = 'offline_access'
+
+/** What a public client needs to get a token for the mirror from an OIDC provider. None of it is secret. */
+export const LoginSettings = z.object({
+  issuer: z.url({ protocol: /^https$/ }),
+  clientId: z.string(),
+  /** The `aud` of the tokens that the mirror accepts. */
+  audience: z.string(),
+  scopes: z.array(z.string()),
+  /** Added to the authorization request. */
+  parameters: z.record(z.string(), z.string()),
+  /** The first and the last port for the redirect to `http://localhost:PORT/login`. */
+  ports: z.tuple([z.int().min(1024), z.int().max(65_535)]),
+})
+export type LoginSettings = z.infer<typeof LoginSettings>
+
+/** The two URLs of an OIDC provider that the authorization code flow uses. */
+export const LoginEndpoints = z.object({
+  authorization_endpoint: z.url({ protocol: /^https$/ }),
+  token_endpoint: z.url({ protocol: /^https$/ }),
+})
+export type LoginEndpoints = z.infer<typeof LoginEndpoints>
+
+/** The `login.v1` entry of service discovery, for `terraform login` and `tofu login`. */
+export function loginService(settings: LoginSettings, endpoints: LoginEndpoints): JsonObject {
+  const [first, last] = settings.ports
+  const authz = new URL(endpoints.authorization_endpoint)
+  for (const [name, value] of Object.entries(settings.parameters)) authz.searchParams.set(name, value)
+  return {
+    client: settings.clientId,
+    grant_types: ['authz_code'],
+    authz: authz.href,
+    token: endpoints.token_endpoint,
+    // These clients discard a refresh token.
+    scopes: settings.scopes.filter((scope) => scope !== OFFLINE_SCOPE),
+    // They never use the upper bound.
+    ports: [first, last + 1],
+  }
+}

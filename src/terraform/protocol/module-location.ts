@@ -1,0 +1,129 @@
+import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { goField, isJsonObject, type JsonObject } from '../../base/json.ts'
+import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
+import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
+
+/** The parts of the answer of an origin's `download` endpoint that can name a location. */
+export interface ModuleDownloadAnswer {
+  /** 200 or 204. */
+  readonly status: number
+  /** The header `X-Terraform-Get`. */
+  readonly header: string | undefined
+  readonly body: Buffer
+  /** The requested URL, before redirects. As in clients, relative locations are relative to it. */
+  readonly endpoint: URL
+}
+
+/** Where the files of one module version are. */
+export interface ModuleLocation {
+  readonly source: RemoteModuleSource
+  /** The origin wants its token with the request for the archive (OpenTofu's `use_registry_credentials`). */
+  readonly withOriginToken: boolean
+  /**
+   * The URL is certainly that of an archive. Otherwise, if its name has no suffix of an archive, it may be a page that says
+   * where the files are, as `findPageLocation` reads it.
+   */
+  readonly isArchive: boolean
+}
+
+/**
+ * Reads where a module's files are. As in clients, `location` of a JSON body counts on 200, else the header. A location
+ * that starts with `/`, `./` or `../` is a URL relative to the endpoint. Everything else is a source as in a module block,
+ * but neither a registry address nor a local path. With `use_registry_credentials` in the body, the location is a plain URL
+ * of an archive (OpenTofu 1.12): `//` and parameters are then part of it.
+ * @throws MirrorError `UPSTREAM_INVALID` if there is no location; `MODULE_SOURCE_REFUSED`
+ */
+export function parseModuleLocation(answer: ModuleDownloadAnswer): ModuleLocation {
+  const document = (answer.status === 200 ? parseObject(answer.body) : undefined) ?? {}
+  const inBody = goField(document, 'location')
+  const stated = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
+  const location = stated ?? decodeHeader(answer.header)
+  if (location === undefined || location === '') throw noLocation(answer.endpoint)
+  const useCredentials = stated === undefined ? undefined : goField(document, 'use_registry_credentials')
+  const withOriginToken = useCredentials === true
+  const source = typeof useCredentials === 'boolean' ? parseArchiveUrl(location, answer.endpoint) : undefined
+  if (source !== undefined) return { source, withOriginToken, isArchive: true }
+  return { ...parseLocation(location, answer.endpoint), withOriginToken }
+}
+
+/** The page at a location without the suffix of an archive. */
+export interface LocationPage {
+  readonly url: URL
+  /** The header `X-Terraform-Get`. */
+  readonly header: string | undefined
+  readonly body: Buffer
+}
+
+/**
+ * Finds the location that a page leads to, by its header `X-Terraform-Get` or by `<meta name="terraform-get" content="…">`.
+ * Undefined if it leads nowhere.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED`
+ */
+export function findPageLocation({ url, header, body }: LocationPage): ModuleLocation | undefined {
+  const location = decodeHeader(header) || findMetaLocation(body.toString('utf8'))
+  return location ? { ...parseLocation(location, url), withOriginToken: false } : undefined
+}
+
+/** Header values arrive with one character for each byte. Clients read them as UTF-8. */
+function decodeHeader(value: string | undefined): string | undefined {
+  return value && Buffer.from(value, 'latin1').toString('utf8').trim()
+}
+
+function parseLocation(location: string, base: URL): Pick<ModuleLocation, 'source' | 'isArchive'> {
+  const source = parseRemoteSource(resolveLocation(location, base))
+  return { source, isArchive: source.kind === 'http-archive' && source.format !== undefined }
+}
+
+function parseArchiveUrl(location: string, endpoint: URL): RemoteModuleSource | undefined {
+  const url = URL.parse(location, withoutLogin(endpoint))
+  if (url === null || !/^https?:$/.test(url.protocol)) return undefined
+  const login = findLogin(url)
+  return {
+    kind: 'http-archive',
+    url: withoutLogin(url),
+    format: undefined,
+    checksum: undefined,
+    subfolder: '',
+    login,
+  }
+}
+
+function findMetaLocation(page: string): string | undefined {
+  for (const [, attributes = ''] of page.matchAll(/<meta\s([^<>]*)>/gi)) {
+    if (readAttribute(attributes, 'name') === 'terraform-get') return readAttribute(attributes, 'content')
+  }
+  return undefined
+}
+
+function readAttribute(attributes: string, name: string): string | undefined {
+  const [, , quoted, bare] =
+    new RegExp(`(?:^|\\s)${name}\\s*=\\s*(?:(["'])(.*?)\\1|(\\S+))`, 'is').exec(attributes) ?? []
+  return (quoted ?? bare)?.replace(/&(?:amp|#(\d{1,3}|x[\da-f]{1,2}));/gi, (_, code = '38') =>
+    String.fromCharCode(Number(`0${code}`)),
+  )
+}
+
+function resolveLocation(location: string, endpoint: URL): string {
+  if (!/^(?:\/|\.\.?\/)/.test(location)) return location
+  // The endpoint may contain our user name and password, which do not belong to the location.
+  return URL.parse(location, withoutLogin(endpoint))?.href ?? location
+}
+
+function parseObject(body: Buffer): JsonObject | undefined {
+  try {
+    const value: unknown = JSON.parse(body.toString('utf8'))
+    return isJsonObject(value) ? value : undefined
+  } catch {
+    return undefined
+  }
+}
+
+function noLocation(endpoint: URL): MirrorError<'UPSTREAM_INVALID'> {
+  const upstreamUrl = redactUrl(endpoint)
+  const reason = 'no location: neither a header X-Terraform-Get nor a JSON body with "location"'
+  return new MirrorError('UPSTREAM_INVALID', `${endpoint.host} responded at ${upstreamUrl}, but with ${reason}`, {
+    host: endpoint.host,
+    upstreamUrl,
+    reason,
+  })
+}

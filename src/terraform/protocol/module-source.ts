@@ -1,0 +1,262 @@
+import { posix } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+import { type BasicLogin, findLogin, withoutLogin } from '../../base/net/basic-login.ts'
+import { DEFAULT_REGISTRIES } from './default-registry.ts'
+import type { Hostname } from './hostname.ts'
+import { formatModuleAddress, type ModuleAddress, parseModuleAddress } from './module-address.ts'
+import { formatSourceChecksum, parseSourceChecksum, type SourceChecksum } from './module-checksum.ts'
+import {
+  joinSource,
+  type QueryParameter,
+  type SourceParts,
+  splitParameter,
+  splitQuery,
+  splitSource,
+} from './module-source-parts.ts'
+
+/** Archive formats that clients unpack. */
+export type ArchiveFormat = 'zip' | 'tar' | 'tar.gz' | 'tar.bz2' | 'tar.xz' | 'tar.zst'
+
+/** A git repository. */
+export interface GitSource {
+  readonly kind: 'git'
+  /** `https:`, `ssh:` or (for tests) `file:`; without query, fragment and password. */
+  readonly url: URL
+  /** Tag, branch or commit, decoded; undefined for the default branch. */
+  readonly ref: string | undefined
+  /** Path below the root, as written; empty for the root. */
+  readonly subfolder: string
+  readonly login: BasicLogin | undefined
+}
+
+/** An archive at an https URL. */
+export interface HttpArchiveSource {
+  readonly kind: 'http-archive'
+  /** Without the parameters that only clients read (`archive`, `checksum`). The rest of the query is as written. */
+  readonly url: URL
+  /** From `archive=`, else from the suffix of the path. Undefined if only the content can tell. */
+  readonly format: ArchiveFormat | undefined
+  readonly checksum: SourceChecksum | undefined
+  /** Path below the root, as written. Its first part may be `*`, which stands for the only top folder. Empty for the root. */
+  readonly subfolder: string
+  readonly login: BasicLogin | undefined
+}
+
+/** Where a module's files come from. */
+export type RemoteModuleSource = GitSource | HttpArchiveSource
+
+/** The possible values of `source` in a module block. */
+export type ModuleSource =
+  | RemoteModuleSource
+  | { readonly kind: 'registry'; readonly address: ModuleAddress; readonly subfolder: string }
+  | { readonly kind: 'local'; readonly path: string }
+
+const MAX_LENGTH = 4_096
+/** Hosts of git repositories that clients never take for registries. */
+const NOT_REGISTRIES = new Set(['github.com', 'bitbucket.org'])
+
+const FORMATS: readonly (readonly [suffix: string, format: ArchiveFormat])[] = [
+  ['tar.gz', 'tar.gz'],
+  ['tgz', 'tar.gz'],
+  ['tar.bz2', 'tar.bz2'],
+  ['tbz2', 'tar.bz2'],
+  ['tar.tbz2', 'tar.bz2'],
+  ['tar.xz', 'tar.xz'],
+  ['txz', 'tar.xz'],
+  ['tar.zst', 'tar.zst'],
+  ['tzst', 'tar.zst'],
+  ['tar', 'tar'],
+  ['zip', 'zip'],
+]
+
+const GIT_PARAMETERS = ['ref', 'depth', 'sshkey', 'archive', 'checksum']
+/** What `git check-ref-format` forbids in a ref. */
+const NO_REF = /[\p{Cc} ~^:?*[\\]|\.\.|@\{|\/\/|^[-/.]|[/.]$|\/\.|\.lock(?:\/|$)/u
+
+/**
+ * Parses the `source` of a module block as clients do (with go-getter's detection).
+ * `registry` is the host of registry addresses without one.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED`, with the scheme, for sources that this mirror does not fetch
+ */
+export function parseModuleSource(text: string, registry: Hostname = DEFAULT_REGISTRIES.terraform): ModuleSource {
+  if (/^\.\.?(?:[/\\]|$)/.test(text)) return { kind: 'local', path: text.replaceAll('\\', '/') }
+  return parseRegistrySource(text, registry) ?? parseRemoteSource(text)
+}
+
+/**
+ * Parses the address of a git repository or an archive. Plain http is accepted here; the rules of the origin decide about
+ * it.
+ * @throws MirrorError `MODULE_SOURCE_REFUSED`
+ */
+export function parseRemoteSource(text: string): RemoteModuleSource {
+  if (text.length > MAX_LENGTH) throw refusedSource('', `it is longer than ${MAX_LENGTH} characters`)
+  if (/[\p{Cc}\\]/u.test(text)) throw refusedSource('', 'it contains control characters or backslashes')
+  // Clients ignore fragments.
+  const [withoutFragment = ''] = text.split('#', 1)
+  const parts = splitSource(withoutFragment)
+  const url = parts.location.includes('://') ? URL.parse(parts.location) : null
+  if (url === null) throw refusedSource('', 'it is neither a URL nor a short form that clients support')
+  const scheme = parts.getter ?? url.protocol.slice(0, -1)
+  if (scheme === 'git' && parts.getter === 'git') return gitSource(parts, url)
+  if (scheme !== 'https' && scheme !== 'http') throw unsupported(scheme)
+  if (url.protocol !== 'https:' && url.protocol !== 'http:') throw unsupported(url.protocol.slice(0, -1))
+  return archiveSource(parts, url)
+}
+
+/** Formats a source so that parsing the text gives the same source, but without a login. */
+export function formatModuleSource(source: ModuleSource): string {
+  switch (source.kind) {
+    case 'local':
+      return source.path
+    case 'registry':
+      return formatModuleAddress(source.address) + (source.subfolder === '' ? '' : `//${source.subfolder}`)
+    case 'git':
+      return joinSource({
+        getter: 'git',
+        location: source.url.href,
+        subfolder: source.subfolder,
+        query: source.ref === undefined ? [] : [splitParameter(`ref=${encodeURIComponent(source.ref)}`)],
+      })
+    case 'http-archive':
+      return formatArchiveSource(source)
+  }
+}
+
+function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSource): string {
+  const location = new URL(url)
+  location.search = ''
+  const implied = formatBySuffix(url.pathname)
+  return joinSource({
+    getter: undefined,
+    location: location.href,
+    subfolder,
+    query: [
+      ...splitQuery(url.search.slice(1)),
+      ...(format === implied ? [] : [splitParameter(`archive=${format ?? false}`)]),
+      ...(checksum === undefined ? [] : [splitParameter(`checksum=${formatSourceChecksum(checksum)}`)]),
+    ],
+  })
+}
+
+/** Undefined if clients do not take the text for a module of a registry. */
+export function parseRegistrySource(text: string, registry: Hostname): ModuleSource | undefined {
+  const [address = '', ...folders] = text.split('//')
+  const parts = address.split('/')
+  if (parts.length === 3) parts.unshift(registry)
+  const [hostname = '', namespace = '', name = '', targetSystem = ''] = parts
+  if (parts.length !== 4 || !hostname.includes('.') || NOT_REGISTRIES.has(hostname.toLowerCase())) return undefined
+  try {
+    const parsed = parseModuleAddress({ hostname, namespace, name, targetSystem })
+    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(folders.join('/'), 'registry') }
+  } catch (error) {
+    if (error instanceof MirrorError && error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
+    throw error
+  }
+}
+
+function gitSource({ query, subfolder }: SourceParts, url: URL): GitSource {
+  const ref = parseRef(parameter(query, 'ref'))
+  if (parameter(query, 'sshkey') !== '')
+    throw refusedSource('git', 'it contains a private key; keys go in `hosts` in the configuration')
+  if (parameter(query, 'checksum') !== '')
+    throw refusedSource('git', 'git repositories have no checksum; name a commit instead')
+  if (query.some(({ name }) => !GIT_PARAMETERS.includes(name)))
+    throw refusedSource('git', 'it has an unknown parameter')
+  if (!['https:', 'http:', 'ssh:', 'file:'].includes(url.protocol))
+    throw unsupported(`git::${url.protocol.slice(0, -1)}`)
+  if (url.hostname.startsWith('-') || url.username.startsWith('-'))
+    throw refusedSource('git', 'a name starts with a dash')
+  const repository = withoutLogin(url)
+  repository.search = ''
+  const isSsh = url.protocol === 'ssh:'
+  if (isSsh) repository.username = url.username
+  const login = isSsh ? undefined : findLogin(url)
+  return { kind: 'git', url: repository, ref, subfolder: parseSubfolder(subfolder, 'git'), login }
+}
+
+/** Does not decode a plus sign to a space: refs have no spaces, but tags have build metadata. */
+function parseRef(value: string): string | undefined {
+  // `v1^{}` and `v1^0` name the commit of `v1`, which is what gets checked out anyway.
+  const ref = decode(value)?.replace(/\^(?:0|\{(?:commit)?\})$/, '')
+  if (ref === '') return undefined
+  if (ref === undefined || ref.length > 255 || NO_REF.test(ref))
+    throw refusedSource('git', 'its ref is not valid in git')
+  return /^[0-9a-f]{40}$/i.test(ref) ? ref.toLowerCase() : ref
+}
+
+/**
+ * Clients resolve a ref in a fresh clone, where `origin/main` is the repository's branch `main`. Returns the repository's own
+ * name for such a ref (`refs/heads/main`, `HEAD`); undefined for other refs.
+ */
+export function findRemoteRef(ref: string): string | undefined {
+  const [, branch] = /^(?:(?:(?:refs\/)?remotes\/)?origin\/|(?=HEAD$))(.+)$/.exec(ref) ?? []
+  return branch === undefined || branch === 'HEAD' ? branch : `refs/heads/${branch}`
+}
+
+/** As in go-getter, the first parameter with the name counts, and an empty one is the same as none. */
+function parameter(query: readonly QueryParameter[], name: string): string {
+  return query.find((each) => each.name === name)?.value ?? ''
+}
+
+function archiveSource(parts: SourceParts, url: URL): HttpArchiveSource {
+  const scheme = url.protocol.slice(0, -1)
+  const [archive, stated] = [parameter(parts.query, 'archive'), parameter(parts.query, 'checksum')]
+  // With `archive=false` or an unknown format, clients take the URL for a page.
+  const format = archive === '' ? formatBySuffix(url.pathname) : FORMATS.find(([suffix]) => suffix === archive)?.[1]
+  const checksum = stated === '' ? undefined : parseChecksum(stated, scheme)
+  const kept = parts.query.filter(({ name }) => name !== 'archive' && name !== 'checksum')
+  const location = withoutLogin(url)
+  location.search = kept.map(({ text }) => text).join('&')
+  const subfolder = parseSubfolder(parts.subfolder, scheme)
+  return { kind: 'http-archive', url: location, format, checksum, subfolder, login: findLogin(url) }
+}
+
+function formatBySuffix(pathname: string): ArchiveFormat | undefined {
+  return FORMATS.find(([suffix]) => pathname.endsWith(`.${suffix}`))?.[1]
+}
+
+function parseChecksum(value: string, scheme: string): SourceChecksum {
+  const checksum = parseSourceChecksum(decode(value) ?? '')
+  if (checksum !== undefined) return checksum
+  const forms = '`sha256:` and 64 hexadecimal digits, or `file:` and the URL of a checksum file'
+  throw refusedSource(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
+}
+
+/** Resolves `.`, `..` and empty parts. The path cannot leave the package. Only archives may have `*` for their only top folder. */
+function parseSubfolder(text: string, scheme: string): string {
+  const parts = posix
+    .normalize(`./${text}`)
+    .split('/')
+    .filter((part) => part !== '' && part !== '.')
+  if (parts.includes('..')) throw refusedSource(scheme, 'its subdirectory is outside the package')
+  const isArchive = scheme === 'https' || scheme === 'http'
+  if (parts.slice(isArchive && parts[0] === '*' ? 1 : 0).some((part) => /[\p{Cc}\p{Cs}\\*?]/u.test(part)))
+    throw refusedSource(scheme, 'its subdirectory contains a wildcard, a backslash or a control character')
+  return parts.join('/')
+}
+
+/**
+ * The name of a subdirectory as it can stand in a relative location. Clients percent-encode spaces and similar characters
+ * in such a location and then look for a directory with the encoded name. Existing escapes stay as they are.
+ */
+export function escapeSubfolder(subfolder: string): string {
+  return subfolder.replace(/%(?![0-9A-Fa-f]{2})|[^A-Za-z0-9._~!$&'()+,;=:@/%-]/gu, encodeURIComponent)
+}
+
+function decode(value: string): string | undefined {
+  try {
+    return decodeURIComponent(value)
+  } catch {
+    return undefined
+  }
+}
+
+function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {
+  return refusedSource(scheme, 'this mirror fetches modules from git repositories (https, ssh) and https archives only')
+}
+
+/** The error for a source that is refused. Shows only its scheme, because the rest may contain a token. */
+export function refusedSource(scheme: string, reason: string, cause?: unknown): MirrorError<'MODULE_SOURCE_REFUSED'> {
+  const what = scheme === '' ? 'the module source is rejected' : `the module source (${scheme}) is rejected`
+  return new MirrorError('MODULE_SOURCE_REFUSED', `${what}: ${reason}`, { scheme, reason }, cause)
+}

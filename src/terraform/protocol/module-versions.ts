@@ -1,0 +1,99 @@
+import { goField, isJsonObject, type JsonObject, type JsonValue } from '../../base/json.ts'
+import { parseModuleVersion, sortByVersion, type Version } from './version.ts'
+import {
+  notAVersionList,
+  quoteSpelling,
+  readPublishedAt,
+  shortenProblems,
+  type VersionListSource,
+} from './version-list.ts'
+
+/** One version of a module in an origin's list. */
+export interface ListedModuleVersion {
+  readonly version: Version
+  /** As the origin writes it. Requests to the origin need this spelling. */
+  readonly spelling: string
+  /** Milliseconds since 1970, if the list says so. */
+  readonly publishedAt?: number | undefined
+}
+
+/**
+ * An origin's list of a module's versions, canonical, each version once, in ascending order. Versions of equal precedence
+ * (`1.0.0+b`, `1.0.0+a`) keep the origin's order, because clients install the first of them.
+ */
+export interface ModuleVersions {
+  readonly versions: readonly ListedModuleVersion[]
+  /** Where people find the module, as the origin says it: a URL or an address. Without user name, password and query. */
+  readonly source?: string | undefined
+  /** What was left out and why, for the log. */
+  readonly problems: readonly string[]
+}
+
+const MAX_SOURCE_LENGTH = 1_000
+const NOT_A_LIST = 'not a list of module versions (no "modules" with "versions")'
+
+/**
+ * Reads the `versions` document of the module registry protocol from parsed JSON. As in clients, only the first element of
+ * `modules` counts. If a version has several spellings, the canonical one is taken, else the one with a leading `v`, else
+ * the first. `problems` reports the others (at most 20, then a count).
+ * @throws MirrorError `UPSTREAM_INVALID` if the body is not such a document at all
+ */
+export function parseModuleVersions(body: unknown, source: VersionListSource): ModuleVersions {
+  const module = findModule(body)
+  const items = module && findVersions(module)
+  if (items === undefined) throw notAVersionList(source, NOT_A_LIST)
+  const listed = new Map<Version, ListedModuleVersion>()
+  const problems: string[] = []
+  for (const item of items) {
+    const problem = addEntry(listed, item)
+    if (problem !== undefined) problems.push(problem)
+  }
+  return {
+    versions: sortByVersion(
+      listed.values(),
+      (entry) => entry.version,
+      () => 0,
+    ),
+    source: readSource(module && goField(module, 'source')),
+    problems: shortenProblems(problems),
+  }
+}
+
+/** Clients fail without a first module, so that is not a valid list. */
+function findModule(body: unknown): JsonObject | undefined {
+  const modules = isJsonObject(body) ? goField(body, 'modules') : undefined
+  const [first] = Array.isArray(modules) ? modules : []
+  return isJsonObject(first) ? first : undefined
+}
+
+function findVersions(module: JsonObject): JsonValue[] | undefined {
+  const versions = goField(module, 'versions') ?? []
+  return Array.isArray(versions) ? versions : undefined
+}
+
+function readSource(source: JsonValue | undefined): string | undefined {
+  if (typeof source !== 'string' || source.length > MAX_SOURCE_LENGTH) return undefined
+  return source.replace(/\/\/[^/?#]*@/, '//').replace(/[?#].*$/s, '') || undefined
+}
+
+/** Returns what was left out, if anything. */
+function addEntry(listed: Map<Version, ListedModuleVersion>, item: JsonValue): string | undefined {
+  const spelling = isJsonObject(item) ? goField(item, 'version') : undefined
+  if (!isJsonObject(item) || typeof spelling !== 'string')
+    return 'left out an entry that is not an object with a version'
+  const version = parseModuleVersion(spelling)
+  if (version === undefined) return `left out ${quoteSpelling(spelling)}: not a version that clients accept`
+  const earlier = listed.get(version)
+  if (earlier !== undefined && rank(version, spelling) >= rank(version, earlier.spelling)) {
+    return spelling === earlier.spelling
+      ? `left out ${quoteSpelling(spelling)}: listed twice`
+      : `left out ${quoteSpelling(spelling)}: the same version as ${quoteSpelling(earlier.spelling)}`
+  }
+  listed.set(version, { version, spelling, publishedAt: readPublishedAt(item) })
+  if (earlier === undefined) return undefined
+  return `left out ${quoteSpelling(earlier.spelling)}: the same version as ${quoteSpelling(spelling)}`
+}
+
+function rank(version: Version, spelling: string): number {
+  return spelling === version ? 0 : spelling === `v${version}` ? 1 : 2
+}

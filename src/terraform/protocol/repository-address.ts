@@ -1,0 +1,139 @@
+import { isMirrorError, MirrorError, redactInput } from '../../base/errors.ts'
+import { parseRemoteSource } from './module-source.ts'
+
+/** A git repository of a host. */
+export interface RepositoryAddress {
+  /** `host[:port]`, lower case. */
+  readonly host: string
+  /** `acme/net`, percent-encoded and without `.git`. In lower case at the large public hosts. */
+  readonly path: string
+}
+
+/** Hosts whose repositories are all `OWNER/NAME.git`, in any letter case. */
+const PUBLIC_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
+/** Decoded. A dash could begin an option of git, and a dot a hidden file. Hosts may ignore a final space, but policies do not. */
+const SEGMENT = /^(?![-. ])[\p{L}\p{M}\p{N} ._~!&'()+,=@-]{1,100}(?<! )$/u
+/** Encoded. A segment becomes the name of a record. */
+const MAX_SEGMENT_LENGTH = 180
+/** A host becomes the name of a folder. */
+const HOST = /^[A-Za-z0-9[][\w.:\]-]{0,179}$/
+const MAX_SEGMENTS = 20
+/** The path of Azure DevOps over ssh: `v3/ORGANIZATION/PROJECT/NAME`. */
+const AZURE_SSH_PATH = /^v3\/([^/]+)\/([^/]+)\/([^/]+)$/
+
+/** What patterns of repositories look like: `acme/net`, `acme/terraform-*`, `acme/Cloud Platform/**`. */
+export const REPOSITORY_PATTERN = /^(?![/ ]|.*(?:\/[/ ]| \/))[\p{L}\p{M}\p{N} ._~!&'()+,=@%*/-]+(?<![/ ])$/u
+
+/** Parses a host and a path, which may be percent-encoded. @throws MirrorError `INVALID_ADDRESS` */
+export function parseRepositoryAddress(host: string, path: string): RepositoryAddress {
+  if (!HOST.test(host)) throw invalid(host, 'expected the name of a host')
+  const name = host.toLowerCase()
+  const isPublic = isPublicGitHost(name)
+  const written = toHttpsPath(name, path.replace(/\.git$/, ''))
+  const segments = written
+    .split('/', MAX_SEGMENTS + 1)
+    .map((part) => (isPublic ? decode(part).toLowerCase() : decode(part)))
+  const isName = (segment: string): boolean =>
+    SEGMENT.test(segment) && !/\.git$/i.test(segment) && encodeURIComponent(segment).length <= MAX_SEGMENT_LENGTH
+  if (segments.every(isName) && segments.length >= (isPublic ? 2 : 1) && segments.length <= MAX_SEGMENTS)
+    return { host: name, path: segments.map(encodeURIComponent).join('/') }
+  throw invalid(path, 'expected a path such as OWNER/NAME, whose parts begin with neither a dot nor a dash')
+}
+
+/** As `parseRepositoryAddress`; undefined for an invalid address. */
+export function findRepositoryAddress(host: string, path: string): RepositoryAddress | undefined {
+  try {
+    return parseRepositoryAddress(host, path)
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+/** True for github.com, gitlab.com and bitbucket.org, whose rules for names are known. */
+export function isPublicGitHost(host: string): boolean {
+  return PUBLIC_HOSTS.has(host)
+}
+
+/** A path or pattern without percent-encoding. Unless `caseSensitive`, all spellings of a path give the same text. */
+export function comparablePath(path: string, { caseSensitive = false } = {}): string {
+  const text = decode(path).normalize()
+  return caseSensitive ? text : text.toLowerCase()
+}
+
+/** Git can only replace the beginning of a URL, so ssh paths of Azure DevOps reach the mirror unchanged. */
+function toHttpsPath(host: string, path: string): string {
+  if (host === 'dev.azure.com') return path.replace(AZURE_SSH_PATH, '$1/$2/_git/$3')
+  return host.endsWith('.visualstudio.com') ? path.replace(AZURE_SSH_PATH, '$2/_git/$3') : path
+}
+
+/** The directories below `https://HOST/` that the start of a path leads to. Only Azure DevOps has other ones over ssh. */
+export function httpsPrefixOf(host: string, prefix: string): string {
+  if (host === 'dev.azure.com') return prefix.replace(/^v3\//, '')
+  return host.endsWith('.visualstudio.com') ? prefix.replace(/^v3\/(?:[^/]+\/)?/, '') : prefix
+}
+
+function toHttpsHost({ protocol, host, hostname, pathname }: URL): string {
+  if (protocol !== 'ssh:') return host
+  if (hostname === 'vs-ssh.visualstudio.com') return `${pathname.split('/')[2]}.visualstudio.com`
+  return hostname === 'ssh.dev.azure.com' ? 'dev.azure.com' : hostname
+}
+
+function decode(text: string): string {
+  try {
+    return decodeURIComponent(text)
+  } catch {
+    return text
+  }
+}
+
+/** A folder of a repository at a tag, branch or commit, as a module block calls it. */
+export interface RepositoryCall {
+  readonly address: RepositoryAddress
+  /** Undefined for the default branch. */
+  readonly ref?: string | undefined
+  /** Empty for the root. */
+  readonly subfolder: string
+}
+
+/** What a module source calls by https or ssh, without a port for ssh. Undefined for every other source. */
+export function findRepositoryCall(source: string): RepositoryCall | undefined {
+  try {
+    // The key is for the client's own connection.
+    const parsed = parseRemoteSource(source.replace(/(?<=[?&])sshkey=[^&]*&?/, '').replace(/[?&]$/, ''))
+    if (parsed.kind !== 'git' || !/^(?:https|ssh):$/.test(parsed.url.protocol)) return undefined
+    const address = parseRepositoryAddress(toHttpsHost(parsed.url), parsed.url.pathname.replace(/^\/|\/$/g, ''))
+    return { address, ref: parsed.ref, subfolder: parsed.subfolder }
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+/** True for the full id of a commit, with SHA-1 or SHA-256. */
+export function isFullCommitId(ref: string): boolean {
+  return /^(?:[0-9a-f]{40}|[0-9a-f]{64})$/.test(ref)
+}
+
+/** True if an operator means a repository. Without `git::`, `github.com/acme/net` is the address of a provider. */
+export function isRepositoryName(text: string): boolean {
+  return text.startsWith('git::')
+}
+
+/** Parses the name of a repository, or any `git::` source that leads to it. @throws MirrorError `INVALID_ADDRESS` */
+export function parseRepositoryName(text: string): RepositoryAddress {
+  const call = isRepositoryName(text) ? findRepositoryCall(text) : undefined
+  if (call === undefined) throw invalid(text, 'expected git::https://HOST/OWNER/NAME')
+  return call.address
+}
+
+/** `git::https://github.com/acme/net`, as in module sources. */
+export function formatRepositoryAddress({ host, path }: RepositoryAddress): string {
+  return `git::https://${host}/${path}`
+}
+
+function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
+  const input = redactInput(text)
+  const message = `not a git repository: ${JSON.stringify(input)}; ${reason}`
+  return new MirrorError('INVALID_ADDRESS', message, { input, reason })
+}

@@ -1,0 +1,121 @@
+import { MirrorError, redactInput } from '../../base/errors.ts'
+import { DEFAULT_REGISTRIES } from './default-registry.ts'
+import { type ItemAddress, parseItemAddress } from './item-address.ts'
+import { isRepositoryName } from './repository-address.ts'
+
+/** A provider or module that is to be warmed, as the API takes it. */
+export interface WarmSource {
+  readonly source: string
+  /** Left out, the newest. */
+  readonly version?: string
+  /** Left out, those of the whole request. For providers only. */
+  readonly platforms?: readonly string[]
+}
+
+/** Sources by their kind. */
+export interface WarmSources {
+  readonly providers: readonly WarmSource[]
+  readonly modules: readonly WarmSource[]
+}
+
+/**
+ * Reads the words of a command line: `hashicorp/aws 5.100.0 linux_amd64 hashicorp/google@~> 6.0`. What has no slash belongs
+ * to the address before it.
+ * @throws MirrorError `REQUEST_INVALID`
+ */
+export function parseWarmWords(words: readonly string[]): WarmSources {
+  const texts: string[] = []
+  for (const word of words) {
+    if (word.includes('/') || texts.length === 0) texts.push(word)
+    else texts.push(`${texts.pop()} ${word}`)
+  }
+  return sortByKind(texts.map(parseWarmSource))
+}
+
+/**
+ * Reads `hashicorp/aws`, `hashicorp/aws@5.100.0`, `hashicorp/aws 5.100.0 linux_amd64`, `hashicorp/aws@latest` or
+ * `hashicorp/aws@~> 5.0`: behind the address stands what Terraform takes as a version.
+ * @throws MirrorError `REQUEST_INVALID`; also for what a shell leaves of a constraint without quotes
+ */
+export function parseWarmSource(text: string): WarmSource {
+  if (isRepositoryName(text)) return parseGitSource(text)
+  const [, source = '', separator = '', rest = ''] = /^([^@\s]*)([@\s]?)(.*)$/s.exec(text.trim()) ?? []
+  const [, version = '', platform] = /^(.*?)(?:(?<!\s)\s+([a-z0-9]+_[a-z0-9]+))?$/s.exec(rest.trim()) ?? []
+  // In a URL, the part before `@` is a credential. It must not become an address, which later messages would repeat.
+  const isUrl = /^[^/]*:(?!\d+\/)/.test(source) || rest.includes('/')
+  if (isUrl) {
+    throw invalid(
+      `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
+    )
+  }
+  if (!source.includes('/')) {
+    throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
+  }
+  if (separator === '') return { source }
+  // An unquoted `>` made a file of the rest.
+  if (!/[\da-z]/i.test(version)) {
+    throw invalid(`${quote(source)}: the version is missing; put it in quotes: '${redactInput(source)}@~> 5.0'`)
+  }
+  if (version !== 'latest' && !/\d/.test(version)) {
+    throw invalid(`${quote(source)}: ${quote(version)} is not a version; expected 5.100.0, '~> 5.0' or latest`)
+  }
+  // People copy versions from release tags.
+  return {
+    source,
+    version: version.replace(/^v(?=\d)/, ''),
+    ...(platform === undefined ? {} : { platforms: [platform] }),
+  }
+}
+
+/** A ref may follow as a word of its own. It becomes part of the source, because a tag may be called `latest`. */
+function parseGitSource(text: string): WarmSource {
+  const [source = '', ref, ...rest] = text.trim().split(/\s+/)
+  if (rest.length > 0) throw invalid('expected git::https://HOST/PATH [REF]')
+  if (ref === undefined) return { source }
+  return { source: `${source}${source.includes('?') ? '&' : '?'}ref=${encodeURIComponent(ref)}` }
+}
+
+/** Modules have three parts besides a host, providers two. What is neither goes to the mirror as a provider: it says why. */
+function sortByKind(sources: readonly WarmSource[]): WarmSources {
+  const { provider: providers = [], module: modules = [] } = Object.groupBy(sources, ({ source }) => kindOf(source))
+  const wrong = modules.find(({ platforms }) => platforms !== undefined)
+  if (wrong !== undefined) throw invalid(`${wrong.source} is a module, and modules have no platforms`)
+  return { providers, modules }
+}
+
+function kindOf(source: string): ItemAddress['kind'] {
+  if (isRepositoryName(source)) return 'module'
+  try {
+    return parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind
+  } catch {
+    return 'provider'
+  }
+}
+
+/** Sources in a text, one a line: a provider, or `module` and a module. Empty lines and what follows `#` do not count. */
+export function parseWarmList(text: string, file: string): WarmSources {
+  const providers: WarmSource[] = []
+  const modules: WarmSource[] = []
+  for (const [index, line] of text.split(/\r\n?|\n/).entries()) {
+    const words = line.replace(/(?:^|\s)#.*$/s, '').trim()
+    if (words === '') continue
+    const [, module] = /^module\s+(.*)$/s.exec(words) ?? []
+    try {
+      const sources =
+        module === undefined ? parseWarmWords([words]) : { providers: [], modules: [parseWarmSource(module)] }
+      providers.push(...sources.providers)
+      modules.push(...sources.modules)
+    } catch (error) {
+      throw invalid(`${file}:${index + 1}: ${error instanceof Error ? error.message : error}`)
+    }
+  }
+  return { providers, modules }
+}
+
+function quote(input: string): string {
+  return JSON.stringify(redactInput(input))
+}
+
+function invalid(problem: string): MirrorError {
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+}

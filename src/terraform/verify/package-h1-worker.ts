@@ -1,0 +1,23 @@
+import { constants, getPriority, setPriority } from 'node:os'
+import { parentPort } from 'node:worker_threads'
+import { exitWhenAsked } from '../../base/concurrency/stoppable-thread.ts'
+import { hashPackageZip } from './package-h1.ts'
+
+/*
+ * The thread that `PackageHasher` starts. Each message is the path of a zip; the answer is its `PackageHashes`.
+ */
+
+/** Background work: requests for the same archive go first. */
+const LESS_URGENT = 10
+
+try {
+  // On Linux this is the priority of the thread that calls; elsewhere it would be that of the whole process.
+  if (process.platform === 'linux') setPriority(Math.min(getPriority() + LESS_URGENT, constants.priority.PRIORITY_LOW))
+} catch {
+  // Where a sandbox forbids it, hashing competes with requests.
+}
+
+exitWhenAsked()
+parentPort?.on('message', async (path: string) => {
+  parentPort?.postMessage(await hashPackageZip(path))
+})

@@ -1,0 +1,67 @@
+import { afterEach, beforeEach, expect, test, vi } from 'vitest'
+import { Budget } from '../../../src/base/concurrency/budget.ts'
+import { errorAnswer } from '../../../src/server/http/error-response.ts'
+
+beforeEach(() => void vi.useFakeTimers())
+afterEach(() => void vi.useRealTimers())
+
+function createBudget(): Budget {
+  return new Budget({ name: 'test bytes', total: 10, maxWaitMs: 1_000, maxWaiting: 2 })
+}
+
+async function isPending(work: Promise<unknown>): Promise<boolean> {
+  return await Promise.race([work.then(() => false), vi.advanceTimersByTimeAsync(0).then(() => true)])
+}
+
+test('work waits in order until its amount is free, and a small amount passes', async () => {
+  const budget = createBudget()
+  const first = await budget.acquire(8)
+  const [second, third] = [budget.acquire(6), budget.acquire(6)]
+  await budget.acquire(2)
+  expect(await isPending(second)).toBe(true)
+  first[Symbol.dispose]()
+  first[Symbol.dispose]()
+  expect([await isPending(second), await isPending(third)]).toEqual([false, true])
+})
+
+test('an amount above the total runs alone', async () => {
+  const budget = createBudget()
+  await budget.acquire(99)
+  expect(await isPending(budget.acquire(1))).toBe(true)
+})
+
+test('a wait that is too long, or one too many, gets 503 with Retry-After and the name of the limit', async () => {
+  const budget = createBudget()
+  const all = await budget.acquire(10)
+  const failures = [1, 1, 1].map((amount) => budget.acquire(amount).catch((error: unknown) => error))
+  expect(await Promise.all(failures.map(isPending))).toEqual([true, true, false])
+  await vi.advanceTimersByTimeAsync(1_000)
+  for (const error of await Promise.all(failures)) {
+    const body = expect.stringContaining('test bytes')
+    expect(errorAnswer(error, '')).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body })
+  }
+  all[Symbol.dispose]()
+  expect(await isPending(budget.acquire(10))).toBe(false)
+})
+
+test('a caller that leaves takes nothing', async () => {
+  const budget = createBudget()
+  const all = await budget.acquire(10)
+  const leaving = new AbortController()
+  const waiting = budget.acquire(5, leaving.signal)
+  leaving.abort(new Error('left'))
+  all[Symbol.dispose]()
+  await expect(waiting).rejects.toThrow('left')
+  expect(await isPending(budget.acquire(10))).toBe(false)
+})
+
+test('a share grows only into what is free, and admits others when it shrinks', async () => {
+  const budget = createBudget()
+  const [share] = await Promise.all([budget.acquire(1), budget.acquire(4)])
+  share.resize(6)
+  expect(() => share.resize(7)).toThrow('at its limit')
+  const waiting = budget.acquire(3)
+  expect(await isPending(waiting)).toBe(true)
+  share.resize(3)
+  expect(await isPending(waiting)).toBe(false)
+})

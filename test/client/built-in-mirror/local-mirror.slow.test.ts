@@ -1,0 +1,218 @@
+import { execFileSync, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync } from 'node:fs'
+import { chmod, chown, mkdir, readdir, readFile, stat } from 'node:fs/promises'
+import { get } from 'node:https'
+import { join } from 'node:path'
+import type { Readable } from 'node:stream'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { findClients } from '../../clients.ts'
+import { GitStage, itemOf } from '../../fixtures/git-stage.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { moduleCalls } from '../../fixtures/module-client.ts'
+import { readOnly } from '../../packaging/stranger.ts'
+import { hasPrograms, prefers, runsAsRoot } from '../../prerequisites.ts'
+import { PROGRAM } from '../../programs.ts'
+import { commandOf, finish, Laptop, type RunOptions, requireProviders } from '../laptop.ts'
+
+const [first] = findClients()
+const EVERYTHING = {
+  'main.tf':
+    requireProviders({ widget: '1.0.0' }) +
+    moduleCalls({
+      registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
+      https: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+      ssh: { source: `git@${HOST}:git/acme/keyed.git?ref=v1.0.0` },
+    }),
+}
+const GADGET = { 'main.tf': requireProviders({ gadget: '1.0.0' }) }
+const OTHER_PROXY = { NO_PROXY: '.corp.example' }
+/** It has the same host name, and all its processes end with its command. */
+const CONTAINER = ['unshare', '--pid', '--kill-child', '--mount-proc']
+const WITHOUT_NETWORK = [...CONTAINER, '--net', 'sh', '-c', 'ip link set lo up && exec "$@"', 'sh']
+const hasContainers = prefers('PID namespaces', spawnSync('env', [...CONTAINER, 'true']).status === 0)
+
+/** Starts a job that runs its command when the result is called. */
+async function startJob(laptop: Laptop, command: readonly string[], options: RunOptions & { prefix?: string[] }) {
+  const script = ['sh', '-c', 'echo started; read _; exec "$@"', 'sh', ...command]
+  const child = laptop.start([...(options.prefix ?? []), ...PROGRAM, 'exec', '--', ...script], options)
+  await once(child.stdout as Readable, 'readable')
+  return () => finish(child)
+}
+
+async function listProcesses(laptop: Laptop, options?: RunOptions): Promise<string[]> {
+  return (await laptop.terramirror(['local', 'status'], options)).stdout.match(/(?<=as process )\d+/g) ?? []
+}
+
+describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
+  let stage: GitStage
+  const init = [first ? commandOf(first) : '', 'init']
+
+  beforeAll(async () => {
+    stage = await GitStage.open()
+    for (const name of ['registered', 'plain', 'keyed']) await stage.publish(name)
+    stage.origin.publishModule({
+      module: 'acme/net/aws',
+      version: '1.0.0',
+      location: `${itemOf('registered')}.git?ref=v1.0.0`,
+    })
+    for (const name of ['widget', 'gadget']) await stage.origin.publish({ provider: `acme/${name}`, version: '1.0.0' })
+  })
+  beforeEach(() => stage.origin.reset())
+  afterAll(() => stage?.[Symbol.asyncDispose]())
+
+  async function configured(): Promise<Laptop> {
+    const laptop = await Laptop.create(first)
+    await laptop.configureBuiltIn(stage.origin)
+    return laptop
+  }
+
+  test('is shared by 20 runs at once, which cause one download', async () => {
+    await using laptop = await configured()
+    const projects = await Promise.all(Array.from({ length: 20 }, () => laptop.project(EVERYTHING)))
+    const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
+    expect(runs.filter(({ code }) => code !== 0)).toEqual([])
+    expect(stage.origin.count('archive')).toBe(1)
+    expect(stage.origin.gitFetches).toBe(3)
+  })
+
+  test('rejects other users, starts again after kill -9 in the middle of a command, and exits when idle', async () => {
+    await using laptop = await configured()
+    await laptop.exec(['true'])
+    const { pid = 0, url = '', adminUrl = '', ca } = (await laptop.builtIn()) ?? {}
+    for (const each of [`${url}v1/client`, `${adminUrl}admin/api/v1/stats`]) {
+      const [response] = await once(get(each, { ca, agent: false }), 'response')
+      expect(response.resume().statusCode).toBe(401)
+    }
+    for (const path of [laptop.cache, join(laptop.cache, 'mirror.json')])
+      expect((await stat(path)).mode & 0o077).toBe(0)
+
+    const cwd = await laptop.project(EVERYTHING)
+    const env = { TERRAMIRROR_IDLE_TIMEOUT: '3s' }
+    expect((await laptop.exec(['sh', '-c', `kill -KILL ${pid}; ${init.join(' ')}`], { cwd, env })).code).toBe(0)
+    await expect.poll(() => laptop.builtIn()).toBeUndefined()
+    await expect.poll(() => existsSync(join(laptop.cache, 'mirror/lock'))).toBe(false)
+  })
+
+  test('gives jobs with other settings their own processes, and keeps what each of them fetched', async () => {
+    await using laptop = await configured()
+    expect((await laptop.exec(init, { cwd: await laptop.project(GADGET) })).code).toBe(0)
+    const [main] = await listProcesses(laptop)
+    expect((await laptop.exec(init, { cwd: await laptop.project(EVERYTHING), env: OTHER_PROXY })).code).toBe(0)
+    const both = await listProcesses(laptop)
+    expect(both).toEqual([main, expect.any(String)])
+    for (const env of [{}, OTHER_PROXY]) {
+      const run = await laptop.exec(init, { cwd: await laptop.project(GADGET), env })
+      expect(run.summary).toContain('1 cache hit, 0 downloads')
+    }
+    expect(await listProcesses(laptop)).toEqual(both)
+    await laptop.configureBuiltIn(stage.origin, { policy: { providers: { exclude: [`${HOST}/acme/gadget`] } } })
+    expect((await laptop.exec(init, { cwd: await laptop.project(GADGET) })).code).toBe(1)
+
+    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
+    const purged = await laptop.terramirror(['purge', '--local', '--yes', `${HOST}/acme/gadget`])
+    expect(purged).toMatchObject({ code: 0 })
+    expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
+    const offline = await laptop.exec(init, { cwd: await laptop.project(EVERYTHING) })
+    expect(offline).toMatchObject({ code: 0, summary: expect.stringContaining('4 cache hits, 0 downloads') })
+    expect((await laptop.exec(init, { cwd: await laptop.project(GADGET), env: OTHER_PROXY })).code).toBe(1)
+  })
+
+  test('completes a download although its process is killed halfway, and a job although it is stopped', async () => {
+    await using laptop = await configured()
+    const resume = await startJob(laptop, init, { cwd: await laptop.project(EVERYTHING) })
+    expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
+    expect(await listProcesses(laptop)).toEqual([])
+    stage.origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
+    const run = resume()
+    await stage.origin.until(() => stage.origin.count('archive') === 1)
+    const [pid] = await listProcesses(laptop)
+    process.kill(Number(pid), 'SIGKILL')
+    expect(await run).toMatchObject({ code: 0 })
+  })
+
+  test("lets an operator's command finish before it stops", async () => {
+    await using laptop = await configured()
+    stage.origin.fault({ kind: 'archive' }, { delayMs: 2_000 })
+    const warming = laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget`])
+    await stage.origin.until(() => stage.origin.count('archive') > 0)
+    expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
+    expect(await warming).toMatchObject({ code: 0, stderr: expect.not.stringContaining('Warning') })
+  })
+
+  test.runIf(hasContainers && hasPrograms('ip'))(
+    'serves containers that overlap, also one without a network, and loses nothing when they end',
+    async () => {
+      await using laptop = await configured()
+      const run = async (prefix: string[], files: Record<string, string>) =>
+        await startJob(laptop, init, { prefix, cwd: await laptop.project(files) })
+      expect(await (await run(CONTAINER, GADGET))()).toMatchObject({ code: 0 })
+      const jobs = [await run(CONTAINER, GADGET), await run(CONTAINER, EVERYTHING), await run(WITHOUT_NETWORK, GADGET)]
+      expect(await listProcesses(laptop)).toHaveLength(3)
+      expect(await readdir(join(laptop.cache, 'extra'))).toHaveLength(2)
+      for (const resume of jobs) expect(await resume()).toMatchObject({ code: 0 })
+      expect(await (await run(WITHOUT_NETWORK, EVERYTHING))()).toMatchObject({ code: 0 })
+      expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
+    },
+  )
+
+  test('starts in a copy of the cache that was made while it ran', async () => {
+    await using laptop = await configured()
+    await laptop.exec(init, { cwd: await laptop.project(GADGET) })
+    const env = { TERRAMIRROR_CACHE_DIR: join(laptop.root, 'restored') }
+    execFileSync('cp', ['-a', laptop.cache, env.TERRAMIRROR_CACHE_DIR])
+    const run = await laptop.exec(init, { cwd: await laptop.project(GADGET), env })
+    expect(run.summary).toContain('1 cache hit, 0 downloads')
+    expect(await listProcesses(laptop, { env })).not.toEqual(await listProcesses(laptop))
+    expect(await readdir(env.TERRAMIRROR_CACHE_DIR)).not.toContain('extra')
+    await laptop.terramirror(['local', 'stop'], { env })
+  })
+
+  test('stays out of a data directory that a server has locked', async () => {
+    await using laptop = await configured()
+    await mkdir(laptop.cache, { recursive: true, mode: 0o700 })
+    const lock = JSON.stringify({ pid: 1, hostname: 'elsewhere', since: '', token: '' })
+    await laptop.write({ 'mirror/lock': lock }, laptop.cache)
+    expect((await laptop.exec(['true'])).code).toBe(0)
+    expect(await readdir(join(laptop.cache, 'mirror'))).toEqual(['lock'])
+  })
+
+  test('rejects a cache that others can write to, and names the variable for one that it cannot write to', async () => {
+    await using laptop = await Laptop.create()
+    const rejected = (text: string) => ({ stderr: expect.stringMatching(new RegExp(`${text}.*TERRAMIRROR_CACHE_DIR`)) })
+    await mkdir(laptop.cache, { recursive: true })
+    await chmod(laptop.cache, 0o2777)
+    expect(await laptop.exec(['true'])).toMatchObject(rejected('other users can write'))
+    const below = { TERRAMIRROR_CACHE_DIR: join(laptop.cache, 'own') }
+    expect((await laptop.exec(['true'], { env: below })).code).toBe(0)
+    await laptop.terramirror(['local', 'stop'], { env: below })
+    expect(await laptop.exec(['true'], { env: { HOME: '/dev/null' } })).toMatchObject(rejected('ENOTDIR'))
+    if (!runsAsRoot() || !hasContainers) return
+    await chmod(laptop.cache, 0o775)
+    const command = readOnly(laptop.cache, [...PROGRAM, 'exec', '--', 'true'])
+    expect(await finish(laptop.start(command))).toMatchObject(rejected('EROFS'))
+    await chown(laptop.cache, 0, 2000)
+    expect(await laptop.exec(['true'])).toMatchObject(rejected('other users can write'))
+  })
+
+  test("keeps none of its first caller's file descriptors and secrets, and is shared despite unrelated variables", async () => {
+    await using laptop = await Laptop.create()
+    await laptop.write({ '.config/terramirror/config.yaml': '# For CI_JOBS\nupstream: { retries: 0 }\n' })
+    // The pipe of standard output closes only when no process has it.
+    const command = ['bash', '-c', '"$@" 200>&1', 'bash', ...PROGRAM, 'exec', '--', 'true']
+    expect((await finish(laptop.start(command, { env: { AWS_SECRET_ACCESS_KEY: 'secret' } }))).code).toBe(0)
+    const { pid } = (await laptop.builtIn()) ?? {}
+    expect(await readFile(`/proc/${pid}/environ`, 'utf8')).not.toContain('AWS_SECRET')
+    await laptop.exec(['true'], { env: { _: '/usr/bin/make', CI: 'other' } })
+    expect(await listProcesses(laptop)).toEqual([String(pid)])
+  })
+
+  test('says why it does not start', async () => {
+    await using laptop = await Laptop.create()
+    await laptop.write({ '.config/terramirror/config.yaml': 'listen: { port: 80 }\n' })
+    expect(await laptop.exec(['true'])).toMatchObject({
+      code: 1,
+      summary: expect.stringContaining('has no setting "listen"'),
+    })
+  })
+})

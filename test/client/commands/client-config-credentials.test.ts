@@ -1,0 +1,59 @@
+import { execFileSync } from 'node:child_process'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { makeTempFolder } from '../../server/store/temp-folder.ts'
+
+function run(line: string, token = '') {
+  return runCommand(['client-config', ...line.split(' ')], { TERRAMIRROR_TOKEN: token })
+}
+
+test('--token without a value takes the variable, or prints a placeholder and says so', async () => {
+  const { stdout, stderr } = await run('--token')
+  expect(stdout).toContain('credentials "localhost:8443" {\n  token = "YOUR_TOKEN"\n}')
+  expect(stderr).toContain('Replace YOUR_TOKEN')
+  expect(await run('--token', 'abc\n')).toEqual({ code: 0, stdout: stdout.replaceAll('YOUR_TOKEN', 'abc'), stderr: '' })
+})
+
+test.each(['--door both', '--job pod --token'])('%s never prints the token of the environment', async (line) => {
+  expect(await run(line, 'planted')).toEqual(await run(line))
+})
+
+test('a token is under the name of an origin only with its host block and a warning', async () => {
+  expect((await run('--token --direct')).stdout).not.toContain('credentials "registry')
+  expect((await run('--token --door host')).stdout).toMatch(
+    /host "(registry.terraform.io)" \{[^#]*# Keep this .* is sent to \1\.\ncredentials "\1"/,
+  )
+})
+
+test('the label is spelled as clients want it', async () => {
+  expect((await run('--token --base-url https://xn--bcher-kva.example:443/')).stdout).toContain('"bücher.example" {')
+})
+
+test('a configuration that the mirror would refuse comes with a hint', async () => {
+  expect((await run('--set auth.anonymous=refuse')).stderr).toContain('add --token')
+})
+
+test('a job expands nothing but its token, into a private folder', async () => {
+  await using folder = await makeTempFolder()
+  const url = 'https://mirror.example.com/$(pwd)/$PATH/'
+  const [script] = parse((await run(`--job gitlab --token --base-url ${url}`)).stdout).init.script
+  const show = 'terraform() { stat -c %a "$(dirname "$TF_CLI_CONFIG_FILE")"; cat "$TF_CLI_CONFIG_FILE"; }\n'
+  const env = { PATH: process.env.PATH, TMPDIR: folder.path, TERRAMIRROR_TOKEN: 'abc' }
+  const { stdout } = await run(`--token abc --base-url ${url}`)
+  expect(execFileSync('sh', ['-ec', show + script], { env, encoding: 'utf8' })).toBe(`700\n${stdout}`)
+})
+
+test.each([
+  ['--token planted"', 'expected a token'],
+  ['--token planted --job github', 'without a value'],
+  ['--token planted --git pod', 'without a value'],
+  ['--token planted --door host --base-url http://mirror.example.com/', 'unencrypted'],
+  ['--jwt', 'only jobs have a JWT'],
+  ['--jwt --token --job pod', 'cannot be used with'],
+  ['--job pod --git github', 'use --git pod'],
+])('%s is wrong use', async (line, reason) => {
+  const result = await run(line)
+  expect(result).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(reason) })
+  expect(result.stderr).not.toContain('planted')
+})

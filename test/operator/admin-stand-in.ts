@@ -1,0 +1,71 @@
+import { mkdtemp, rm, writeFile } from 'node:fs/promises'
+import { createServer as createHttpServer, type Server } from 'node:http'
+import { createServer as createHttpsServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { getRequestListener } from '@hono/node-server'
+import { createTestAuthority } from '../fixtures/tls-fixture.ts'
+import { AdminRoutes, TOKEN } from './admin-routes.ts'
+
+/** Everything but the routes is known when it starts. */
+export interface StandInOptions {
+  /** Names of the certificate; default those of this machine. */
+  readonly names?: string[]
+  readonly validity?: { notBefore: Date; notAfter: Date }
+  /** Listens on this Unix socket, without TLS, instead of a port. */
+  readonly socket?: string
+  /** Leaves its certificate and key in this folder, as `cert.pem` and `key.pem`. */
+  readonly keepIn?: string
+}
+
+/**
+ * The admin API over real TLS or a Unix socket: for commands that run as processes, and for what they trust. Where
+ * neither matters, `MockedAdminApi` does.
+ */
+export class AdminStandIn extends AdminRoutes implements AsyncDisposable {
+  readonly folder: string
+  readonly url: string
+  /** The authority behind its certificate. */
+  readonly caFile: string
+  readonly tokenFile: string
+  readonly #server: Server
+
+  private constructor(folder: string, server: Server, url: string) {
+    super()
+    this.folder = folder
+    this.#server = server
+    this.url = url
+    this.caFile = join(folder, 'ca.pem')
+    this.tokenFile = join(folder, 'token')
+    server.on('request', getRequestListener(this.respond, { overrideGlobalObjects: false }))
+  }
+
+  static async start(options: StandInOptions = {}): Promise<AdminStandIn> {
+    const { names = ['localhost', '127.0.0.1'], validity, socket, keepIn } = options
+    const folder = await mkdtemp(join(tmpdir(), 'admin-stand-in-'))
+    const authority = await createTestAuthority()
+    await writeFile(join(folder, 'ca.pem'), authority.caPem)
+    await writeFile(join(folder, 'token'), `${TOKEN}\n`)
+    const identity = await authority.issue(names, validity)
+    if (keepIn !== undefined) {
+      await writeFile(join(keepIn, 'cert.pem'), identity.cert)
+      await writeFile(join(keepIn, 'key.pem'), identity.key)
+    }
+    const server = socket === undefined ? createHttpsServer(identity) : createHttpServer()
+    await new Promise<void>((resolve) => server.listen(socket ?? 0, resolve))
+    const url = socket === undefined ? `https://localhost:${(server.address() as AddressInfo).port}/` : `unix:${socket}`
+    return new AdminStandIn(folder, server, url)
+  }
+
+  /** Options by which a command finds and trusts it. */
+  get options(): string[] {
+    return ['--server', this.url, '--ca-file', this.caFile, '--token-file', this.tokenFile]
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#server.close()
+    this.#server.closeAllConnections()
+    await rm(this.folder, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,56 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { expect, test } from 'vitest'
+import { findPrograms } from '../../clients.ts'
+import { operate } from '../../fixtures/git-stage.ts'
+import { startMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
+import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { makeTempFolder } from '../../server/store/temp-folder.ts'
+
+const [terragrunt] = findPrograms('terragrunt')
+const missing = !hasPrograms('terragrunt') || terraformAvailable() === undefined
+
+const unit = (host: string) => `terraform {\n  source = "tfr://${host}/acme/net/aws?version=1.0.0"\n}\n`
+
+test.skipIf(missing)(
+  'Terragrunt gets a warmed tfr:// module from a sealed mirror, by its default host or by name',
+  async () => {
+    await using opened = new AsyncDisposableStack()
+    const origin = opened.use(await startOrigin())
+    await publishSampleModules(origin, opened)
+    const config = { defaultOrigin: HOST, admin: { listen: { port: 0 } } }
+    const { path } = opened.use(await makeTempFolder())
+    const file = join(path, 'mirror.tar')
+    await writeFile(join(path, 'terragrunt.hcl'), unit(''))
+    const outside = opened.use(await startMirror({ origin, config }))
+    expect(await operate(outside, 'warm', path, '--strict')).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining('not covered: nothing'),
+    })
+    await operate(outside, 'export', file)
+    const sealed = opened.use(await startMirror({ origin, config: { ...config, mode: 'sealed' } }))
+    expect((await operate(sealed, 'import', file)).code).toBe(0)
+
+    const { host } = new URL(sealed.url)
+    const runner = [
+      'bash',
+      '-euc',
+      `export TG_TF_PATH="$1"; shift; exec '${terragrunt}' run --non-interactive -- "$@"`,
+      'job',
+    ]
+    for (const [written, more] of [
+      ['', { TG_TF_DEFAULT_REGISTRY_HOST: host }],
+      [host, {}],
+    ] as const) {
+      const env = { SSL_CERT_DIR: '/nonexistent', TG_NO_COLOR: 'true', ...more }
+      await using workspace = await createWorkspace({ providers: {}, cliConfig: '', caPem: sealed.caPem, env, runner })
+      await writeFile(join(workspace.dir, 'terragrunt.hcl'), unit(written))
+      const run = await workspace.run(['init'])
+      expect(run.code, run.output).toBe(0)
+    }
+  },
+)

@@ -1,0 +1,93 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterEach, beforeEach, expect, test } from 'vitest'
+import { PurgeResult } from '../../src/admin-api/changes.ts'
+import { runCommand } from '../fixtures/run-command.ts'
+import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { problem, type RouteAnswer } from './admin-routes.ts'
+import { MockedAdminApi } from './mocked-admin-api.ts'
+import { cachedPackage, statistics } from './samples.ts'
+
+let api: MockedAdminApi
+
+beforeEach(() => {
+  api = new MockedAdminApi()
+})
+afterEach(() => api[Symbol.dispose]())
+
+const run = (...args: string[]) => runCommand([...args, ...api.options])
+const TOO_OLD = { code: 1, stderr: expect.stringContaining('is too old') }
+
+/** A route as the first release has it: it rejects all other parameters, in these words. */
+function knowOnly(route: string, known: string, answer: RouteAnswer): void {
+  api.route(route, ({ query, body }) => {
+    const problems = Object.entries({ query, body }).flatMap(([part, values]) =>
+      Object.keys(values ?? {}).flatMap((key) => (known.split(' ').includes(key) ? [] : `${part}.${key}: unknown`)),
+    )
+    const refusal = { ...Object(problem('REQUEST_INVALID', 'the request is not valid')), problems }
+    return problems.length === 0 ? answer : { status: 400, body: refusal }
+  })
+}
+
+function answerPackages(): void {
+  const items = [{ version: '5.1.0' }, { version: '5.2.0' }, { version: '5.2.0', platform: 'darwin_arm64' }]
+  knowOnly('GET packages', 'origin namespace type limit', { body: { items: items.map(cachedPackage), next: null } })
+}
+
+test('show and purge take only the named version and platform', async () => {
+  answerPackages()
+  const shown = await run('show', 'hashicorp/aws', '5.2.0', 'linux_amd64', '--json')
+  expect(JSON.parse(shown.stdout).items).toMatchObject([{ version: '5.2.0', platform: 'linux_amd64' }])
+  const path = 'packages/registry.terraform.io/hashicorp/aws/5.1.0'
+  api.answer(`DELETE ${path}`, PurgeResult, { removed: ['x'], pinned: [], bytes: 1 })
+  expect((await run('purge', 'hashicorp/aws', '5.1.0', '--yes')).code).toBe(0)
+  expect((await run('purge', 'hashicorp/aws', '5.3.0', '--yes')).stderr).toContain('nothing is cached')
+  expect(api.seen.filter(({ method }) => method === 'DELETE')).toMatchObject([{ path }])
+})
+
+test('an option that it does not know is not blamed on the user', async () => {
+  answerPackages()
+  expect(await run('show', 'hashicorp/aws', '5.2.0', '--fleet')).toMatchObject(TOO_OLD)
+})
+
+test.each([
+  'not an address: "git::https://a.example/b"',
+  'not a provider address: "registry.terraform.io/git::https://a.example/b"',
+  'the record git-bundles/a.example/b belongs to no export',
+  'body: needs a Content-Length',
+])('its words for a feature that it lacks are recognized: %s', async (text) => {
+  api.route('GET stats', () => ({ status: 400, body: problem('REQUEST_INVALID', text) }))
+  expect(await run('stats')).toMatchObject(TOO_OLD)
+})
+
+test.each([
+  ['main.tf', [], { code: 0 }],
+  ['main.tf', ['--strict'], TOO_OLD],
+  ...['.terraform.lock.hcl', 'a.tofu', 'a.tftest.hcl', 'a.tfcomponent.hcl'].map((name) => [name, [], TOO_OLD]),
+] as [string, string[], object][])('warm does not let it skip %s %j without a word', async (name, options, result) => {
+  await using folder = await makeTempFolder()
+  for (const each of ['main.tf', name]) await writeFile(join(folder.path, each), '')
+  const plan = { items: [], bytes: 0, unknownSizes: 0 }
+  knowOnly('POST warm', 'providers modules lockFiles configuration platforms followModules dryRun', { body: plan })
+  expect(await run('warm', folder.path, '--dry-run', ...options)).toMatchObject(result)
+})
+
+test('warm does not let it ignore -var', async () => {
+  await using folder = await makeTempFolder()
+  await writeFile(join(folder.path, 'main.tf'), '')
+  await run('warm', folder.path, '--env', 'TF_CLI_ARGS=-var a=1')
+  expect(api.seen).toMatchObject([{ body: { checkout: { hasArguments: true } } }])
+})
+
+test('export does not pass off one replica as the fleet', async () => {
+  await using folder = await makeTempFolder()
+  const file = join(folder.path, 'mirror.tar')
+  knowOnly('GET export', 'prefix', { body: 'tar', headers: { 'terramirror-items': '1' } })
+  let replica: string | undefined = 'a'
+  api.route('GET stats', () => ({ body: { ...statistics, replica } }))
+  expect(await run('export', file)).toMatchObject(TOO_OLD)
+  expect((await run('export', file, '--replica')).code).toBe(0)
+  replica = undefined
+  expect((await run('export', file)).code).toBe(0)
+  expect(await readFile(file, 'utf8')).toBe('"tar"')
+})

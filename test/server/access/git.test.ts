@@ -1,0 +1,74 @@
+import { execFile } from 'node:child_process'
+import { randomUUID } from 'node:crypto'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { gitClientEnv } from '../../fixtures/git-client.ts'
+import { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { as, HOST, tokenOf, twoTeams } from './two-teams.ts'
+
+describe.runIf(gitHttpBackend())('git repositories of two teams', () => {
+  const opened = new AsyncDisposableStack()
+  let origin: TestOrigin
+  let mirror: TestMirror
+
+  beforeAll(async () => {
+    origin = opened.use(await startOrigin())
+    const repository = opened.use(await GitRepository.make())
+    await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
+    for (const team of ['red', 'blue']) origin.serveGit(`${team}/net`, repository)
+    const policy = (team: string) => ({ git: { include: [`${HOST}/git/${team}/*`, `${HOST}/git/gone/*`] } })
+    const config = {
+      ...twoTeams({ anonymous: 'refuse' }),
+      policies: { red: policy('red'), blue: policy('blue'), none: {} },
+      git: { [HOST]: { include: ['git/red/*', 'git/blue/*'], address: origin.address } },
+      hosts: { [HOST]: { caFile: './origin-ca.pem' } },
+    }
+    mirror = opened.use(await startMirror({ origin, config }))
+  })
+  afterAll(() => opened.disposeAsync())
+
+  async function clone(name: string, team: string, base = mirror.url.replace('//', `//me:${tokenOf(name)}@`)) {
+    const env = { PATH: process.env.PATH, ...(await gitClientEnv(mirror, mirror.folder)) }
+    const url = `${base}git/${HOST}/git/${team}/net.git`
+    await promisify(execFile)('git', ['clone', url, randomUUID()], { cwd: mirror.folder, env })
+  }
+
+  test.each([
+    ['red', 'blue'],
+    ['blue', 'red'],
+  ])('%s can clone its own, and %s can neither clone, list nor guess it', async (owner, other) => {
+    await clone(owner, owner)
+    origin.reset()
+    await expect(clone(other, owner)).rejects.toThrow(/does not serve/)
+    for (const [method, end] of [
+      ['GET', 'info/refs?service=git-upload-pack'],
+      ['POST', 'git-upload-pack'],
+    ] as const) {
+      const answers = new Set<string>()
+      for (const name of [`${owner}/net`, `${owner}/absent`, 'gone/net']) {
+        const { status, body } = await mirror.ask(`/git/${HOST}/git/${name}.git/${end}`, as(other, { method }))
+        answers.add(`${status} ${body.toString().replace(name, '')}`)
+      }
+      expect([...answers]).toEqual([expect.stringMatching(/^404 /)])
+    }
+    expect(origin.requests).toEqual([])
+  })
+
+  test('git prints why its token is refused', async () => {
+    await expect(clone('revoked', 'red')).rejects.toThrow(/remote: terramirror: the token was revoked/)
+  })
+
+  test('operators see which of the used ones a policy hides', async () => {
+    await clone('red', 'red', `${mirror.url}t/${tokenOf('red')}/`)
+    const address = `git::https://${HOST}/git/red/net`
+    expect((await askAdmin(mirror, '/policy?policy=blue')).json.items).toContainEqual(
+      expect.objectContaining({ item: address }),
+    )
+    const { summary } = (await askAdmin(mirror, `/explain?address=${address}&policy=none`)).json
+    expect(summary).toContain('is hidden by policies.none.git')
+  })
+})

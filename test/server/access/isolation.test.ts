@@ -1,0 +1,217 @@
+import fc from 'fast-check'
+import { Agent, interceptors, request } from 'undici'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type Answer, type Ask, type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import {
+  as,
+  documentsOf,
+  HOST,
+  linksOf,
+  RED_HOST,
+  startTeamsOrigin,
+  tokenEntry,
+  twoTeams,
+  unsigned,
+} from './two-teams.ts'
+
+const VERSIONS = ['1.0.0', '1.1.0', '2.0.0-rc1']
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let mirror: LocalMirror
+
+beforeAll(async () => {
+  origin = opened.use(await startTeamsOrigin(VERSIONS))
+  for (const [host, namespace] of [
+    [HOST, 'red'],
+    [HOST, 'blue'],
+    [RED_HOST, 'red'],
+  ] as const) {
+    origin.page(host, `/v1/providers/${namespace}/widget/1.0.0`, jsonReply(200, { versions: VERSIONS }))
+  }
+  mirror = opened.use(await startMirror({ origin, config: { ...twoTeams(), defaultOrigin: HOST } }))
+})
+afterAll(() => opened.disposeAsync())
+
+/** Every path that leads to something in a namespace. */
+async function pathsOf(namespace: string, owner: string): Promise<string[]> {
+  const paths = [
+    ...Object.values(documentsOf(namespace)),
+    ...Object.values(await linksOf(mirror, namespace, as(owner))).map(unsigned),
+    `/v1/providers/${namespace}/widget/1.0.0`,
+    `/v1/modules/${namespace}/net/aws/1.0.0/archive/module.tar.gz`,
+  ]
+  const byOwnHost = paths.filter((path) => path.startsWith('/v1/')).map((path) => path.replace(`/${HOST}`, ''))
+  return [...new Set([...paths, ...byOwnHost])]
+}
+
+/** All of an answer, except for what differs between any two. */
+function describeAnswer({ status, headers, body }: Answer): string {
+  const { date: _, 'content-length': __, 'x-request-id': id, ...rest } = headers
+  return JSON.stringify([status, rest, body.toString().replace(String(id), '')])
+}
+
+describe('of two teams', () => {
+  test.each([
+    { owner: 'red', other: 'blue', namespace: `${HOST}/red`, from: '/red/', to: '/absent/' },
+    { owner: 'blue', other: 'red', namespace: `${HOST}/blue`, from: '/blue/', to: '/absent/' },
+    { owner: 'red', other: 'blue', namespace: `${RED_HOST}/red`, from: RED_HOST, to: 'absent.example.test' },
+  ])('$other cannot tell $namespace from what does not exist', async ({ owner, other, namespace, from, to }) => {
+    const config = twoTeams()
+    // The origin is really asked for this namespace, and does not have it.
+    for (const { providers, modules } of Object.values(config.policies)) {
+      providers.include.push(`${HOST}/absent/*`)
+      modules.include.push(`${HOST}/absent/*/*`)
+    }
+    await mirror.reload({ ...config, defaultOrigin: HOST })
+    for (const path of await pathsOf(namespace, owner)) {
+      await mirror.ask(path, as(owner))
+      const { status, headers } = await mirror.ask(path, as(owner))
+      expect(status, path).toBeLessThan(300)
+      const asks: Ask[] = [{}, { method: 'HEAD' }, { headers: { range: 'bytes=0-9' } }]
+      for (const ask of [...asks, { headers: { 'if-none-match': headers.etag ?? '*' } }]) {
+        const hidden = describeAnswer(await mirror.ask(path, as(other, ask)))
+        const absent = describeAnswer(await mirror.ask(path.replace(from, to), as(other, ask)))
+        expect(hidden.replaceAll(from, to), path).toBe(absent)
+      }
+    }
+  })
+
+  test('one causes no request to an origin for what only the other may see, and the log has the reason', async () => {
+    origin.reset()
+    for (const path of Object.values(documentsOf(`${HOST}/red`))) {
+      await mirror.ask(path.replace(/widget|net/, 'cold'), as('blue'))
+    }
+    expect(origin.requests.filter(({ url }) => url.includes('cold'))).toEqual([])
+    expect(mirror.logText).toContain('hidden by policies.blue.providers: no pattern includes it')
+  })
+
+  test.each(['/', '/nothing'])('each sees only its own origins on the page at %s, and no totals', async (path) => {
+    const page = async (team: string) =>
+      `${(await mirror.ask(path, as(team, { headers: { accept: 'text/html' } }))).body}`
+    expect(await page('red')).toContain(RED_HOST)
+    expect(await page('blue')).not.toMatch(new RegExp(`${RED_HOST}|packages? cached`))
+  })
+
+  test('none gets an answer that a shared cache may store', async () => {
+    const links = Object.values(await linksOf(mirror, `${HOST}/red`, as('red')))
+    for (const path of [...(await pathsOf(`${HOST}/red`, 'red')), ...links, '/', '/.well-known/terraform.json']) {
+      for (const ask of [
+        as('red'),
+        as('red', { method: 'HEAD' }),
+        as('red', { headers: { range: 'bytes=0-1' } }),
+        as('blue'),
+        {},
+      ]) {
+        expect((await mirror.ask(path, ask)).headers['cache-control'], path).toMatch(/^(private|no-store)/)
+      }
+    }
+  })
+})
+
+test.each([
+  ['without auth passes an archive on to the next caller', {}, 200],
+  ['with auth does not', twoTeams(), 401],
+])('a shared cache in front of a mirror %s', async (_, config, status) => {
+  await using stack = new AsyncDisposableStack()
+  const agent = stack.adopt(new Agent({ connect: { ca: mirror.caPem } }), (each) => each.close())
+  const dispatcher = agent.compose(interceptors.cache({ type: 'shared' }))
+  await mirror.reload(config)
+  const url = new URL((await linksOf(mirror, `${HOST}/red`, as('red'))).archive, mirror.url)
+  const download = async () => {
+    const { statusCode, body } = await request(url, { dispatcher })
+    await body.bytes()
+    return statusCode
+  }
+  expect(await download()).toBe(200)
+  await mirror.reload(twoTeams({ tokens: { red: tokenEntry('red', { revoked: true }) } }))
+  expect(await download()).toBe(status)
+})
+
+describe('a policy', () => {
+  test('hides versions in the details of another version too', async () => {
+    await mirror.reload({ policy: { preReleases: false } })
+    expect((await mirror.ask(`/v1/providers/${HOST}/red/widget/1.0.0`)).json().versions).toEqual(['1.0.0', '1.1.0'])
+  })
+
+  test('cannot be avoided by another letter case', async () => {
+    origin.publishModule({ module: 'RED/net/aws', version: '1.0.0', location: '/files/net.zip' })
+    await mirror.reload({ policy: { modules: { exclude: [`${HOST}/red/*/*`] } } })
+    expect((await mirror.ask(documentsOf(`${HOST}/RED`).moduleVersions)).status).toBe(404)
+  })
+
+  /** Each pattern and constraint with what it matches, written out. */
+  const NAMESPACES = [`${HOST}/acme`, `${HOST}/red`, `${RED_HOST}/red`]
+  const PATTERNS = {
+    '*/*': [0, 1, 2],
+    [`${HOST}/*`]: [0, 1],
+    '*/red': [1, 2],
+    [`${HOST}/acme`]: [0],
+    [`${RED_HOST}/red`]: [2],
+  }
+  const CONSTRAINTS = { '>= 1.1': ['1.1.0'], '~> 1.0': ['1.0.0', '1.1.0'], '2.0.0-rc1': ['2.0.0-rc1'] }
+  const pattern = fc.constantFrom(...Object.entries(PATTERNS))
+  const anyRules = fc.record({
+    include: fc.option(fc.array(pattern, { minLength: 1, maxLength: 3 }), { nil: undefined, freq: 2 }),
+    exclude: fc.array(pattern, { maxLength: 1 }),
+    versions: fc.array(fc.tuple(pattern, fc.constantFrom(...Object.entries(CONSTRAINTS))), { maxLength: 1 }),
+    preReleases: fc.boolean(),
+    enforce: fc.constantFrom(true, true, false),
+  })
+  type Rules = typeof anyRules extends fc.Arbitrary<infer Value> ? Value : never
+
+  function write({ include, exclude, versions, ...rest }: Rules): object {
+    const lists = (end: string) => ({
+      include: include?.map(([text]) => text + end),
+      exclude: exclude.map(([text]) => text + end),
+    })
+    const constraints = versions.flatMap(([[text], [constraint]]) =>
+      ['/*', '/*/*'].map((end) => [text + end, constraint]),
+    )
+    return { ...rest, providers: lists('/widget'), modules: lists('/*/aws'), versions: Object.fromEntries(constraints) }
+  }
+
+  function passes(
+    { include, exclude, versions, preReleases, enforce }: Rules,
+    namespace: number,
+    version: string,
+  ): boolean {
+    const matches = ([, matched]: [string, number[]]) => matched.includes(namespace)
+    const fits = versions.every(([where, [, allowed]]) => !matches(where) || allowed.includes(version))
+    const isSelected = (include?.some(matches) ?? true) && !exclude.some(matches)
+    return !enforce || (isSelected && fits && (preReleases || version !== '2.0.0-rc1'))
+  }
+
+  test('never lets out what it hides, and always what it shows, for random policies and requests', async () => {
+    const anyRequest = fc.tuple(fc.constantFrom('red', 'blue'), fc.nat(2), fc.constantFrom(...VERSIONS))
+    const tokens = { red: tokenEntry('red', { policy: 'red' }), blue: tokenEntry('blue', { policy: 'blue' }) }
+    const outcomes = new Set<boolean>()
+    const all = fc.record({ common: anyRules, red: anyRules, blue: anyRules })
+    const property = fc.asyncProperty(
+      all,
+      fc.array(anyRequest, { minLength: 3, maxLength: 3 }),
+      async (rules, requests) => {
+        const policies = { red: write(rules.red), blue: write(rules.blue) }
+        await mirror.reload({ auth: { tokens }, policy: write(rules.common), policies })
+        for (const [team, at, version] of requests) {
+          const namespace = NAMESPACES[at] ?? ''
+          const expected = [rules.common, rules[team]].every((each) => passes(each, at, version))
+          outcomes.add(expected)
+          const { location, ...documents } = documentsOf(namespace)
+          const files = [
+            location,
+            location.replace('download', 'archive/m.tar.gz'),
+            `/providers/${namespace}/widget/1.0.0/linux_amd64/a.zip`,
+          ]
+          for (const path of [...Object.values(documents), ...files]) {
+            const { status, body } = await mirror.ask(path.replace('1.0.0', version), as(team))
+            expect(status < 300 && (files.includes(path) || body.includes(version)), path).toBe(expected)
+          }
+        }
+      },
+    )
+    await fc.assert(property, { seed: 16, numRuns: 30 })
+    expect(outcomes.size).toBe(2)
+  })
+})

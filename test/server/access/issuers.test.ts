@@ -1,0 +1,214 @@
+import { createPrivateKey, hash, X509Certificate } from 'node:crypto'
+import { SignJWT } from 'jose'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { silentLog } from '../../../src/base/log.ts'
+import type { IdentityConfig } from '../../../src/config/auth-schema.ts'
+import { findUnmatched } from '../../../src/server/access/claims.ts'
+import { Identities } from '../../../src/server/access/identities.ts'
+import { IssuerKeys } from '../../../src/server/access/issuer-keys.ts'
+import { Issuers, type IssuersParts } from '../../../src/server/startup/issuers.ts'
+import { KeySet } from '../../../src/server/upstream/openid-issuer.ts'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
+import { AUDIENCE, ISSUER, IssuerKey, identityEntry } from './issuer.ts'
+import { as, ISSUER_HOST, resultOf, startTeamsOrigin, twoTeams } from './two-teams.ts'
+
+/*
+ * Tokens and key sets in the forms that real issuers use.
+ */
+
+const key = new IssuerKey('RS256')
+const jwk = { ...key.publicKey.export({ format: 'jwk' }), kid: key.id }
+const other = { ...new IssuerKey('RS256').publicKey.export({ format: 'jwk' }), kid: key.id }
+const inSeconds = (seconds: number) => Math.floor(Date.now() / 1_000) + seconds
+
+/** Identities of one issuer, which publishes these key sets one after the other. */
+function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[] = [{}]): Identities {
+  const next = () => KeySet.parse({ keys: keySets.length > 1 ? keySets.shift() : keySets[0] })
+  const parts = { issuer: ISSUER, known: undefined, load: async () => next(), now: Date.now, log: silentLog() }
+  const keys = new IssuerKeys(parts)
+  const usual = { name: 'ci', issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 60_000 }
+  const all = configs.map((each) => ({ config: { ...usual, allowPrivateAddresses: false, ...each }, keys }))
+  return new Identities(all, Date.now)
+}
+
+describe('a claim', () => {
+  const kubernetes = { 'kubernetes.io': { namespace: 'ci', serviceaccount: { name: 'runner' } } }
+  test.each([
+    ['GitHub Actions', 'sub', 'repo:acme@1/*:ref:**', { sub: 'repo:acme@1/shop@2:ref:refs/heads/main' }],
+    ['GitLab CI', 'namespace_id', '12', { namespace_id: '12' }],
+    ['Buildkite', 'build_number', '7', { build_number: 7 }],
+    ['CircleCI', 'oidc.circleci.com/project-id', 'a1', { 'oidc.circleci.com/project-id': 'a1' }],
+    ['Keycloak', 'realm_access.roles', 'terraform', { realm_access: { roles: ['a', 'terraform'] } }],
+    ['Keycloak', '/resource_access/a~1b/roles', 'x', { resource_access: { 'a/b': { roles: ['x'] } } }],
+    ['Kubernetes', 'kubernetes.io.serviceaccount.name', 'runner', kubernetes],
+    ['Kubernetes', '/kubernetes.io/namespace', 'ci', kubernetes],
+  ])('of %s is found as %s', (_, name, pattern, claims) => {
+    expect(findUnmatched({ [name]: pattern }, claims)).toEqual([])
+    expect(findUnmatched({ [name]: 'other' }, claims)).toHaveLength(1)
+  })
+
+  test.each(['a', 'a.b.c', 'a.b.length', 'constructor.name', '/a/toString', '/', '.', 'nothing.x'])(
+    'that is missing or an object matches no pattern: %s',
+    (name) => expect(findUnmatched({ [name]: '**' }, { a: { b: 'text' }, nothing: null })).toHaveLength(1),
+  )
+
+  test('at the top level takes precedence over a nested one', () => {
+    expect(findUnmatched({ 'a.b': 'nested' }, { 'a.b': 'top', a: { b: 'nested' } })).toHaveLength(1)
+  })
+})
+
+describe('a key set', () => {
+  const modulus = Buffer.from(jwk.n ?? '', 'base64url')
+  test.each<[string, unknown[]]>([
+    ['the same key twice', [jwk, jwk]],
+    ['two keys with one id', [other, jwk]],
+    ['one id for several algorithms', ['RS512', 'RS256'].map((alg) => ({ ...jwk, alg }))],
+    ['entries that are no usable keys', [null, { kid: 'a' }, { kty: 'AKP' }, { kty: 'oct', k: 'AA' }, jwk]],
+    ['empty members', [{ ...jwk, alg: '', use: null, key_ops: null, x5c: [], crv: null }]],
+    ['the operations of the private key', [{ ...jwk, key_ops: ['sign', 'verify'] }]],
+    [
+      'a padded modulus with a leading zero',
+      [{ ...jwk, n: Buffer.concat([Buffer.of(0), modulus]).toString('base64') }],
+    ],
+  ])('works with %s', async (_, keys) => {
+    const identities = identitiesWith([keys])
+    for (const header of [{}, { kid: undefined }]) expect(await identities.verify(key.jwt({}, header))).toBeDefined()
+    const forged = key.jwt().replace(/[^.]*$/, key.jwt().split('.')[2] ?? '')
+    await expect(identities.verify(forged)).rejects.toThrow('signature is not valid')
+    await expect(identities.verify(key.jwt({ aud: 'other' }))).rejects.toThrow('another audience')
+  })
+
+  test('works with a key that is only a certificate', async () => {
+    const issued = await (await createTestAuthority()).issue(['issuer.test'])
+    const x5c = [new X509Certificate(issued.cert).raw.toString('base64')]
+    const unsigned = new SignJWT({ iss: ISSUER, aud: AUDIENCE, exp: inSeconds(60) }).setProtectedHeader({
+      alg: 'ES256',
+    })
+    expect(
+      await identitiesWith([[{ kty: 'EC', x5c }]]).verify(await unsigned.sign(createPrivateKey(issued.key))),
+    ).toBeDefined()
+  })
+
+  test.each([{ use: 'enc' }, { key_ops: ['encrypt'] }, { alg: 'RS512' }, { d: 'AQAB' }])(
+    'never verifies with a key that has %j',
+    async (more) => {
+      const identities = identitiesWith([[other, { ...jwk, ...more }]])
+      await expect(identities.verify(key.jwt())).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
+    },
+  )
+
+  test('is loaded again if the issuer has replaced a key and kept its id', async () => {
+    const before = new IssuerKey()
+    const identities = identitiesWith([[other, before.publicKey.export({ format: 'jwk' })], [jwk]])
+    expect(await identities.verify(before.jwt({}, { kid: undefined }))).toBeDefined()
+    expect(await identities.verify(key.jwt())).toBeDefined()
+  })
+})
+
+describe('stored keys', () => {
+  const usual = { issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 0, allowPrivateAddresses: false }
+  function issuersWith(stored: Map<string, unknown>, published?: object): Issuers {
+    const records = {
+      get: async (name: string[]) => stored.get(name.join()),
+      put: async (name: string[], value: unknown) => void stored.set(name.join(), value),
+    }
+    const upstreams = published && { withClient: async () => published }
+    return new Issuers({ records, upstreams, now: Date.now, log: silentLog() } as IssuersParts)
+  }
+
+  test.each([
+    [{ keysUrl: 'https://red.test/keys' }, { keysUrl: 'https://blue.test/keys' }],
+    [{ address: 'red.test:443' }, { address: 'blue.test:443' }],
+    [{}, { address: 'blue.test:443' }],
+  ])('of two clusters with one issuer name stay apart after a restart: %j, %j', async (first, second) => {
+    const [red, blue] = [
+      { ...usual, name: 'red', ...first },
+      { ...usual, name: 'blue', ...second },
+    ]
+    const stored = new Map()
+    await issuersWith(stored, { keys: [other] }).loadKeys(red, 'red')
+    await issuersWith(stored, { keys: [jwk] }).loadKeys(blue, 'blue')
+    const restarted = await issuersWith(stored).open([red, blue])
+    expect(await restarted.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+  })
+
+  test('under the name of the issuer alone count only if its identities have one address', async () => {
+    const issuers = issuersWith(new Map([[`issuers,${hash('sha256', ISSUER)}`, { keys: [jwk] }]]))
+    const red = { ...usual, name: 'red', address: 'red.test:443' }
+    expect(await issuers.findStoredKeys(red, [red])).toBeDefined()
+    expect(await issuers.findStoredKeys(red, [red, { ...red, address: 'blue.test:443' }])).toBeUndefined()
+  })
+})
+
+describe('leeway', () => {
+  const identities = identitiesWith(
+    [[jwk]],
+    [
+      { name: 'strict', claims: { ref: 'strict' }, leeway: 0 },
+      { name: 'patient', leeway: 3_600_000 },
+    ],
+  )
+
+  test('extends the expiry for its own identity', async () => {
+    const exp = inSeconds(-1_800)
+    const verified = await identities.verify(key.jwt({ exp }))
+    expect(verified).toMatchObject({ identity: { name: 'patient' }, validUntil: (exp + 3_600) * 1_000 })
+    await expect(identities.verify(key.jwt({ exp: inSeconds(-3_601) }))).rejects.toMatchObject({
+      code: 'TOKEN_EXPIRED',
+    })
+  })
+
+  test('neither moves an expired token to a later identity nor admits a token early', async () => {
+    await expect(identities.verify(key.jwt({ ref: 'strict', exp: inSeconds(-1) }))).rejects.toThrow('has expired')
+    await expect(identities.verify(key.jwt({ nbf: inSeconds(1_800) }))).rejects.toThrow('not valid yet')
+  })
+})
+
+describe('a running mirror', () => {
+  const opened = new AsyncDisposableStack()
+  const bearer = (jwt: string) => ({ headers: { authorization: `Bearer ${jwt}` } })
+  const ask = (jwt: string) => resultOf(mirror.index('red/widget', bearer(jwt)))
+  const groups = (length: number) => ({ groups: Array.from({ length }, (_, n) => `acme/platform/team-${n}/modules`) })
+  let origin: TestOrigin
+  let mirror: LocalMirror
+
+  beforeAll(async () => {
+    origin = opened.use(await startTeamsOrigin(['1.0.0']))
+    key.publishAt(origin)
+    const discovery = { issuer: `${ISSUER}/`, jwks_uri: `${ISSUER}/keys` }
+    origin.page(ISSUER_HOST, '/.well-known/openid-configuration', jsonReply(200, discovery))
+    const identities = [
+      identityEntry(origin),
+      identityEntry(origin, { name: 'plain', issuer: 'not-a-url', keysUrl: `${ISSUER}/keys`, leeway: '1h' }),
+    ]
+    mirror = opened.use(await startMirror({ origin, config: twoTeams() }))
+    await mirror.reload(twoTeams({ identities }))
+  })
+  afterAll(() => opened.disposeAsync())
+
+  test('accepts an issuer whose discovery document adds a slash, and one without discovery', async () => {
+    expect([await ask(key.jwt()), await ask(key.jwt({ iss: 'not-a-url', exp: inSeconds(-600) }))]).toEqual([
+      '200',
+      '200',
+    ])
+  })
+
+  test('accepts a token with a thousand groups, and names the limit for a larger one', async () => {
+    expect(await ask(key.jwt(groups(1_000)))).toBe('200')
+    const { status, body } = await mirror.index('red/widget', bearer(key.jwt(groups(5_000))))
+    expect([status, body.toString()]).toEqual([431, expect.stringContaining('limit is 65536 bytes')])
+    expect(mirror.logLines.filter((line) => line.status === 431)).toHaveLength(1)
+  })
+
+  test('shows an audience only to the team of its identity', async () => {
+    const shown = async (ask: object) => (await mirror.ask('/', ask)).body.includes(AUDIENCE)
+    expect([await shown(as('red')), await shown(bearer(key.jwt())), await shown(as('blue'))]).toEqual([
+      true,
+      true,
+      false,
+    ])
+  })
+})

@@ -1,0 +1,127 @@
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { SignedLinks } from '../../../src/server/access/signed-links.ts'
+import { type LocalMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
+import { as, documentsOf, HOST, linksOf, resultOf, startTeamsOrigin, tokenEntry, twoTeams } from './two-teams.ts'
+
+const [OLD_KEY, NEW_KEY] = ['o'.repeat(32), 'n'.repeat(32)]
+const opened = new AsyncDisposableStack()
+const clock = new TestClock()
+let origin: TestOrigin
+let mirror: LocalMirror
+let links: string[]
+
+beforeAll(async () => {
+  origin = opened.use(await startTeamsOrigin())
+  mirror = opened.use(await startMirror({ origin, now: clock.now, config: { ...twoTeams() } }))
+})
+afterAll(() => opened.disposeAsync())
+beforeEach(() => getLinks(twoTeams()))
+
+async function getLinks(config?: Record<string, unknown>): Promise<void> {
+  if (config !== undefined) await mirror.reload(config)
+  links = Object.values(await linksOf(mirror, `${HOST}/red`, as('red')))
+}
+
+/** The distinct results of all kinds of links. HEAD and Range must agree with GET. */
+async function use(paths = links, at: TestMirror = mirror): Promise<string> {
+  const results = new Set<string>()
+  for (const path of paths) {
+    const result = await resultOf(at.ask(path))
+    expect(await resultOf(at.ask(path, { method: 'HEAD' }))).toBe(result.slice(0, 3))
+    expect((await resultOf(at.ask(path, { headers: { range: 'bytes=0-3' } }))).replace('206', '200')).toBe(result)
+    results.add(result)
+  }
+  return [...results].join()
+}
+
+describe('a link', () => {
+  test('works without credentials, also after a restart', async () => {
+    expect(await use()).toBe('200')
+    await mirror.restart()
+    expect(await use()).toBe('200')
+  })
+
+  test('has one signature for all platforms', async () => {
+    const text = (await mirror.version('red/widget', '1.0.0', as('red'))).body.toString()
+    const [first, ...others] = text.match(/~[^/]+/g) ?? []
+    expect(others).toEqual([first])
+  })
+
+  test('is refused with any other character at any place', () => {
+    const signer = new SignedLinks({ keys: [OLD_KEY], validForMs: 60_000, now: () => 1e12 })
+    const owners = new Map(['red', 'rex'].map((name) => [name, { name, fingerprint: '' }]))
+    const { segment } = signer.sign({ name: 'red', fingerprint: '' }, 'scope')
+    expect(signer.verify(segment, owners).owner.name).toBe('red')
+    for (let at = 0; at < segment.length; at++) {
+      for (let code = 32; code < 129; code++) {
+        const altered = segment.slice(0, at) + String.fromCharCode(code) + segment.slice(at + 1)
+        if (altered !== segment) expect(() => signer.verify(altered, owners)).toThrow(/altered/)
+      }
+    }
+  })
+
+  test.each([
+    ['another version', '/1.0.0/', '/1.1.0/'],
+    ['another provider or module', '/red/', '/acme/'],
+    ['another owner', '~red', '~blue'],
+    ['a later expiry', '~red.', '~red.1'],
+  ])('is refused for %s', async (_, from, to) => {
+    expect(await use(links.map((link) => link.replace(from, to)))).toBe('403 LINK_INVALID')
+  })
+
+  test('opens no document, which would have new links, and no page', async () => {
+    const [segment] = /~[^/]+/.exec(links[0] ?? '') ?? []
+    const documents = Object.values(documentsOf(`${HOST}/red`))
+    for (const path of [...documents, ...documents]) await mirror.ask(path, as('red'))
+    expect(await use(documents.map((path) => path.replace('/red/', `/red/${segment}/`)))).toBe('403 LINK_INVALID')
+    const page = mirror.ask(`/providers/${HOST}/${segment}/`, { headers: { accept: 'text/html' } })
+    expect(await resultOf(page)).toBe('404 ROUTE_NOT_FOUND')
+  })
+
+  test('expires after an hour', async () => {
+    clock.advance(50 * 60_000)
+    expect(await use()).toBe('200')
+    clock.advance(10 * 60_000)
+    expect(await use()).toBe('403 LINK_EXPIRED')
+  })
+
+  test('is renewed in a document that is otherwise still current', async () => {
+    await using own = await startMirror({
+      origin,
+      now: clock.now,
+      config: { ...twoTeams(), freshness: { versions: '1d' } },
+    })
+    for (let round = 0; round < 3; round++) await linksOf(own, `${HOST}/red`, as('red'))
+    clock.advance(2 * 3_600_000)
+    expect(await use(Object.values(await linksOf(own, `${HOST}/red`, as('red'))), own)).toBe('200')
+  })
+
+  test.each([
+    ['is revoked', tokenEntry('red', { revoked: true }), '401 TOKEN_REVOKED'],
+    ['is removed', undefined, '403 LINK_INVALID'],
+    ['is replaced under the same name', tokenEntry('new'), '403 LINK_INVALID'],
+    ['gets another policy', tokenEntry('red', { policy: 'blue' }), '404 VERSION_NOT_FOUND'],
+  ])('stops working when its token %s', async (_, red, result) => {
+    await mirror.reload(twoTeams({ tokens: { red } }))
+    expect(await use()).toBe(result)
+  })
+
+  test('survives a rotation for as long as the old key is listed', async () => {
+    await getLinks(twoTeams({ linkKey: OLD_KEY }))
+    const old = links
+    await getLinks(twoTeams({ linkKey: [NEW_KEY, OLD_KEY] }))
+    expect(await use(old)).toBe('200')
+    await mirror.reload(twoTeams({ linkKey: NEW_KEY }))
+    expect([await use(old), await use()]).toEqual(['403 LINK_INVALID', '200'])
+  })
+
+  test('works at a second mirror only if that has the same key', async () => {
+    await using second = await startMirror({ origin, now: clock.now, config: twoTeams({ linkKey: OLD_KEY }) })
+    await linksOf(second, `${HOST}/red`, as('red'))
+    expect(await use(links, second)).toBe('403 LINK_INVALID')
+    await getLinks(twoTeams({ linkKey: OLD_KEY }))
+    expect(await use(links, second)).toBe('200')
+  })
+})

@@ -1,0 +1,122 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { parse, stringify } from 'yaml'
+import { JOB_SYSTEMS } from '../../../src/terraform/protocol/job-system.ts'
+import { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { CLIENT, createWorkspace, terraformAvailable, type WorkspaceOptions } from '../../fixtures/terraform-cli.ts'
+import { codeBlocksIn } from '../ui/page-text.ts'
+import { IssuerKey, identityEntry } from './issuer.ts'
+import { JobRunner } from './job-runner.ts'
+import { as, HOST, startTeamsOrigin, tokenEntry, tokenOf, twoTeams } from './two-teams.ts'
+
+const TOKEN = tokenOf('all')
+const MODULE = `${HOST}/red/net/aws`
+const REPOSITORY = `git::https://${HOST}/git/red/net.git?ref=v1.0.0`
+const providers = { widget: { source: `${HOST}/red/widget` } }
+const opened = new AsyncDisposableStack()
+let mirror: TestMirror
+let runners: Record<'--token' | '--jwt', JobRunner>
+
+async function printRaw(...args: string[]): Promise<string> {
+  const client = CLIENT?.product === 'OpenTofu' ? 'tofu' : 'terraform'
+  const usual = ['--config', join(mirror.folder, 'config.yaml'), '--base-url', mirror.url, '--for', client]
+  const { code, stdout, stderr } = await runCommand(['client-config', ...usual, ...args], { TERRAMIRROR_TOKEN: '' })
+  expect(code, stderr).toBe(0)
+  return stdout
+}
+
+async function print(...args: string[]): Promise<string> {
+  return (await printRaw(...args)).replaceAll('/path/to/ca-bundle.pem', join(mirror.dataDir, 'trust/ca.pem'))
+}
+
+/** Installs a provider and these modules, all of which are hidden from anonymous callers. Returns the output. */
+async function install(options: Partial<WorkspaceOptions>, modules: string[]): Promise<string> {
+  await using workspace = await createWorkspace({ providers, cliConfig: '', ...options })
+  const calls = modules.map((source, index) => `module "m${index}" {\n  source = "${source}"\n}\n`)
+  await writeFile(join(workspace.dir, 'modules.tf'), calls.join(''))
+  const { code, output } = await workspace.run(['init'])
+  expect(code, output).toBe(0)
+  expect(await workspace.installed()).toHaveLength(Object.keys(options.providers ?? providers).length)
+  for (const index of modules.keys()) {
+    expect(await readFile(join(workspace.dir, `.terraform/modules/m${index}/main.tf`), 'utf8')).toBe('# net\n')
+  }
+  return output
+}
+
+describe.runIf(terraformAvailable() && gitHttpBackend())('what client-config prints, with the real client', () => {
+  beforeAll(async () => {
+    const origin = opened.use(await startTeamsOrigin(['1.0.0']))
+    const key = new IssuerKey().publishAt(origin)
+    const repository = opened.use(await GitRepository.make())
+    await repository.commit({ 'main.tf': '# net\n' }, { tag: 'v1.0.0' })
+    origin.serveGit('red/net', repository)
+    const identities = [identityEntry(origin, { policy: undefined, audience: 'api://mirror?a=1&b=$c' })]
+    const config = {
+      ...twoTeams({ anonymous: 'public', identities, tokens: { all: tokenEntry('all') } }),
+      git: { [HOST]: { include: ['git/red/*'], address: origin.address } },
+      hosts: { [HOST]: { caFile: './origin-ca.pem' } },
+    }
+    mirror = opened.use(await startMirror({ origin, config }))
+    const parts = { folder: mirror.folder, issueJwt: (aud: string) => key.jwt({ aud }) }
+    runners = {
+      '--token': opened.use(await JobRunner.start({ ...parts, secret: TOKEN })),
+      '--jwt': opened.use(await JobRunner.start(parts)),
+    }
+  })
+  afterAll(() => opened.disposeAsync())
+
+  test.each(['mirror', 'mirror --direct', 'host', 'both'])('a file with a token installs: --door %s', async (door) => {
+    const cliConfig = await print('--token', TOKEN, '--door', ...door.split(' '))
+    await install({ cliConfig, caPem: mirror.caPem }, door.startsWith('mirror') ? [] : [MODULE])
+  })
+
+  describe.each(JOB_SYSTEMS)('%s', (system) => {
+    test.each(['--token', '--jwt'] as const)('a job with %s installs everything, and logs no secret', async (flag) => {
+      const job = await print('--job', system, flag, '--door', 'both', '--git', system)
+      const output = await install(await runners[flag].prepare(system, job), [MODULE, REPOSITORY])
+      expect(output.includes('::add-mask::eyJ')).toBe(system === 'github' && flag === '--jwt')
+      expect(output.replace(/^::add-mask::.*/, '')).not.toMatch(/planted|eyJ/)
+    })
+
+    test('the variables for git send the token without waiting for a 401', async () => {
+      const runner = runners['--token']
+      const printed = parse(await print('--git', system, '--token'))
+      const env = { ...runner.env, ...runner.expand(system, (printed[0] ?? printed).env) }
+      const gitlabJob = stringify({ init: { script: [printed.before_script?.[0], `${CLIENT?.program} init`] } })
+      const job = system === 'gitlab' ? await runner.prepare(system, gitlabJob) : { env }
+      await install({ ...job, providers: {} }, [REPOSITORY])
+      expect(mirror.logLines.filter(({ status }) => status === 401)).toEqual([])
+    })
+  })
+
+  test('a .gitconfig sends the token', async () => {
+    const file = join(mirror.folder, 'gitconfig')
+    await writeFile(file, await print('--git', 'gitconfig', '--token', TOKEN))
+    await install({ providers: {}, env: { ...runners['--token'].env, GIT_CONFIG_GLOBAL: file } }, [REPOSITORY])
+  })
+
+  test('a job without credentials installs only what is public', async () => {
+    const job = await runners['--token'].prepare('gitlab', await print('--job', 'gitlab'))
+    await install({ ...job, providers: { widget: { source: `${HOST}/acme/widget` } } }, [])
+    await expect(install(job, [])).rejects.toThrow(/red\/widget/)
+  })
+
+  test('a job whose secret is missing says so', async () => {
+    const job = await runners['--jwt'].prepare('github', await print('--job', 'github', '--token'))
+    await expect(install(job, [])).rejects.toThrow('TERRAMIRROR_TOKEN: is not among the secrets')
+  })
+
+  test('the page has the same forms, and never the token of its visitor', async () => {
+    const page = (await mirror.ask('/', as('all'))).body.toString()
+    const shown = codeBlocksIn(page).map(({ code }) => code)
+    const jobs = JOB_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
+    for (const form of [[], ['--direct'], ['--protocol', 'host']]) {
+      for (const args of [['--token'], ...jobs]) expect(shown).toContain(await printRaw(...args, ...form))
+    }
+    expect(page).not.toContain(TOKEN)
+  })
+})

@@ -1,0 +1,187 @@
+import { readFile, rename, rm, symlink, writeFile } from 'node:fs/promises'
+import { Agent, get } from 'node:https'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { prepareFolder, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { identityEntry } from './issuer.ts'
+import {
+  as,
+  documentsOf,
+  HOST,
+  linksOf,
+  resultOf,
+  startTeamsOrigin,
+  tokenEntry,
+  tokenOf,
+  twoTeams,
+} from './two-teams.ts'
+
+const { index } = documentsOf(`${HOST}/red`)
+const withoutRed = twoTeams({ tokens: { red: undefined } })
+let origin: TestOrigin
+
+beforeAll(async () => {
+  origin = await startTeamsOrigin()
+})
+afterAll(() => origin[Symbol.asyncDispose]())
+beforeEach(() => origin.reset())
+
+describe('the process', () => {
+  test('follows its file, also when a link is swapped as in Kubernetes, and never logs the link key', async () => {
+    await using mirror = await spawnMirror({ origin, config: twoTeams({ linkKey: 'planted'.repeat(5) }) })
+    const { folder } = mirror
+    const file = join(folder, 'config.yaml')
+    await writeFile(`${file}.first`, await readFile(file))
+    await prepareFolder({ origin, folder, config: withoutRed })
+    await expect.poll(() => resultOf(mirror.ask(index, as('red')))).toBe('401 TOKEN_UNKNOWN')
+    await symlink(`${file}.first`, `${file}.link`)
+    await rename(`${file}.link`, file)
+    await expect.poll(() => resultOf(mirror.ask(index, as('red')))).toBe('200')
+    expect(mirror.logText).not.toContain('planted')
+  })
+
+  test('stays closed when its file is deleted or loses auth, until SIGHUP confirms that', async () => {
+    await using mirror = await spawnMirror({ origin, config: twoTeams() })
+    await rm(join(mirror.folder, 'config.yaml'))
+    mirror.child.kill('SIGHUP')
+    await expect.poll(() => mirror.logText).toContain('cannot be read')
+    await prepareFolder({ origin, folder: mirror.folder })
+    await expect.poll(() => mirror.logText).toContain('no longer has the section')
+    expect((await mirror.ask(index)).status).toBe(401)
+    mirror.child.kill('SIGHUP')
+    await expect.poll(() => resultOf(mirror.ask(index))).toBe('200')
+  })
+
+  test('drops auth without SIGHUP if an end marker shows that the file is complete', async () => {
+    await using mirror = await spawnMirror({ origin, config: twoTeams() })
+    await prepareFolder({ origin, folder: mirror.folder })
+    await writeFile(join(mirror.folder, 'config.yaml'), '\n...\n', { flag: 'a' })
+    await expect.poll(() => resultOf(mirror.ask(index))).toBe('200')
+  })
+})
+
+describe('a reload', () => {
+  test.each([
+    ['policy.minimumAge', () => ({ ...withoutRed, policy: { minimumAge: 'soon' } })],
+    ['upstream.caFile', () => ({ ...withoutRed, upstream: { caFile: './missing' } })],
+    [
+      'auth.identities[0].keys',
+      () => ({ ...withoutRed, auth: { identities: [identityEntry(origin, { keys: './missing' })] } }),
+    ],
+  ])('applies nothing if %s is wrong, and says so', async (key, config) => {
+    await using mirror = await startMirror({ origin, config: twoTeams() })
+    await mirror.reload(config())
+    expect(await resultOf(mirror.ask(index, as('red')))).toBe('200')
+    expect(mirror.logLines.find(({ level }) => level === 'error')).toMatchObject({ err: { key } })
+    expect((await askAdmin(mirror, '//metrics')).text).toContain('terramirror_config_last_reload_successful 0\n')
+  })
+
+  test('names the keys that need a restart, and does not let them delay a revocation', async () => {
+    await using mirror = await startMirror({ origin, config: twoTeams() })
+    await mirror.reload({ ...withoutRed, mode: 'sealed', listen: { port: 0, tls: 'off' } })
+    expect(mirror.logLines.find((line) => 'keys' in line)).toMatchObject({
+      level: 'warn',
+      keys: ['listen.tls', 'mode'],
+    })
+    expect((await mirror.ask(index, as('red'))).status).toBe(401)
+  })
+
+  test.each([
+    [twoTeams(), 401],
+    [twoTeams({ anonymous: 'public' }), 404],
+  ])('ends the answers that anonymous callers got on the bare connection (%#)', async (config, status) => {
+    await using mirror = await startMirror({ origin })
+    const ask = () => mirror.ask(index, { headers: { connection: 'keep-alive' } })
+    for (let round = 0; round < 4; round++) await ask()
+    await mirror.reload(config)
+    expect((await ask()).status).toBe(status)
+  })
+
+  test('changes operators, origins and their tokens, while a running download finishes', async () => {
+    await using mirror = await startMirror({ origin })
+    const slow = origin.fault({ kind: 'archive' }, { delayMs: 1_000 })
+    const download = resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
+    await expect.poll(() => slow.struck).toBe(1)
+    await mirror.reload({
+      origins: { [HOST]: { token: 'rotated' }, 'new.example.test': { address: origin.address } },
+      admin: { tokens: { ada: tokenEntry('ada', { role: 'read' }) } },
+    })
+    expect([await download, slow.struck]).toEqual(['200', 1])
+    await mirror.index('blue/widget')
+    expect(origin.requests.find(({ key }) => key === 'versions blue/widget')?.headers.authorization).toBe(
+      'Bearer rotated',
+    )
+    expect((await askAdmin(mirror, '/origins', { token: tokenOf('ada') })).text).toContain('new.example.test')
+    expect(await resultOf(mirror.index('new.example.test/a/b'))).toBe('502 UPSTREAM_TLS')
+    await mirror.reload({})
+    expect(await resultOf(mirror.index('new.example.test/a/b'))).toBe('404 ORIGIN_NOT_ALLOWED')
+  })
+
+  test('replaces the main admin token, and returns to the stored one', async () => {
+    await using mirror = await startMirror({ origin })
+    const stored = (await readFile(join(mirror.dataDir, 'state/admin-token'), 'utf8')).trim()
+    const statuses = () =>
+      Promise.all([stored, tokenOf('main')].map(async (token) => (await askAdmin(mirror, '/stats', { token })).status))
+    await mirror.reload({ admin: { token: tokenOf('main') } })
+    expect(await statuses()).toEqual([401, 200])
+    await mirror.reload({})
+    expect(await statuses()).toEqual([200, 401])
+  })
+
+  test('changes the size limit, the freshness of cached lists and the user agent', async () => {
+    await using mirror = await startMirror({ origin, config: { archives: { maxArchiveSize: '10B' } } })
+    const download = () => resultOf(mirror.archive('red/widget', '1.0.0', 'linux_amd64'))
+    expect(await download()).toContain('UPSTREAM_TOO_LARGE')
+    await mirror.reload({})
+    expect(await download()).toBe('200')
+    await mirror.ask(index)
+    await mirror.reload({ freshness: { versions: '0s' }, upstream: { userAgent: 'changed' } })
+    await mirror.ask(index)
+    await expect
+      .poll(() => origin.requests.findLast(({ key }) => key === 'versions red/widget')?.headers['user-agent'])
+      .toContain('changed')
+  })
+
+  test('fails no request of 200 clients, and mixes no views', async () => {
+    const teamOf = (client: number) => (client % 2 === 0 ? 'red' : 'blue')
+    const clients = [...Array(200).keys()]
+    // The policies swap their names each time: tokens of one state with policies of another would mix the teams.
+    const configOf = (round: number) => ({
+      policies: { [`p${round % 2}`]: twoTeams().policies.red, [`p${(round + 1) % 2}`]: twoTeams().policies.blue },
+      auth: {
+        tokens: Object.fromEntries(
+          clients.map((n) => [`c${n}`, tokenEntry(`c${n}`, { policy: `p${(round + n) % 2}` })]),
+        ),
+      },
+    })
+    await using mirror = await startMirror({ origin, config: configOf(0) })
+    for (const n of [0, 1]) await mirror.ask((await linksOf(mirror, `${HOST}/${teamOf(n)}`, as(`c${n}`))).archive)
+    using stack = new DisposableStack()
+    const agent = stack.adopt(new Agent({ keepAlive: true, ca: mirror.caPem }), (each) => each.destroy())
+    const read = (path: string, headers = {}) =>
+      new Promise<string>((resolve, reject) => {
+        get(`${mirror.baseUrl}${HOST}/${path}`, { agent, headers }, (answer) => resolve(text(answer))).on(
+          'error',
+          reject,
+        )
+      })
+    let round = 0
+    const asking = clients.map(async (n) => {
+      while (round < 5) {
+        const { headers } = as(`c${n}`)
+        const { url } = JSON.parse(await read(`${teamOf(n)}/widget/1.0.0.json`, headers)).archives.linux_amd64
+        expect(url).toContain(`/~c${n}.`)
+        expect(await read(`${teamOf(n)}/widget/${url}`)).toMatch(/^PK/)
+        expect(await read(`${teamOf(n + 1)}/widget/1.0.0.json`, headers)).toBe('{"archives":{}}')
+      }
+    })
+    const reloading = async () => {
+      for (; round < 5; round++) await mirror.reload(configOf(round + 1))
+    }
+    await Promise.all([...asking, reloading()])
+    expect(mirror.logLines.filter(({ msg }) => msg === 'reloaded the configuration')).toHaveLength(5)
+  })
+})

@@ -1,0 +1,118 @@
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
+import { as, HOST, operate, startTeamsOrigin, twoTeams } from './two-teams.ts'
+
+const DAY = 86_400_000
+const opened = new AsyncDisposableStack()
+const clock = new TestClock()
+const publishedAt = Date.now() + 10 * DAY
+let mirror: LocalMirror
+
+beforeAll(async () => {
+  const origin = opened.use(await startTeamsOrigin())
+  origin.page(HOST, '/v1/providers/red/widget/1.1.0', jsonReply(200, { published_at: new Date(publishedAt) }))
+  const { auth, policies } = twoTeams()
+  const policy = { enforce: false, versions: { '*/acme/*': '>= 1.1' } }
+  const config = {
+    auth,
+    policy,
+    policies: {
+      ...policies,
+      red: { ...policies.red, minimumAge: '3d' },
+      strict: { providers: {}, versions: { '*/red/*': '> 9' } },
+    },
+    defaultOrigin: HOST,
+  }
+  mirror = opened.use(await startMirror({ origin, now: clock.now, config }))
+  await mirror.archive('blue/widget', '1.0.0', 'linux_amd64', as('blue'))
+  clock.advance(10 * DAY)
+  for (const platform of ['linux_amd64', 'linux_arm64'])
+    await mirror.archive('acme/widget', '1.0.0', platform, as('red'))
+  await mirror.version('red/widget', '1.1.0', as('red'))
+})
+afterAll(() => opened.disposeAsync())
+
+const run = (...words: string[]) => operate(mirror, ...words)
+
+describe('terramirror explain --policy', () => {
+  const day = new Date(publishedAt + 3 * DAY).toISOString()
+
+  test('says which versions a team sees, and when a new one appears', async () => {
+    const list = await run('explain', 'red/widget', '--policy', 'red')
+    expect(list).toContain('Callers with the policy red may see 1.0.0.')
+    expect(list).toContain(`hidden: policies.red.minimumAge: it is too new until ${day} (1.1.0)`)
+    expect(await run('explain', 'red/widget', '1.1.0', '--policy', 'red')).toMatch(
+      new RegExp(`1.1.0 is hidden by .*${day}`),
+    )
+  })
+
+  test('says which rule hides a provider', async () => {
+    expect(await run('explain', 'red/widget', '--policy', 'blue')).toContain(
+      `is hidden by policies.blue.providers: no pattern includes it (${HOST}/acme/*, ${HOST}/blue/*)`,
+    )
+  })
+
+  test('says so if every version is hidden', async () => {
+    const { summary, findings } = (await askAdmin(mirror, '/explain?address=red/widget&policy=strict')).json
+    expect([summary, findings[0].verdict]).toEqual([expect.stringMatching(/^Every version .* is hidden/), 'hidden'])
+  })
+
+  test('names the versions that count as old for lack of a date', async () => {
+    await mirror.ask(`/v1/modules/${HOST}/red/net/aws/versions`, as('red'))
+    const explain = async (query: string) => (await askAdmin(mirror, `/explain?address=${query}`)).text
+    expect(await explain('red/net/aws&policy=red')).toContain('No date is known for 1.0.0, 1.1.0.')
+    expect(await explain('red/net/aws&policy=red&version=1.1.0')).toContain('No date is known for 1.1.0.')
+    expect(await explain('red/net/aws')).not.toContain('No date')
+    expect(await explain('acme/widget&policy=red&version=1.0.0')).not.toContain('No date')
+  })
+
+  test('names the policies that exist', async () => {
+    await expect(run('explain', 'red/widget', '--policy', 'green')).rejects.toThrow(
+      /no policy green.*red, blue, public/,
+    )
+  })
+})
+
+describe('terramirror policy', () => {
+  test('shows what the common policy would hide, once for all platforms', async () => {
+    const [, ...rows] = (await run('policy')).trim().split('\n')
+    expect(rows).toEqual([expect.stringMatching(/acme\/widget 1.0.0 .* would be hidden .*">= 1.1.0"/)])
+  })
+
+  test('looks at what was served and what was refused, in the given days', async () => {
+    const names = async (days: string) => (await run('policy', 'red', '--days', days)).match(/\w+\/widget \S+/g)
+    expect(await names('7')).toEqual(['acme/widget 1.0.0', 'red/widget 1.1.0'])
+    expect(await names('30')).toEqual(['acme/widget 1.0.0', 'blue/widget 1.0.0', 'red/widget 1.1.0'])
+  })
+
+  test('comes in pages', async () => {
+    const { next } = (await askAdmin(mirror, '/policy?policy=red&limit=1')).json
+    const second = (await askAdmin(mirror, `/policy?policy=red&limit=1&cursor=${next}`)).json
+    expect(second).toMatchObject({ items: [{ item: `${HOST}/red/widget 1.1.0`, enforced: true }], next: null })
+  })
+})
+
+test('warm fetches what the global policy hides, and says so', async () => {
+  await mirror.reload({ policy: { providers: { exclude: ['*/blue/*'] } }, defaultOrigin: HOST })
+  expect(await run('warm', 'blue/widget', '--dry-run')).toMatch(/fetch .* it is hidden by policy.providers/)
+  expect(await run('warm', 'blue/widget')).toMatch(/1.1.0 linux_amd64: fetched: it is hidden by policy.providers/)
+})
+
+test.each([
+  ['minimumAge', { minimumAge: '3d' }],
+  ['versions', { versions: { '*/red/*': '< 1.1' } }],
+])('warm chooses the version that clients get under policy.%s, unless only a hidden one matches', async (_, policy) => {
+  await mirror.reload({ policy, defaultOrigin: HOST })
+  const output = await run('warm', 'red/widget@~> 1.0')
+  expect(output).toContain('red/widget 1.0.0 linux_amd64')
+  expect(output).not.toContain('1.1.0')
+  expect(await run('warm', 'red/widget@>= 1.1', '--dry-run')).toMatch(/1.1.0 linux_amd64.* it is hidden by policy/)
+})
+
+test('warm chooses the module version that clients get', async () => {
+  await mirror.reload({ policy: { versions: { '*/red/net/aws': '< 1.1' } }, defaultOrigin: HOST })
+  expect(await run('warm', '--module', 'red/net/aws', '--dry-run')).toContain('red/net/aws 1.0.0')
+})

@@ -1,0 +1,228 @@
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { type LocalMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { askModule, askModuleVersions } from '../../fixtures/module-client.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import type { Publication } from '../../fixtures/origin/release.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
+import { as, HOST, operate, resultOf, startTeamsOrigin, twoTeams } from './two-teams.ts'
+
+const [HOUR, DAY] = [3_600_000, 86_400_000]
+const ago = (days: number) => new Date(Date.now() - days * DAY)
+let origin: TestOrigin
+let clock: TestClock
+
+beforeEach(async () => {
+  origin = await startTeamsOrigin([])
+  clock = new TestClock()
+  await publish('1.0.0')
+})
+afterEach(() => origin[Symbol.asyncDispose]())
+
+async function publish(version: string, more: Partial<Publication> = {}): Promise<void> {
+  await origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64'], signedAt: ago(30), ...more })
+  origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
+}
+
+function setDate(version: string, date: Date): void {
+  for (const base of ['providers/acme/widget', 'modules/acme/net/aws']) {
+    origin.page(HOST, `/v1/${base}/${version}`, jsonReply(200, { published_at: date.toISOString() }))
+  }
+}
+
+function start(policy: object | undefined, more: object = {}): Promise<LocalMirror> {
+  return startMirror({ origin, now: clock.now, config: { policy, upstream: { retries: 0 }, ...more } })
+}
+
+/** A list waits only briefly for a busy origin, so it is asked for until it is as expected. */
+async function expectLists(mirror: TestMirror, providers: string[], modules = providers): Promise<void> {
+  const lists = async () => [
+    Object.keys((await mirror.index('acme/widget')).json().versions ?? {}),
+    (await askModuleVersions(mirror, 'acme/net/aws')).body.toString().match(/\d+\.\d+\.\d+/g),
+  ]
+  await expect.poll(lists).toEqual([providers, modules])
+}
+
+const archive = (mirror: TestMirror, version: string) => resultOf(mirror.archive('acme/widget', version, 'linux_amd64'))
+
+describe('under a minimum age of three days', () => {
+  const policy = { minimumAge: '3d' }
+
+  test('a new release waits although its signature is backdated, also across a restart', async () => {
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0'])
+    await publish('1.1.0')
+    clock.advance(10_000)
+    expect(await archive(mirror, '1.1.0')).toBe('404 VERSION_NOT_FOUND')
+    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.1.0'))).toBe('404 VERSION_NOT_FOUND')
+    clock.advance(3 * DAY - HOUR)
+    await mirror.restart()
+    await expectLists(mirror, ['1.0.0'])
+    clock.advance(HOUR)
+    await expectLists(mirror, ['1.0.0', '1.1.0'])
+    expect(await archive(mirror, '1.1.0')).toBe('200')
+  })
+
+  test('log and warnings tell the day, on which the release appears in a list that is still fresh', async () => {
+    const published = ago(1)
+    await publish('1.1.0')
+    setDate('1.1.0', published)
+    await using mirror = await start(policy, { freshness: { versions: '30d' } })
+    for (let round = 0; round < 3; round++) await expectLists(mirror, ['1.0.0'])
+    const day = new Date(published.getTime() + 3 * DAY).toISOString().slice(0, 10)
+    const { warnings } = (await mirror.ask(`/v1/providers/${HOST}/acme/widget/versions`)).json()
+    expect(warnings).toEqual([expect.stringMatching(`1.1.0 is too new.* on ${day}`)])
+    const lines = mirror.logLines.filter(({ item }) => item === `${HOST}/acme/widget 1.1.0`)
+    expect(lines).toMatchObject([{ reason: expect.stringContaining(day) }])
+    clock.advance(2 * DAY)
+    await expectLists(mirror, ['1.0.0', '1.1.0'])
+  })
+
+  test('the date of the registry counts before the first sight, also below the newest version', async () => {
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0'])
+    for (const version of ['1.1.0', '1.2.0']) {
+      await publish(version)
+      setDate(version, ago(10))
+    }
+    clock.advance(HOUR)
+    await expectLists(mirror, ['1.0.0', '1.1.0', '1.2.0'])
+  })
+
+  test('a date in the list itself counts', async () => {
+    const versions = [{ version: '1.0.0' }, { version: '1.1.0', published: ago(1).toISOString() }]
+    origin.page(HOST, '/v1/providers/acme/widget/versions', jsonReply(200, { versions }))
+    origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0'])
+  })
+
+  test('the first list counts by signatures in each major version, and as old without any date', async () => {
+    await publish('1.1.0')
+    await publish('1.2.0', { signedAt: ago(1) })
+    await publish('2.0.0')
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0', '1.1.0', '2.0.0'], ['1.0.0', '1.1.0', '1.2.0', '2.0.0'])
+  })
+
+  test('a new patch of an older minor version is not offered, and versions that nobody would choose are not researched', async () => {
+    for (const version of ['1.1.0', '1.1.1', '1.2.0']) await publish(version)
+    setDate('1.1.1', ago(1))
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0', '1.1.0', '1.2.0'])
+    expect(origin.requests.filter(({ url }) => url.includes('/1.0.0'))).toEqual([])
+  })
+
+  test('an outage of the dates makes nothing old, and stops nothing that has a signature', async () => {
+    setDate('1.0.0', ago(1))
+    const fault = origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { status: 500 })
+    await using mirror = await start(policy)
+    expect(await archive(mirror, '1.0.0')).toBe('200')
+    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0'))).toBe('502 UPSTREAM_STATUS')
+    fault.clear()
+    clock.advance(10_000)
+    expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0'))).toBe('404 VERSION_NOT_FOUND')
+    expect((await askModuleVersions(mirror, 'acme/net/aws')).json().error).toMatch(/1.0.0 is too new.* on 2/)
+  })
+
+  test('the policy report lists an uncached item whose versions are all too new', async () => {
+    setDate('1.0.0', ago(1))
+    await using mirror = await start(policy)
+    expect((await askModuleVersions(mirror, 'acme/net/aws')).json().error).toContain('too new')
+    expect(await operate(mirror, 'policy')).toMatch(/acme\/net\/aws 1.0.0 .* hidden/)
+  })
+
+  test('a version that was listed while the rule was off does not start to wait afterwards', async () => {
+    await using mirror = await start(policy)
+    await expectLists(mirror, ['1.0.0'])
+    await publish('1.1.0')
+    for (const config of [{}, { policy }]) {
+      await mirror.reload(config)
+      clock.advance(HOUR)
+      await expectLists(mirror, ['1.0.0', '1.1.0'])
+    }
+  })
+
+  test('a sealed mirror gets the dates with an import', async () => {
+    await publish('1.1.0')
+    setDate('1.1.0', ago(1))
+    await using outside = await start(policy)
+    await using inside = await start(policy, { mode: 'sealed' })
+    const items = ['widget', 'net/aws'].flatMap((name) =>
+      ['1.0.0', '1.1.0'].map((version) => `${HOST}/acme/${name}@${version}`),
+    )
+    expect((await operate(outside, 'warm', ...items)).match(/1.1.0.*too new/g)).toHaveLength(2)
+    await operate(outside, 'export', `${outside.folder}/all.tar`)
+    await operate(inside, 'import', `${outside.folder}/all.tar`)
+    await expectLists(inside, ['1.0.0'])
+    expect((await inside.archive('acme/widget', '1.0.0', 'linux_arm64')).json().error).toContain(
+      'linux_arm64 is not cached',
+    )
+    clock.advance(2 * DAY)
+    await expectLists(inside, ['1.0.0', '1.1.0'])
+  })
+
+  test('a list from before the rule counts as known', async () => {
+    await using mirror = await start(undefined)
+    await expectLists(mirror, ['1.0.0'])
+    await mirror.reload({ policy })
+    await publish('1.1.0')
+    clock.advance(10_000)
+    expect(await archive(mirror, '1.1.0')).toBe('404 VERSION_NOT_FOUND')
+  })
+
+  test('what is cached is served while the origin is down, and the rest is an outage', async () => {
+    await publish('1.1.0')
+    await using mirror = await start(undefined)
+    await archive(mirror, '1.0.0')
+    await askModule(mirror, 'acme/net/aws', '1.0.0')
+    await mirror.reload({ policy, upstream: { retries: 0 } })
+    origin.fault({}, { status: 500 })
+    clock.advance(HOUR)
+    expect([await archive(mirror, '1.0.0'), await archive(mirror, '1.1.0')]).toEqual(['200', '502 UPSTREAM_STATUS'])
+    expect((await askModule(mirror, 'acme/net/aws', '1.0.0')).status).toBe(204)
+  })
+})
+
+describe('a rule about signers', () => {
+  test.each(['keyId', 'fingerprint'] as const)(
+    'hides releases of other keys than the one with this %s',
+    async (form) => {
+      await publish('1.1.0', { key: await createOriginKey() })
+      await using mirror = await start({ signers: { [`${HOST}/acme/*`]: [origin.key[form]] } })
+      await expectLists(mirror, ['1.0.0'], ['1.0.0', '1.1.0'])
+      expect([await archive(mirror, '1.0.0'), await archive(mirror, '1.1.0')]).toEqual(['200', '404 VERSION_NOT_FOUND'])
+    },
+  )
+
+  test('hides an unsigned release', async () => {
+    await publish('1.0.0', { key: null })
+    await using mirror = await start(
+      { signers: { '*/*/*': [origin.key.keyId] } },
+      { verification: { signatures: 'whenListed' } },
+    )
+    expect(await archive(mirror, '1.0.0')).toBe('404 VERSION_NOT_FOUND')
+  })
+
+  test('holds if the release is signed again between document and archive', async () => {
+    await using mirror = await start({ signers: { '*/*/*': [origin.key.keyId] } })
+    await mirror.version('acme/widget', '1.0.0')
+    await publish('1.0.0', { key: await createOriginKey() })
+    expect(await archive(mirror, '1.0.0')).toMatch(/^(404|502) /)
+  })
+})
+
+test('a policy that is not enforced hides nothing, and reports each request that it would refuse', async () => {
+  await using mirror = await start({ enforce: false, versions: { '*/*/*': '> 1.0' } })
+  for (let round = 0; round < 3; round++) await mirror.version('acme/widget', '1.0.0')
+  expect(await archive(mirror, '1.0.0')).toBe('200')
+  expect(mirror.logLines.filter(({ msg }) => msg === 'a policy would hide this')).toHaveLength(1)
+  expect(await mirror.metrics()).toContain('_hidden_total{policy="policy",rule="versions",enforced="false"} 4')
+})
+
+test('a policy that is not enforced fails no request for a date that does not come', async () => {
+  origin.fault({ when: ({ url }) => url.endsWith('/1.0.0') }, { hang: true })
+  await using mirror = await start({ enforce: false, minimumAge: '3d' }, twoTeams())
+  expect(await resultOf(askModule(mirror, 'acme/net/aws', '1.0.0', as('red')))).toBe('204')
+})

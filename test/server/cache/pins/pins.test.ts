@@ -1,0 +1,42 @@
+import { setImmediate } from 'node:timers/promises'
+import { expect, test } from 'vitest'
+import { silentLog } from '../../../../src/base/log.ts'
+import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { Pins } from '../../../../src/server/operations/pins.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+
+const WIDGET = 'registry.example.test/acme/widget 1.0.0 linux_amd64'
+
+async function openPins(): Promise<Pins> {
+  // As right after a start: the items appear only for a caller that waits.
+  const items: { name: string; size: number }[] = []
+  return new Pins({
+    sets: await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log: silentLog() }),
+    inventory: {
+      all: () => items,
+      whenComplete: () => setImmediate().then(() => void items.splice(0, 1, { name: WIDGET, size: 1_000 })),
+    },
+    jobs: { itemsOf: async () => [] },
+    readLockFile: async () => [],
+    defaultHost: parseHostname('registry.example.test'),
+  })
+}
+const wanted = (...items: string[]) => ({ items, lockFiles: [], jobs: [] })
+
+test('an item without a host belongs to the default origin, as in warming', async () => {
+  const pins = await openPins()
+  expect(await pins.put('ci', wanted('acme/widget 1.0.0', 'acme/net/aws', 'other.test/acme/widget'))).toMatchObject({
+    items: ['other.test/acme/widget', 'registry.example.test/acme/net/aws', 'registry.example.test/acme/widget 1.0.0'],
+    held: 1,
+    bytes: 1_000,
+  })
+})
+
+test('all invalid names are reported, and no set is created', async () => {
+  const pins = await openPins()
+  const refused = pins.put('ci', wanted('widget', 'acme/widget', 'acme/widget 1.x'))
+  await expect(refused).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
+  await expect(refused).rejects.toThrow(/body\.items\[0\]: .*"widget".*body\.items\[2\]: .*"1\.x"/)
+  expect((await pins.list({ limit: 10 })).items).toEqual([])
+})

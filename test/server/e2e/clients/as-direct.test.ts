@@ -1,0 +1,91 @@
+import { describe, expect, test } from 'vitest'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import {
+  CLIENT,
+  CURRENT_PLATFORM,
+  createWorkspace,
+  hostConfig,
+  networkMirrorConfig,
+  terraformAvailable,
+} from '../../../fixtures/terraform-cli.ts'
+
+const DOCUMENTS = ['discovery', 'versions', 'download', 'sums', 'signature'] as const
+const PLATFORMS = [
+  ...['amd64', 'arm64', '386', 'arm'].flatMap((arch) => [`linux_${arch}`, `freebsd_${arch}`, `windows_${arch}`]),
+  ...['darwin_amd64', 'darwin_arm64'],
+]
+/**
+ * From 4 s on, two documents in a row do not fit into one answer. At 5 s, OpenTofu has half a second to spare, which needs
+ * a quiet machine.
+ */
+const SLOW_MS = CLIENT?.product === 'OpenTofu' && process.env.HEAVY === undefined ? 4_200 : 5_000
+const PROVIDERS = { one: '>= 1', two: '>= 1', three: '>= 1' }
+
+/** What `init` comes to: exit code, what is installed, and the checksums of that in the lock file. */
+async function init(cliConfig: string, caPem: string, versions: Readonly<Record<string, string>>) {
+  const required = Object.fromEntries(
+    Object.entries(versions).map(([name, version]) => [name, { source: `${HOST}/acme/${name}`, version }]),
+  )
+  await using workspace = await createWorkspace({ providers: required, cliConfig, caPem })
+  const { code, output } = await workspace.run(['init'])
+  const checksums = (await workspace.lockFile()).match(/"h1:.*"/g)
+  return { result: { code, installed: await workspace.installed(), checksums }, output }
+}
+
+/** Limits every client of an origin together, and does not say for how long. */
+function limitRequests(origin: TestOrigin, perSecond: number): void {
+  let taken: number[] = []
+  const isOver = (): boolean => {
+    const now = performance.now()
+    taken = taken.filter((at) => now - at < 1_000)
+    if (taken.length >= perSecond) return true
+    taken.push(now)
+    return false
+  }
+  origin.fault({ when: isOver }, { status: 429 })
+}
+
+const troubles: [string, (origin: TestOrigin) => void][] = [
+  ['takes 30 requests a second, and gives no hint', (origin) => limitRequests(origin, 30)],
+  [
+    'answers only for the platform that is needed',
+    (origin) =>
+      origin.fault({ kind: 'download', when: ({ platform }) => platform !== CURRENT_PLATFORM }, { drop: true }),
+  ],
+  ['has one provider less than is needed', (origin) => origin.fault({ provider: 'acme/two' }, { status: 503 })],
+]
+
+describe.runIf(terraformAvailable())('init through the mirror ends as without it, if the origin', () => {
+  test(`takes ${SLOW_MS} ms for each document, for the newest version and for an older one`, async () => {
+    await using origin = await startOrigin()
+    const versions = ['1.0.0', '1.1.0']
+    for (const version of versions) await origin.publish({ provider: 'acme/one', version, platforms: PLATFORMS })
+    origin.fault({ kind: DOCUMENTS }, { delayMs: SLOW_MS })
+    const compare = async (version: string) => {
+      await using mirror = await startMirror({ origin })
+      const [direct, mirrored] = await Promise.all([
+        init(hostConfig(HOST, origin.services()), origin.caPem, { one: version }),
+        init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, { one: version }),
+      ])
+      expect(direct.result.code, direct.output).toBe(0)
+      expect(mirrored.result, mirrored.output).toEqual(direct.result)
+    }
+    await Promise.all(versions.map(compare))
+  })
+
+  for (const [trouble, make] of troubles) {
+    test(trouble, async () => {
+      await using origin = await startOrigin()
+      for (const name of Object.keys(PROVIDERS)) {
+        await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms: PLATFORMS })
+      }
+      await using mirror = await startMirror({ origin })
+      make(origin)
+      const direct = await init(hostConfig(HOST, origin.services()), origin.caPem, PROVIDERS)
+      const mirrored = await init(networkMirrorConfig(mirror.baseUrl), mirror.caPem, PROVIDERS)
+      expect(mirrored.result, mirrored.output).toEqual(direct.result)
+    })
+  }
+})

@@ -1,0 +1,294 @@
+import { execFile } from 'node:child_process'
+import { randomBytes } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { chmod, open, readdir, readFile, truncate, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import { gitClientEnv } from '../../../fixtures/git-client.ts'
+import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { spawnMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { createModuleWorkspace, init, installedModules } from '../../../fixtures/module-client.ts'
+import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { TestClock } from '../../../fixtures/test-clock.ts'
+
+const ready = gitHttpBackend() !== undefined
+const LOGIN = 'x-access-token:planted'
+
+let opened: AsyncDisposableStack
+let origin: TestOrigin
+let net: GitRepository
+let clients: SourceFolder
+let clock: TestClock
+let mirror: TestMirror
+let first: string
+let count = 0
+
+beforeAll(async () => {
+  if (!ready) return
+  opened = new AsyncDisposableStack()
+  origin = opened.use(await startOrigin())
+  net = opened.use(await GitRepository.make())
+  clients = opened.use(await SourceFolder.make())
+  first = await net.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
+  // The mirror alone knows the login.
+  origin.serveGit('acme/net', { path: net.path, login: LOGIN })
+  origin.serveGit('other/net', { path: net.path })
+  clock = new TestClock()
+  mirror = opened.use(await start())
+})
+afterAll(async () => {
+  if (ready) await opened.disposeAsync()
+})
+beforeEach(() => {
+  if (!ready) return
+  origin.reset()
+  clock.advance(11_000)
+})
+
+function settings(config: Record<string, unknown> = {}): Record<string, unknown> {
+  return {
+    upstream: { retries: 0 },
+    git: { [HOST]: { include: ['git/acme/*'], address: origin.address } },
+    hosts: { [HOST]: { token: 'planted', caFile: './origin-ca.pem' } },
+    ...config,
+  }
+}
+
+function start(config?: Record<string, unknown>): Promise<TestMirror> {
+  return startMirror({ origin, now: clock.now, config: settings(config) })
+}
+
+/** What a mirror keeps of repositories, and of unfinished work. */
+async function filesOf({ dataDir }: TestMirror): Promise<{ copies: string[]; unfinished: string[] }> {
+  const list = (name: string): Promise<string[]> => readdir(join(dataDir, name)).catch(() => [])
+  return { copies: await list(`git/${HOST}/git/acme`), unfinished: await list('tmp') }
+}
+
+/** Clones into a new folder. Returns the text of `main.tf` there. */
+async function clone(repository: string, { args = [], of = mirror }: { args?: string[]; of?: TestMirror } = {}) {
+  count += 1
+  const folder = join(clients.path, `clone${count}`)
+  await promisify(execFile)('git', ['clone', '--quiet', ...args, `https://${HOST}/git/${repository}.git`, folder], {
+    env: { PATH: process.env.PATH, ...(await gitClientEnv(of, clients.path)) },
+  })
+  return await readFile(join(folder, 'main.tf'), 'utf8')
+}
+
+describe.skipIf(!ready)('git clients', () => {
+  test('clone a private repository through the mirror, fifty at once with one fetch at the origin', async () => {
+    const texts = await Promise.all(Array.from({ length: 50 }, () => clone('acme/net')))
+    expect(new Set(texts)).toEqual(new Set(['# one\n']))
+    expect(origin.gitFetches).toBe(1)
+    expect(mirror.logText).not.toContain('planted')
+  })
+
+  test('get new commits of a branch, but release tags as they were first seen', async () => {
+    await clone('acme/net')
+    await net.commit({ 'main.tf': '# two\n' }, { tag: 'latest' })
+    net.git('tag', '--force', 'v1.0.0')
+    clock.advance(11_000)
+    expect(await clone('acme/net')).toBe('# two\n')
+    expect(await clone('acme/net', { args: ['--branch=v1.0.0', '--depth=1'] })).toBe('# one\n')
+    expect(await clone('acme/net', { args: ['--branch=latest'] })).toBe('# two\n')
+    const moved = mirror.logLines.filter(({ code }) => code === 'RELEASE_CHANGED')
+    expect(moved).toEqual([expect.objectContaining({ tag: 'v1.0.0', held: first, offered: expect.any(String) })])
+  })
+
+  test('get a moved release tag only after an operator accepted it', async () => {
+    await using moved = await GitRepository.make()
+    const before = await moved.commit({ 'main.tf': '# before\n' }, { tag: 'v1.0.0' })
+    origin.serveGit('acme/moved', { path: moved.path })
+    await clone('acme/moved')
+    const after = await moved.commit({ 'main.tf': '# after\n' })
+    moved.git('tag', '--force', 'v1.0.0')
+    const address = `git::https://${HOST}/git/acme/moved`
+    const refresh = (accept: boolean) =>
+      askAdmin(mirror, '/refresh', { method: 'POST', body: { address, version: 'v1.0.0', accept } })
+    const refused = await refresh(false)
+    expect([refused.status, refused.json.code, refused.json.outcome]).toEqual([409, 'ACCEPT_REQUIRED', 'changed'])
+    expect(refused.json.error).toContain(`${before} is cached, ${after} is offered`)
+    expect(await clone('acme/moved', { args: ['--branch=v1.0.0'] })).toBe('# before\n')
+    expect((await refresh(true)).json).toMatchObject({ address, outcome: 'replaced', added: [`commit ${after}`] })
+    expect(await clone('acme/moved', { args: ['--branch=v1.0.0'] })).toBe('# after\n')
+    expect((await refresh(true)).json.outcome).toBe('unchanged')
+  })
+
+  test('get what is cached while the origin is down', async () => {
+    await clone('acme/net')
+    clock.advance(11_000)
+    using _down = origin.fault({ kind: 'git' }, { status: 503 })
+    expect(await clone('acme/net')).toMatch(/^# /)
+  })
+
+  test('are told why a repository is not served, and nothing is fetched then', async () => {
+    await expect(clone('other/net')).rejects.toThrow(/does not serve registry\.example\.test\/git\/other\/net/)
+    await expect(clone('acme/nothing')).rejects.toThrow(/acme\/nothing/)
+    expect(origin.requests.filter(({ repository }) => repository === 'other/net')).toEqual([])
+  })
+
+  test('follow a renamed repository only to one that is included', async () => {
+    const to = (name: string): string => `https://${HOST}/git/${name}.git/info/refs?service=git-upload-pack`
+    using _renamed = origin.fault({ kind: 'git', repository: 'acme/old' }, { redirect: to('acme/net') })
+    expect(await clone('acme/old')).toMatch(/^# /)
+    using _away = origin.fault({ kind: 'git', repository: 'acme/gone' }, { redirect: to('other/net') })
+    await expect(clone('acme/gone')).rejects.toThrow(/renamed, and .* does not allow its new name/)
+  })
+
+  test('cannot push, nor read plain files', async () => {
+    const path = `/git/${HOST}/git/acme/net.git`
+    expect((await mirror.ask(`${path}/info/refs?service=git-receive-pack`)).status).toBe(405)
+    expect((await mirror.ask(`${path}/info/refs`)).status).toBe(405)
+    expect((await mirror.ask(`${path}/git-receive-pack`, { method: 'POST' })).status).toBe(405)
+    expect((await mirror.ask(`${path}/config`)).status).toBe(404)
+  })
+
+  test('Terraform installs a module whose source is a git URL', async (context) => {
+    if (terraformAvailable() === undefined) return context.skip()
+    const calls = {
+      net: { source: `git::https://${HOST}/git/acme/net.git//modules/a?ref=v1.0.0` },
+      ssh: { source: `git::ssh://git@${HOST}/git/acme/net.git?ref=${first}` },
+    }
+    await using workspace = await createModuleWorkspace(
+      mirror,
+      calls,
+      undefined,
+      await gitClientEnv(mirror, clients.path),
+    )
+    await init(workspace, mirror)
+    const folders = await installedModules(workspace)
+    expect(await readFile(join(folders.net ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
+    expect(await readFile(join(folders.ssh ?? '', 'main.tf'), 'utf8')).toBe('# one\n')
+  })
+
+  test('get a whole repository after the mirror was killed in the middle of a fetch', async () => {
+    await using killed = await spawnMirror({ origin, config: settings() })
+    {
+      using _hangs = origin.fault({ kind: 'git', method: 'POST' }, { hang: true })
+      const cut = clone('acme/net', { of: killed }).catch(() => 'cut')
+      await origin.until(() => origin.count('POST git acme/net') > 0)
+      await killed.kill()
+      expect(await cut).toBe('cut')
+    }
+    await killed.start()
+    expect(await filesOf(killed)).toEqual({ copies: [], unfinished: [] })
+    expect(await clone('acme/net', { of: killed })).toMatch(/^# /)
+    // What a killed git leaves in a copy that is there.
+    const copy = join(killed.dataDir, 'git', HOST, 'git/acme/net.git')
+    const leftovers = ['packed-refs.lock', 'packed-refs.new', `objects/pack/pack-${'1'.repeat(40)}.keep`]
+    for (const file of leftovers) await writeFile(join(copy, file), '')
+    await killed.kill()
+    await killed.start()
+    await net.commit({ 'main.tf': '# after\n' })
+    expect(await clone('acme/net', { of: killed })).toBe('# after\n')
+    expect(leftovers.filter((file) => existsSync(join(copy, file)))).toEqual([])
+  })
+
+  test('leave nothing of failed fetches in a repository that is cached', async () => {
+    await using busy = await GitRepository.make()
+    await busy.commit({ 'main.tf': '# one\n' })
+    origin.serveGit('acme/busy', { path: busy.path })
+    await clone('acme/busy')
+    const files = Array.from({ length: 150 }, (_, index) => [`${index}.txt`, randomBytes(2_000).toString('hex')])
+    await busy.commit({ 'main.tf': '# two\n', ...Object.fromEntries(files) })
+    const copy = join(mirror.dataDir, 'git', HOST, 'git/acme/busy.git')
+    // As a git that was killed leaves it.
+    await writeFile(join(copy, 'objects/pack/tmp_pack_killed'), '')
+    clock.advance(11_000)
+    {
+      // The first one lists the refs.
+      using torn = origin.fault({ kind: 'git', method: 'POST', after: 1 }, { torn: 0.5 })
+      expect(await clone('acme/busy')).toBe('# one\n')
+      expect(torn.struck).toBe(1)
+    }
+    expect((await readdir(copy, { recursive: true })).filter((name) => /tmp_|\.lock$/.test(name))).toEqual([])
+    clock.advance(11_000)
+    expect(await clone('acme/busy')).toBe('# two\n')
+  })
+
+  test('get a repository whose cached copy was damaged, at the latest with the second try', async () => {
+    await using damaged = await GitRepository.make()
+    await damaged.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
+    origin.serveGit('acme/damaged', { path: damaged.path })
+    await clone('acme/damaged')
+    const packs = join(mirror.dataDir, 'git', HOST, 'git/acme/damaged.git/objects/pack')
+    const findPack = async (): Promise<string> =>
+      join(packs, (await readdir(packs)).find((name) => name.endsWith('.pack')) ?? '')
+    const shallow = { args: ['--depth=1'] }
+
+    const cut = await findPack()
+    await chmod(cut, 0o644)
+    await truncate(cut, 1_000)
+    expect(await clone('acme/damaged', shallow)).toBe('# whole\n')
+
+    const spoiled = await findPack()
+    const [, offset] = / tree +\d+ \d+ (\d+)/.exec(damaged.git('verify-pack', '-v', spoiled)) ?? []
+    await chmod(spoiled, 0o644)
+    await using file = await open(spoiled, 'r+')
+    await file.write('XXXXXXXXXXXXXXXX', Number(offset) + 8)
+    // Until the next update, the same request is answered from memory.
+    clock.advance(11_000)
+    await expect(clone('acme/damaged', shallow)).rejects.toThrow(/corrupt/)
+    expect(await clone('acme/damaged', shallow)).toBe('# whole\n')
+  })
+
+  test('get a whole repository soon after its cached pack was damaged where only clients notice it', async () => {
+    await using restarted = await spawnMirror({ origin, config: settings() })
+    await using rotten = await GitRepository.make()
+    await rotten.commit({ 'main.tf': '# whole\n', large: randomBytes(10_000).toString('hex') })
+    origin.serveGit('acme/rotten', { path: rotten.path })
+    await clone('acme/rotten', { of: restarted })
+    await restarted.kill()
+    const packs = join(restarted.dataDir, 'git', HOST, 'git/acme/rotten.git/objects/pack')
+    const pack = join(packs, (await readdir(packs)).find((name) => name.endsWith('.pack')) ?? '')
+    await chmod(pack, 0o644)
+    {
+      await using file = await open(pack, 'r+')
+      await file.write('XXXXXXXXXXXXXXXX', 5_000)
+    }
+    await restarted.start()
+    await expect
+      .poll(() => clone('acme/rotten', { of: restarted }).catch(() => 'damaged'), { timeout: 60_000 })
+      .toBe('# whole\n')
+  })
+
+  test('get no repository that is too large or has dangerous files, and nothing is left of it', async () => {
+    await using strict = await start({ archives: { maxArchiveSize: '20kB' } })
+    await using large = await GitRepository.make()
+    await large.commit({ 'main.tf': randomBytes(100_000).toString('hex') })
+    origin.serveGit('acme/large', { path: large.path })
+    await expect(clone('acme/large', { of: strict })).rejects.toThrow(/more than the limit of 20000 bytes/)
+    await using evil = await GitRepository.make()
+    await evil.commit({ 'main.tf': '# evil\n' })
+    await evil.folder.write({ entries: `100644 blob ${evil.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
+    const tree = evil.folder.run('sh', '-c', 'git mktree < entries').toString().trim()
+    evil.git('update-ref', 'refs/heads/main', evil.git('commit-tree', '-m', 'evil', tree))
+    origin.serveGit('acme/evil', { path: evil.path })
+    await expect(clone('acme/evil', { of: strict })).rejects.toThrow(/hasDotgit/)
+    expect(await filesOf(strict)).toEqual({ copies: [], unfinished: [] })
+  })
+
+  test('leave no more on the disk than archives.maxSize allows', async () => {
+    await using small = await start({ archives: { maxSize: '6MB' } })
+    // A running clone counts with its temporary files, if it lasts long enough to be measured. So the last two must fit
+    // with plenty of room. On the disk, each takes a fifth more than this.
+    for (const [name, bytes] of Object.entries({ one: 4_000_000, two: 1_000, three: 1_000_000 })) {
+      await using repository = await GitRepository.make()
+      await repository.commit({ 'main.tf': `# ${name}\n`, large: randomBytes(bytes).toString('latin1') })
+      origin.serveGit(`acme/${name}`, { path: repository.path })
+      expect(await clone(`acme/${name}`, { of: small })).toBe(`# ${name}\n`)
+    }
+    await expect.poll(async () => (await filesOf(small)).copies.sort()).toEqual(['three.git', 'two.git'])
+  })
+
+  test('get nothing unless the configuration names a git host', async () => {
+    await using plain = await start({ git: {} })
+    expect((await plain.ask(`/git/${HOST}/git/acme/net.git/info/refs?service=git-upload-pack`)).status).toBe(404)
+    expect((await plain.ask(`/git/${HOST}/git/acme/net.git/git-upload-pack`, { method: 'POST' })).status).toBe(405)
+  })
+})

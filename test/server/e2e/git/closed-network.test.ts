@@ -1,0 +1,153 @@
+import { mkdir, readFile, symlink, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { CLIENT_PROGRAM, findPrograms } from '../../../clients.ts'
+import { gitClientEnv } from '../../../fixtures/git-client.ts'
+import { GitStage, itemOf, operate } from '../../../fixtures/git-stage.ts'
+import { type LoneNetwork, loneNetworkPermitted, openLoneNetwork } from '../../../fixtures/lone-network.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import {
+  init,
+  installedModules,
+  localUrl,
+  type ModuleCall,
+  moduleCalls,
+  recommendedConfig,
+} from '../../../fixtures/module-client.ts'
+import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+
+const ready = terraformAvailable() !== undefined && gitHttpBackend() !== undefined && loneNetworkPermitted()
+/** Tests that do not depend on the client run with the first one only. */
+const isRepetition = process.env[CLIENT_PROGRAM] !== undefined
+const [terragrunt] = findPrograms('terragrunt')
+
+/** A git module calls its submodule, which calls a registry module, which calls a git module by ssh. */
+const CHAIN = { outer: { source: `${itemOf('outer')}.git//stack?ref=v2.0.0` } }
+const END_OF_CHAIN = { 'outer.inner.registry.leaf': '# one' }
+
+let stage: GitStage
+let commit: string
+
+beforeAll(async () => {
+  if (!ready) return
+  stage = await GitStage.open()
+  const leaf = await stage.publish('leaf')
+  commit = leaf.git('rev-parse', 'HEAD')
+  leaf.git('branch', 'old')
+  await leaf.commit({ 'main.tf': '# two' })
+  const bySsh = `git::ssh://git@${HOST}/git/acme/leaf.git?ref=v1.0.0`
+  await stage.publish('registered', { 'main.tf': moduleCalls({ leaf: { source: bySsh } }) })
+  stage.origin.publishModule({
+    module: 'acme/net/aws',
+    version: '1.0.0',
+    location: `${itemOf('registered')}.git?ref=v1.0.0`,
+  })
+  await stage.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+  await publishOuter()
+})
+afterAll(() => stage?.[Symbol.asyncDispose]())
+
+async function publishOuter(): Promise<void> {
+  const registry = { source: `${HOST}/acme/net/aws`, version: '1.0.0' }
+  const inner = await stage.publish('inner', { 'part/main.tf': moduleCalls({ registry }) })
+  const scripts = await stage.publish('scripts')
+  const uncalled = moduleCalls({ none: { source: itemOf('none') } })
+  const outer = await stage.publish('outer', {
+    'main.tf': uncalled,
+    'versions.tf': `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\n`,
+    'stack/main.tf': moduleCalls({ inner: { source: '../inner/part' } }),
+  })
+  await symlink('../versions.tf', join(outer.path, 'stack/versions.tf'))
+  for (const [name, { path }] of Object.entries({ inner, scripts }))
+    outer.git('-c', 'protocol.file.allow=always', 'submodule', '--quiet', 'add', `file://${path}`, name)
+  outer.git('config', '--file=.gitmodules', 'submodule.inner.url', '../inner.git')
+  outer.git('config', '--file=.gitmodules', 'submodule.scripts.url', `git@${HOST}:git/acme/scripts.git`)
+  await outer.commit({}, { tag: 'v2.0.0' })
+  await outer.commit({ 'stack/main.tf': uncalled })
+}
+
+function closeNetwork(mirror: TestMirror): Promise<LoneNetwork> {
+  const originPort = Number(stage.origin.address.split(':').at(-1))
+  return openLoneNetwork(stage.newPath(), Number(new URL(mirror.url).port), originPort)
+}
+
+/** Runs `init` in a network that has only the mirror. Returns `main.tf` of each module. */
+async function install(mirror: TestMirror, calls: Record<string, ModuleCall>): Promise<Record<string, string>> {
+  await using network = await closeNetwork(mirror)
+  await using workspace = await createWorkspace({
+    providers: {},
+    caPem: mirror.caPem,
+    cliConfig: recommendedConfig(localUrl(mirror)),
+    env: await gitClientEnv(mirror, stage.folder.path),
+    runner: network.runner,
+  })
+  await writeFile(join(workspace.dir, 'main.tf'), moduleCalls(calls))
+  await init(workspace, mirror)
+  expect(await workspace.installed()).toEqual([`${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`])
+  const texts: Record<string, string> = {}
+  for (const [name, folder] of Object.entries(await installedModules(workspace)))
+    texts[name] = await readFile(join(folder, 'main.tf'), 'utf8')
+  return texts
+}
+
+describe.skipIf(!ready)('a network with no way out but the mirror', () => {
+  test('installs a provider and modules by every form of source, cold and then sealed', async () => {
+    const url = `${itemOf('leaf')}.git`
+    const forms = {
+      head: { source: url },
+      branch: { source: `${url}?ref=old` },
+      commit: { source: `${url}?ref=${commit}` },
+      short: { source: `${url}?ref=${commit.slice(0, 8)}` },
+      shallow: { source: `${url}?ref=v1.0.0&depth=1` },
+      scp: { source: `git@${HOST}:git/acme/leaf.git?ref=old` },
+    }
+    const expected = { ...Object.fromEntries(Object.keys(forms).map((name) => [name, '# one'])), head: '# two' }
+    const folder = stage.newPath()
+    {
+      await using online = await startMirror({ ...stage.options(), folder })
+      expect(await install(online, { ...CHAIN, ...forms })).toMatchObject({ ...END_OF_CHAIN, ...expected })
+    }
+    if (isRepetition) return
+    stage.origin.reset()
+    await using sealed = await startMirror({ ...stage.options({ mode: 'sealed' }), folder })
+    expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
+    expect(stage.origin.connections).toBe(0)
+  })
+
+  test.skipIf(isRepetition)('installs everything after warm, export and import', async () => {
+    await using outside = await stage.start()
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const [folder, file] = [stage.newPath(), stage.newPath()]
+    await mkdir(folder)
+    await writeFile(join(folder, 'main.tf'), moduleCalls(CHAIN))
+    const warm = (...args: string[]) => operate(outside, 'warm', '--platform', CURRENT_PLATFORM, ...args)
+    const plan = async (source: string) => JSON.parse((await warm(source, '--dry-run', '--json')).stdout).items
+    expect(await plan(folder)).toMatchObject([{ item: itemOf('outer'), outcome: 'fetch' }])
+    const warmed = await warm(folder, '--pin', 'site')
+    expect(warmed.code, warmed.stdout + warmed.stderr).toBe(0)
+    expect(await plan(folder)).toMatchObject(Array(6).fill({ outcome: 'held' }))
+    expect(await plan(itemOf('leaf').replace('acme', 'other'))).toMatchObject([{ outcome: 'refused' }])
+    expect((await warm(itemOf('leaf'), 'v9')).stdout).toContain('has no tag, branch or commit "v9"')
+    expect((await warm(`${itemOf('leaf')}//typo`)).stdout).toContain('has no directory "typo"')
+    expect((await operate(outside, 'export', file, '--pins', 'site')).stdout).toContain('exported 6 items')
+    expect((await operate(sealed, 'import', file)).code).toBe(0)
+    expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
+  })
+
+  test.skipIf(isRepetition || terragrunt === undefined)('gives Terragrunt its source', async () => {
+    await using mirror = await stage.start()
+    await using network = await closeNetwork(mirror)
+    const script = `export TG_TF_PATH="$1"; shift; exec '${terragrunt}' run --non-interactive -- "$@"`
+    const runner = [...network.runner, 'bash', '-euc', script, 'job']
+    const env = await gitClientEnv(mirror, stage.folder.path)
+    await using workspace = await createWorkspace({ providers: {}, cliConfig: '', env, runner })
+    await writeFile(
+      join(workspace.dir, 'terragrunt.hcl'),
+      `terraform {\n  source = "${itemOf('leaf')}.git?ref=v1.0.0"\n}\n`,
+    )
+    await init(workspace, mirror)
+    expect((await operate(mirror, 'list', '--repositories')).stdout).toContain(itemOf('leaf'))
+  })
+})

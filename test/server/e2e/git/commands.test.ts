@@ -1,0 +1,189 @@
+import { readdir, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { sha256 } from '../../../../src/server/store/digest.ts'
+import { packFolder } from '../../../../src/server/store/disk/folder-archive.ts'
+import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
+import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+
+const ready = gitHttpBackend() !== undefined
+let stage: GitStage
+let mirror: TestMirror
+
+beforeAll(async () => {
+  stage = await GitStage.open()
+  mirror = await stage.start()
+})
+afterAll(async () => {
+  await mirror[Symbol.asyncDispose]()
+  await stage[Symbol.asyncDispose]()
+})
+
+/** The output of a command that must succeed. */
+async function run(...args: string[]): Promise<string> {
+  const { code, stdout, stderr } = await operate(mirror, ...args)
+  expect(code, stdout + stderr).toBe(0)
+  return stdout
+}
+
+describe.skipIf(!ready)('a git repository', () => {
+  test('is one item in list, show and stats, also after a restart', async () => {
+    for (const name of ['net', 'network']) await stage.publish(name)
+    for (const name of ['net', 'net', 'network']) await stage.clone(mirror, name)
+    await mirror.restart()
+    const list = async (...args: string[]) =>
+      JSON.parse(await run('list', '--repositories', 'acme/NET', '--json', ...args))
+    await expect
+      .poll(() => list('--limit=1'))
+      .toMatchObject({ items: [{ item: itemOf('net'), hits: 2, releaseTags: 1 }] })
+    const { next, items } = await list('--limit=1')
+    const rest = await list('--cursor', next)
+    expect(rest).toMatchObject({ items: [{ item: itemOf('network') }], next: null })
+    expect(await run('show', `${itemOf('net')}.git`)).toContain(`(${items[0].size} bytes)`)
+    expect(JSON.parse(await run('stats', '--json')).repositories).toEqual({
+      count: 2,
+      bytes: items[0].size + rest.items[0].size,
+    })
+    expect(await run('export', stage.newPath(), itemOf('net'))).toContain('exported 1 item,')
+    expect((await operate(mirror, 'show', itemOf('none'))).code).toBe(1)
+  })
+
+  test('with a moved tag has both commits in refresh, show and explain', async () => {
+    const repository = await stage.publish('moved')
+    const item = itemOf('moved')
+    expect(await run('explain', item)).toContain(`${item} is not cached`)
+    await stage.clone(mirror, 'moved')
+    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]
+    const both = `${first} is cached, ${second} is offered`
+    expect(await operate(mirror, 'refresh', item, 'v1.0.0')).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(both),
+    })
+    expect(await run('show', item)).toContain(both)
+    expect((await operate(mirror, 'show', item.replace('git::', ''))).stderr).toContain('a git repository is git::')
+    stage.origin.reset()
+    expect(await run('explain', `${item}.git?ref=v1.0.0`)).toContain(`to ${second}. Clients still get ${first}`)
+    expect(await run('explain', item, 'main')).toContain(`Clients get commit ${second}`)
+    expect(await run('explain', item, 'v9')).toContain('No such tag, branch or commit')
+    expect(await run('explain', item.replace('acme', 'other'))).toContain('is hidden')
+    expect(stage.origin.requests).toEqual([])
+  })
+
+  test('is purged unless it is pinned, and its tags stay frozen until they are forgotten', async () => {
+    const repository = await stage.publish('purged')
+    const item = itemOf('purged')
+    await stage.clone(mirror, 'purged')
+    await moveRelease(repository)
+    expect(await run('pin', 'set', 'kept', item)).toContain('1 cached')
+    expect(await run('export', stage.newPath(), '--pins=kept')).toContain('exported 1 item,')
+    expect(await operate(mirror, 'purge', item, '--yes')).toMatchObject({
+      code: 1,
+      stdout: expect.stringContaining('1 kept'),
+    })
+    await run('pin', 'delete', 'kept')
+    expect((await operate(mirror, 'purge', item, 'v1.0.0', '--yes')).code).toBe(2)
+    expect(await run('purge', item, '--yes')).toContain(`removed  ${item}`)
+    expect(await run('list', '--repositories')).not.toContain(item)
+    expect(await stage.clone(mirror, 'purged', 'v1.0.0')).toBe('# one')
+    await run('purge', item, '--yes', '--forget')
+    expect(await stage.clone(mirror, 'purged', 'v1.0.0')).toBe('# moved')
+  })
+
+  test('is verified, and cloned again if it is damaged', async () => {
+    await stage.publish('damaged')
+    await stage.clone(mirror, 'damaged')
+    // Ends the check that follows a clone.
+    await mirror.restart()
+    await damage(mirror, 'damaged')
+    const found = await operate(mirror, 'verify', itemOf('damaged'), '--no-repair')
+    expect(found).toMatchObject({ code: 1, stdout: expect.stringContaining('its files were damaged') })
+    await run('verify')
+    await run('verify', 'git::', '--no-repair')
+    expect(await stage.clone(mirror, 'damaged')).toBe('# one')
+  })
+})
+
+test.skipIf(!ready)('warm says that a repository is outside `include`', async () => {
+  await using limited = await stage.start()
+  const { stdout, stderr } = await operate(limited, 'warm', itemOf('net').replace('/acme/', '/other/'))
+  expect(stdout + stderr).toContain('no `include` in the `git`')
+})
+
+describe.skipIf(!ready)('a sealed mirror', () => {
+  async function exportOf(name: string): Promise<string> {
+    const file = stage.newPath()
+    await run('warm', itemOf(name))
+    await run('export', file, itemOf(name))
+    return file
+  }
+
+  async function take(sealed: TestMirror, file: string): Promise<string> {
+    const [{ outcome, code }] = JSON.parse((await operate(sealed, 'import', file, '--json')).stdout).items
+    return code ?? outcome
+  }
+
+  /** An export with any bytes in place of a bundle. */
+  async function forge(address: string, bytes: Buffer, digest = sha256(bytes)): Promise<string> {
+    async function* entries() {
+      yield { kind: 'record', key: ['git-bundles', 'any'], document: { format: 1, address, digest } } as const
+      yield { kind: 'blob', digest, size: bytes.length, bytes: [bytes] } as const
+    }
+    const file = stage.newPath()
+    await writeFile(file, packFolder(entries()))
+    return file
+  }
+
+  test('serves imported repositories; no export moves a release tag, or a branch back', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('carried')
+    repository.git('checkout', '--quiet', '-b', 'trunk')
+    const old = await exportOf('carried')
+    expect(await take(sealed, old)).toBe('done')
+    await repository.commit({ 'main.tf': '# two' }, { tag: 'v2.0.0' })
+    const since = new Date().toISOString()
+    expect((await operate(mirror, 'export', stage.newPath(), '--since', since)).code).toBe(1)
+    const recent = await exportOf('carried')
+    expect(await run('export', stage.newPath(), '--since', since)).toContain('exported 1 item,')
+    expect([await take(sealed, recent), await take(sealed, old)]).toEqual(['done', 'held'])
+    expect(await stage.clone(sealed, 'carried')).toBe('# two')
+
+    await damage(sealed, 'carried')
+    expect((await operate(sealed, 'verify')).stdout).toContain('import it again')
+    expect(await take(sealed, recent)).toBe('done')
+
+    await moveRelease(repository)
+    await run('refresh', itemOf('carried'), 'v1.0.0', '--accept')
+    expect(await take(sealed, await exportOf('carried'))).toBe('RELEASE_CHANGED')
+    expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
+    expect(await stage.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
+    expect(await stage.clone(sealed, 'carried')).toBe('# moved')
+  })
+
+  test('refuses bundles that are damaged, dangerous, too large or not included, and keeps nothing of them', async () => {
+    await using sealed = await stage.start({ mode: 'sealed', archives: { maxArchiveSize: '20kB' } })
+    const repository = await stage.publish('forged')
+    const bundle = (): Promise<Buffer> => {
+      const file = stage.newPath()
+      repository.git('bundle', 'create', '--quiet', file, '--all')
+      return readFile(file)
+    }
+    const good = await bundle()
+    await repository.folder.write({ entries: `100644 blob ${repository.git('rev-parse', 'HEAD:main.tf')}\t.GIT\n` })
+    const tree = String(repository.folder.run('sh', '-c', 'git mktree < entries')).trim()
+    repository.git('branch', 'evil', repository.git('commit-tree', '-m', 'evil', tree))
+    const item = itemOf('forged')
+    const evil = await forge(item, await bundle())
+    expect((await operate(sealed, 'import', evil)).stdout).toContain('hasDotgit')
+    expect(await take(sealed, await forge(item, good.subarray(1), sha256(good)))).toBe('CHECKSUM_MISMATCH')
+    expect(await take(sealed, await forge(item, good.subarray(0, -30)))).toBe('MODULE_INVALID')
+    expect(await take(sealed, await forge(item, Buffer.from(`gitdir: ${repository.path}/.git\n`)))).toBe(
+      'MODULE_INVALID',
+    )
+    expect(await take(sealed, await forge(item, Buffer.alloc(30_000)))).toBe('UPSTREAM_TOO_LARGE')
+    expect(await take(sealed, await forge(item.replace('acme', 'other'), good))).toBe('ORIGIN_NOT_ALLOWED')
+    expect(await readdir(sealed.dataDir)).not.toContain('git')
+    expect((await readdir(join(sealed.dataDir, 'tmp'))).filter((name) => name.startsWith('work-'))).toEqual([])
+    expect([await take(sealed, await forge(item, good)), await take(sealed, evil)]).toEqual(['done', 'MODULE_INVALID'])
+  })
+})

@@ -1,0 +1,344 @@
+import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
+import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
+import { blobFile } from '../../../fixtures/cached-archive.ts'
+import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import {
+  askModule,
+  askModuleVersions,
+  createModuleWorkspace,
+  fetchModule,
+  filesOf,
+  installedModules,
+  locationOf,
+  moduleDownloadPath,
+} from '../../../fixtures/module-client.ts'
+import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { bufferBody, fileReply } from '../../../fixtures/origin/reply.ts'
+import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { TestClock } from '../../../fixtures/test-clock.ts'
+
+/* Modules before, while and after they are cached. */
+
+const ready = gitHttpBackend() !== undefined
+
+let origin: TestOrigin
+let repository: GitRepository
+let clock: TestClock
+let mirror: TestMirror
+let count = 0
+
+beforeAll(async () => {
+  if (!ready) return
+  origin = await startOrigin()
+  repository = await GitRepository.make()
+  await repository.commit({ 'main.tf': '# one\n' }, { tag: 'v1.0.0' })
+  origin.serveGit('acme/net', { path: repository.path })
+  clock = new TestClock()
+  mirror = await startMirror({ origin, now: clock.now, config: { upstream: { retries: 0 } } })
+})
+afterAll(async () => {
+  if (!ready) return
+  await mirror[Symbol.asyncDispose]()
+  await repository[Symbol.asyncDispose]()
+  await origin[Symbol.asyncDispose]()
+})
+beforeEach(() => {
+  if (ready) origin.reset()
+})
+
+/** Publishes version 1.0.0 of a module under a name of its own. */
+function publish(location: string): string {
+  count += 1
+  const module = `acme/cached${count}/aws`
+  origin.publishModule({ module, version: '1.0.0', location })
+  return module
+}
+
+const git = (query: string, name = 'acme/net'): string => `git::https://${HOST}/git/${name}.git${query}`
+
+async function askLocation(module: string): Promise<ReturnType<typeof locationOf>> {
+  return locationOf(await askModule(mirror, module, '1.0.0'), module, '1.0.0')
+}
+
+/** Afterwards the mirror asks the origin again. */
+function letFreshnessPass(): void {
+  clock.advance(301_000)
+}
+
+describe.skipIf(!ready)('a module that is not cached yet', () => {
+  test('is cloned once for fifty requests at the same time', async () => {
+    const module = publish(git('?ref=v1.0.0'))
+    await askModuleVersions(mirror, module)
+    const answers = await Promise.all(Array.from({ length: 50 }, () => askModule(mirror, module, '1.0.0')))
+    const locations = new Set(answers.map((answer) => locationOf(answer, module, '1.0.0').path))
+    expect(locations.size).toBe(1)
+    expect(origin.gitFetches).toBe(1)
+    expect(origin.count(`module-download ${module}`)).toBe(1)
+    const requests = () =>
+      mirror.logLines.filter(
+        ({ module: name, route }) => String(name).endsWith(module) && /download$/.test(String(route)),
+      )
+    // A line is written after its answer.
+    await expect.poll(() => requests().length).toBeGreaterThanOrEqual(50)
+    expect(requests().filter(({ outcome }) => outcome === 'miss')).toHaveLength(1)
+  })
+
+  test('a slow one: clients get its location in time, and wait for its archive', async (context) => {
+    if (terraformAvailable() === undefined) return context.skip()
+    const module = publish(git('//modules/a?ref=v1.0.0', 'acme/large'))
+    await using large = await GitRepository.make()
+    await large.commit({ 'main.tf': '# one\n', 'modules/a/main.tf': '# a\n' }, { tag: 'v1.0.0' })
+    origin.serveGit('acme/large', { path: large.path })
+    using slow = origin.fault({ kind: 'git', method: 'POST', times: 1 }, { delayMs: 9_000 })
+    await using workspace = await createModuleWorkspace(mirror, {
+      slow: { source: `${HOST}/${module}`, version: '1.0.0' },
+    })
+    const path = moduleDownloadPath(module, '1.0.0')
+    const [run, other] = await Promise.all([workspace.run(['init']), mirror.ask(path)])
+    expect([other.status, other.headers['x-terraform-get']]).toEqual([204, './archive/module.tar.gz//modules/a'])
+    expect(run.code, run.output).toBe(0)
+    expect(await readFile(join((await installedModules(workspace)).slow ?? '', 'main.tf'), 'utf8')).toBe('# a\n')
+    expect(slow.struck).toBe(1)
+    expect(origin.gitFetches).toBe(1)
+    // Those who got that location may also come later.
+    const archive = path.replace('/download', '/archive/module.tar.gz')
+    expect(await filesOf((await mirror.ask(archive)).body)).toMatchObject({ 'main.tf': '# one\n' })
+    expect((await mirror.ask(archive, { method: 'HEAD' })).headers['content-length']).toMatch(/^\d+$/)
+  })
+
+  test('is refused with MODULE_INVALID while its location names a missing folder', async () => {
+    const module = publish(git('//nope?ref=v1.0.0'))
+    const refused = await askModule(mirror, module, '1.0.0')
+    expect([refused.status, refused.json().code]).toEqual([502, 'MODULE_INVALID'])
+    expect(refused.json().error).toContain('the directory "nope", which is not in it')
+    origin.publishModule({ module, version: '1.0.0', location: git('?ref=v1.0.0') })
+    // A request that arrives while the failed fetch is still cleaning up shares its result.
+    await expect.poll(() => fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
+  })
+
+  test('is listed with canonical versions, and the log names entries that were left out', async () => {
+    const module = publish(git('?ref=v1.0.0'))
+    for (const version of ['v1.0.0', 'v1.1.0', '1.2', 'master', '1.3.0-rc.1+b.2'])
+      origin.publishModule({ module, version, location: git('?ref=v1.0.0') })
+    const list = await askModuleVersions(mirror, module)
+    const versions = list.json().modules[0].versions.map(({ version }: { version: string }) => version)
+    expect(versions).toEqual(['1.0.0', '1.1.0', '1.2.0', '1.3.0-rc.1+b.2'])
+    for (const version of versions) locationOf(await askModule(mirror, module, version), module, version)
+    const asked = origin.requests.filter(({ kind }) => kind === 'module-download').map(({ version }) => version)
+    expect(asked).toEqual(['1.0.0', 'v1.1.0', '1.2', '1.3.0-rc.1+b.2'])
+    const problems = mirror.logLines.flatMap(({ problems: found }) => (found as string[] | undefined) ?? [])
+    expect(problems).toEqual(
+      expect.arrayContaining([
+        'left out "v1.0.0": the same version as "1.0.0"',
+        'left out "master": not a version that clients accept',
+      ]),
+    )
+    for (const version of ['master', '1.9.9'])
+      expect((await askModule(mirror, module, version)).status, version).toBe(404)
+  })
+
+  test('is 404 with the reason if the module, the module service or the origin does not exist', async () => {
+    expect((await askModule(mirror, 'acme/nothing/aws', '1.0.0')).json().code).toBe('MODULE_NOT_FOUND')
+    expect((await askModuleVersions(mirror, 'acme/nothing/aws')).status).toBe(404)
+    using _gone = origin.fault({ kind: 'discovery', host: 'cdn.example.test' }, { status: 404 })
+    const answer = await askModuleVersions(mirror, 'cdn.example.test/acme/net/aws')
+    expect([answer.status, answer.json().code]).toEqual([404, 'NO_MODULE_SERVICE'])
+    const foreign = await askModuleVersions(mirror, 'nowhere.example.test/acme/net/aws')
+    expect([foreign.status, foreign.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
+  })
+
+  test('is requested without the client’s credentials, and the origin’s token goes to no other host', async () => {
+    await using guarded = await startOrigin({ tokens: { [HOST]: 'token-of-the-origin' } })
+    await using archive = await SourceFolder.make({ 'main.tf': '# a\n' })
+    guarded.page('cdn.example.test', '/files/a', fileReply(bufferBody(archive.run('tar', '-cz', 'main.tf')), 'etag'))
+    const location = `${guarded.url('cdn.example.test')}files/a?archive=tgz&token=planted`
+    guarded.publishModule({ module: 'acme/net/aws', version: '1.0.0', location })
+    await using private_ = await startMirror({
+      origin: guarded,
+      config: {
+        origins: { [HOST]: { token: 'token-of-the-origin', allowPrivateAddresses: true } },
+        log: { format: 'json', level: 'trace' },
+      },
+    })
+    const headers = { authorization: 'Bearer planted-token', cookie: 'planted' }
+    const answer = await askModule(private_, 'acme/net/aws', '1.0.0', { headers })
+    const { path } = locationOf(answer, 'acme/net/aws', '1.0.0')
+    expect((await private_.ask(path, { headers })).status).toBe(200)
+    for (const request of guarded.requests) {
+      expect(JSON.stringify(request.headers)).not.toContain('planted')
+      expect(request.headers.authorization).toBe(request.host === HOST ? 'Bearer token-of-the-origin' : undefined)
+    }
+    expect(guarded.requests.map(({ url }) => url)).toContain('/at/cdn.example.test/files/a?token=planted')
+    expect(private_.logText + (await private_.metrics())).not.toMatch(/planted|token-of-the-origin/)
+  })
+})
+
+describe.skipIf(!ready)('a cached module', () => {
+  test('stays the same if its tag is moved, and the log names both commits', async () => {
+    const source = await GitRepository.make()
+    await using _source = source
+    const before = await source.commit({ 'main.tf': '# before\n' }, { tag: 'v1' })
+    origin.serveGit('acme/moved', { path: source.path })
+    const module = publish(git('?ref=v1', 'acme/moved'))
+    const first = await askLocation(module)
+    const after = await source.commit({ 'main.tf': '# after\n' })
+    source.git('tag', '--force', 'v1')
+    letFreshnessPass()
+    expect(await askLocation(module)).toEqual(first)
+    const report = () => mirror.logLines.find(({ held: commit }) => commit === before)
+    await expect.poll(report).toMatchObject({ level: 'error', offered: after })
+    expect(report()?.msg).toContain('was moved')
+    expect(await mirror.metrics()).toMatch(/^terramirror_release_changes_total 1$/m)
+    expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# before\n' })
+    // Not even a lost archive is replaced by the new commit.
+    await rm(blobFile(mirror, first.digest))
+    const lost = await askModule(mirror, module, '1.0.0')
+    expect([lost.status, lost.json().code]).toEqual([502, 'RELEASE_CHANGED'])
+    expect(lost.json().error).toContain(before)
+    expect(lost.json().error).toContain(after)
+  })
+
+  test('follows a branch, and the previous archive is still served', async () => {
+    const source = await GitRepository.make()
+    await using _source = source
+    await source.commit({ 'main.tf': '# before\n' })
+    origin.serveGit('acme/branch', { path: source.path })
+    const module = publish(git('?ref=main', 'acme/branch'))
+    const first = await askLocation(module)
+    await source.commit({ 'main.tf': '# after\n' })
+    expect(await askLocation(module)).toEqual(first)
+    letFreshnessPass()
+    {
+      using _away = origin.fault({ kind: 'git' }, { status: 503 })
+      const stale = await askModule(mirror, module, '1.0.0')
+      expect([stale.headers['terramirror-cache'], locationOf(stale, module, '1.0.0')]).toEqual(['stale', first])
+    }
+    letFreshnessPass()
+    await expect.poll(() => askLocation(module)).not.toEqual(first)
+    expect(await fetchModule(mirror, module, '1.0.0')).toEqual({ 'main.tf': '# after\n' })
+    expect(await filesOf((await mirror.ask(first.path)).body)).toEqual({ 'main.tf': '# before\n' })
+  })
+
+  test('is fetched again if its archive is damaged on disk, and refused while the origin is down', async () => {
+    const module = publish(git('?ref=v1.0.0'))
+    const { path, digest } = await askLocation(module)
+    const right = (await mirror.ask(path)).body
+    await flipBit(mirror, digest)
+    const again = await mirror.ask(path)
+    expect([again.status, again.body.equals(right)]).toEqual([200, true])
+    await flipBit(mirror, digest)
+    using _away = origin.fault({ kind: ['git', 'module-download'] }, { drop: true })
+    const refused = await mirror.ask(path)
+    expect([refused.status, refused.json().code]).toEqual([502, 'UPSTREAM_UNREACHABLE'])
+  })
+
+  test('has a checksum by which clients refuse a damaged download', async (context) => {
+    if (terraformAvailable() === undefined) return context.skip()
+    await using lying = await startMirror({ origin, wrapBlobs: flipping })
+    const module = publish(git('?ref=v1.0.0'))
+    await using workspace = await createModuleWorkspace(lying, {
+      wrong: { source: `${HOST}/${module}`, version: '1.0.0' },
+    })
+    const run = await workspace.run(['init'])
+    expect(run.code).not.toBe(0)
+    expect(run.output).toMatch(/Checksums did not match/i)
+  })
+
+  test('is served in sealed mode without any request to the origin, and nothing else is', async () => {
+    const folder = await mkdtemp(join(tmpdir(), 'test-sealed-modules-'))
+    try {
+      const module = publish(git('?ref=main'))
+      origin.publishModule({ module, version: '2.0.0', location: git('?ref=v1.0.0') })
+      {
+        await using online = await startMirror({ origin, folder })
+        locationOf(await askModule(online, module, '1.0.0'), module, '1.0.0')
+      }
+      origin.reset()
+      const sealedClock = new TestClock()
+      await using sealed = await startMirror({ origin, folder, now: sealedClock.now, config: { mode: 'sealed' } })
+      for (let turn = 0; turn < 2; turn++) {
+        const list = await askModuleVersions(sealed, module)
+        expect(list.json()).toEqual({ modules: [{ versions: [{ version: '1.0.0' }] }] })
+        expect(await fetchModule(sealed, module, '1.0.0')).toEqual({ 'main.tf': '# one\n' })
+        for (const answer of [
+          await askModule(sealed, module, '2.0.0'),
+          await askModule(sealed, 'acme/nothing/aws', '1.0.0'),
+          await askModuleVersions(sealed, 'acme/nothing/aws'),
+        ])
+          expect([answer.status, answer.json().code]).toEqual([404, 'NOT_CACHED'])
+        sealedClock.advance(365 * 24 * 3_600_000)
+      }
+      expect(origin.connections).toBe(0)
+    } finally {
+      await rm(folder, { recursive: true, force: true })
+    }
+  })
+
+  test('is still served after the origin removed it', async () => {
+    const module = publish(git('?ref=v1.0.0'))
+    const first = await askLocation(module)
+    origin.withdrawModule(module)
+    letFreshnessPass()
+    expect((await askModuleVersions(mirror, module)).json()).toEqual({
+      modules: [{ versions: [{ version: '1.0.0' }] }],
+    })
+    expect(await askLocation(module)).toEqual(first)
+  })
+
+  test('answers HEAD and ranges for its archive, and 404 for any other digest', async () => {
+    const module = publish(git('?ref=v1.0.0'))
+    const { path, digest } = await askLocation(module)
+    const head = await mirror.ask(path, { method: 'HEAD' })
+    const whole = await mirror.ask(path)
+    expect([head.status, head.headers['content-length'], head.headers['content-type']]).toEqual([
+      200,
+      String(whole.body.length),
+      'application/gzip',
+    ])
+    const part = await mirror.ask(path, { headers: { range: 'bytes=0-9' } })
+    expect([part.status, part.body.equals(whole.body.subarray(0, 10))]).toEqual([206, true])
+    const foreign = path.replace(
+      digest,
+      digest.replace(/^./, (digit) => (digit === '0' ? '1' : '0')),
+    )
+    expect((await mirror.ask(foreign)).status).toBe(404)
+    expect((await mirror.ask(foreign, { method: 'HEAD' })).status).toBe(404)
+    const location = await mirror.ask(moduleDownloadPath(module, '1.0.0'), { method: 'HEAD' })
+    expect(location.status).toBe(204)
+    expect(location.body).toHaveLength(0)
+  })
+})
+
+async function flipBit(of: TestMirror, digest: string): Promise<void> {
+  const file = blobFile(of, digest)
+  const bytes = await readFile(file)
+  bytes.writeUInt8(bytes.readUInt8(bytes.length >> 1) ^ 1, bytes.length >> 1)
+  await chmod(file, 0o600)
+  await writeFile(file, bytes)
+}
+
+/** A store that silently returns archives with one wrong bit. */
+function flipping(blobs: BlobStore): BlobStore {
+  return new Proxy(blobs, {
+    get(target, name) {
+      if (name !== 'open') return Reflect.get(target, name).bind?.(target) ?? Reflect.get(target, name)
+      return async (digest: string) => {
+        const blob = await target.open(digest)
+        if (blob === undefined) return undefined
+        const read: typeof blob.read = async (buffer, position, length) => {
+          const count = await blob.read(buffer, position, length)
+          if (position === 0 && count > 20) buffer[20] = (buffer[20] ?? 0) ^ 1
+          return count
+        }
+        return { size: blob.size, digest, read, [Symbol.asyncDispose]: () => blob[Symbol.asyncDispose]() }
+      }
+    },
+  })
+}

@@ -1,0 +1,155 @@
+import { cp, mkdtemp, mkdtempDisposable, readdir, readFile, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
+import { type CommandRun, runCommand } from '../../../fixtures/run-command.ts'
+import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+
+/*
+ * Folders that `terraform providers mirror` writes: taken in, and written. The archives in them prove nothing by themselves.
+ */
+
+const PLATFORM = CURRENT_PLATFORM
+const WIDGET = `${HOST}/acme/widget`
+const FILE = `${WIDGET}/terraform-provider-widget_1.0.0_${PLATFORM}.zip`
+const ITEM = `${WIDGET} 1.0.0 ${PLATFORM}`
+
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let published: PublishedPackage
+let online: TestMirror
+let root: string
+/** What was written for `acme/widget` 1.0.0. */
+let folder: string
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  root = opened.use(await mkdtempDisposable(join(tmpdir(), 'test-folder-'))).path
+  folder = join(root, 'providers')
+  published = (await origin.publish({ provider: 'acme/widget', version: '1.0.0' })).package(PLATFORM)
+  await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
+  online = opened.use(await startMirror({ origin }))
+  for (const version of ['1.0.0', '1.1.0']) await online.archive('acme/widget', version, PLATFORM)
+  expect(await run(online, 'export', folder, `${WIDGET} 1.0.0`, '--layout', 'mirror')).toMatchObject({ code: 0 })
+})
+afterAll(() => opened.disposeAsync())
+
+function run({ adminUrl, dataDir }: TestMirror, ...args: string[]): Promise<CommandRun> {
+  const state = join(dataDir, 'state')
+  const secrets = ['--token-file', join(state, 'admin-token'), '--ca-file', join(state, 'tls/ca.pem')]
+  return runCommand([...args, '--server', adminUrl, ...secrets])
+}
+
+function startSealed(): Promise<TestMirror> {
+  return startMirror({ origin, config: { mode: 'sealed' } })
+}
+
+async function importFolder(mirror: TestMirror, path = folder, ...args: string[]) {
+  const { stdout, code } = await run(mirror, 'import', path, '--json', ...args)
+  const [item] = JSON.parse(stdout).items
+  return { exitCode: code, ...item }
+}
+
+async function writeLock(...hashes: string[]): Promise<string> {
+  const path = join(root, `${hashes.length}-${hashes[0]?.slice(3, 9)}.hcl`)
+  const lines = hashes.map((hash) => `    "${hash}",\n`).join('')
+  await writeFile(path, `provider "${WIDGET}" {\n  version = "1.0.0"\n  hashes = [\n${lines}  ]\n}\n`)
+  return path
+}
+
+async function documentOf(name: string): Promise<Record<string, Record<string, { url: string; hashes: string[] }>>> {
+  return JSON.parse(await readFile(join(folder, WIDGET, name), 'utf8'))
+}
+
+test('a folder is written as "providers mirror" writes it, and a later export adds to it', async () => {
+  expect((await readFile(join(folder, FILE))).equals(await published.bytes())).toBe(true)
+  const { archives } = await documentOf('1.0.0.json')
+  expect(archives).toEqual({
+    [PLATFORM]: {
+      url: `terraform-provider-widget_1.0.0_${PLATFORM}.zip`,
+      hashes: [`zh:${published.sha256}`, expect.stringMatching(/^h1:/)],
+    },
+  })
+  const both = join(root, 'both')
+  for (const version of ['1.0.0', '1.1.0']) {
+    expect((await run(online, 'export', both, `${WIDGET} ${version}`, '--layout', 'mirror')).code).toBe(0)
+  }
+  expect(JSON.parse(await readFile(join(both, WIDGET, 'index.json'), 'utf8'))).toEqual({
+    versions: { '1.0.0': {}, '1.1.0': {} },
+  })
+  expect((await readdir(join(both, WIDGET))).filter((name) => name.endsWith('.partial'))).toEqual([])
+})
+
+test.runIf(terraformAvailable() !== undefined)('terraform installs from such a folder', async () => {
+  await using workspace = await createWorkspace({
+    providers: { widget: { source: WIDGET } },
+    cliConfig: `provider_installation {\n  filesystem_mirror {\n    path = ${JSON.stringify(folder)}\n  }\n}\n`,
+  })
+  const { output } = await workspace.run(['init'])
+  expect(await workspace.installed(), output).toEqual([`${WIDGET}/1.0.0/${PLATFORM}`])
+})
+
+test('its archives are imported if the origin says that they are what it published', async () => {
+  await using mirror = await startMirror({ origin })
+  expect(await importFolder(mirror)).toMatchObject({ exitCode: 0, item: ITEM, outcome: 'done' })
+  expect(await importFolder(mirror)).toMatchObject({ exitCode: 0, outcome: 'held' })
+  const { body, headers } = await mirror.archive('acme/widget', '1.0.0', PLATFORM)
+  expect([body.equals(await published.bytes()), headers['terramirror-cache']]).toEqual([true, 'hit'])
+})
+
+test('an archive that was changed is refused, and leaves nothing behind', async () => {
+  const altered = join(root, 'altered')
+  await cp(folder, altered, { recursive: true })
+  await writeFile(join(altered, FILE), Buffer.concat([await published.bytes(), Buffer.from('x')]))
+  await using mirror = await startMirror({ origin })
+  expect(await importFolder(mirror, altered)).toMatchObject({
+    exitCode: 1,
+    outcome: 'failed',
+    code: 'CHECKSUM_MISMATCH',
+  })
+  const blobs = await readdir(join(mirror.dataDir, 'blobs'), { recursive: true })
+  expect(blobs.filter((name) => name.includes(published.sha256))).toEqual([])
+})
+
+test('a sealed mirror takes them by the evidence of an earlier import, or by a lock file, and else tells what to do', async () => {
+  await using mirror = await startSealed()
+  const refused = await run(mirror, 'import', folder)
+  expect([refused.code, refused.stdout]).toEqual([1, expect.stringMatching(/CHECKSUM_MISSING/)])
+  expect(refused.stdout).toContain('--lock-file')
+  const wrong = await writeLock(`zh:${'0'.repeat(64)}`)
+  expect((await run(mirror, 'import', folder, '--lock-file', wrong)).stdout).toContain('CHECKSUM_MISMATCH')
+
+  const lock = await writeLock(`zh:${published.sha256}`, `zh:${'0'.repeat(64)}`)
+  expect(await importFolder(mirror, folder, '--lock-file', lock)).toMatchObject({ exitCode: 0, outcome: 'done' })
+  expect((await mirror.archive('acme/widget', '1.0.0', PLATFORM)).body.equals(await published.bytes())).toBe(true)
+  expect((await run(mirror, 'show', 'acme/widget', '1.0.0')).stdout).toMatch(/authenticated +by a lock file/)
+
+  const tar = join(root, 'export.tar')
+  expect((await run(online, 'export', tar, WIDGET)).code).toBe(0)
+  await using other = await startSealed()
+  expect((await run(other, 'import', tar)).code).toBe(0)
+  expect((await run(other, 'purge', WIDGET, '--yes')).code).toBe(0)
+  expect(await importFolder(other)).toMatchObject({ exitCode: 0, outcome: 'done' })
+})
+
+test('the h1: hash of a lock file is enough, and a lock file in the folder counts', async () => {
+  const { archives } = await documentOf('1.0.0.json')
+  const h1 = archives?.[PLATFORM]?.hashes.find((hash) => hash.startsWith('h1:')) ?? ''
+  const copy = join(root, 'with-lock')
+  await cp(folder, copy, { recursive: true })
+  await cp(await writeLock(h1), join(copy, '.terraform.lock.hcl'))
+  await using mirror = await startSealed()
+  expect(await importFolder(mirror, copy)).toMatchObject({ exitCode: 0, outcome: 'done' })
+})
+
+test('any other folder is refused, and the message says what is expected', async () => {
+  const empty = await mkdtemp(join(root, 'empty-'))
+  expect(await run(online, 'import', empty)).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('providers mirror'),
+  })
+})

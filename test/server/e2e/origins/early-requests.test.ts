@@ -1,0 +1,44 @@
+import { describe, expect, test } from 'vitest'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../../../fixtures/origin/origin.ts'
+
+const provider = 'acme/widget'
+const platforms = ['linux_amd64']
+
+describe.concurrent('a list that is requested during a slow first discovery', () => {
+  test.each([
+    ['is used if discovery confirms its URL', '/v1/providers/', 200],
+    ['is dropped if discovery names another URL', '/elsewhere/', 404],
+  ])('%s', async (_name, service, status) => {
+    await using origin = await startOrigin()
+    await origin.publish({ provider, version: '1.0.0', platforms })
+    await using mirror = await startMirror({ origin })
+    origin.fault({ kind: 'discovery' }, { delayMs: 2_500, body: JSON.stringify({ 'providers.v1': service }) })
+    expect((await mirror.index(provider)).status).toBe(status)
+    expect(origin.count(`versions ${provider}`)).toBe(1)
+  })
+})
+
+describe.concurrent('checksums that are requested during a slow download document', () => {
+  test.each([
+    ['are used if the document confirms their URLs', {}, 200],
+    ['are dropped if the document names another URL', { shasums_signature_url: '/missing' }, 502],
+    ['are verified like all others', { shasum: 'a'.repeat(64) }, 502],
+  ])('%s', async (_name, change, status) => {
+    await using origin = await startOrigin()
+    await origin.publish({ provider, version: '1.0.0', platforms })
+    await origin.publish({
+      provider,
+      version: '2.0.0',
+      platforms,
+      document: (document) => ({ ...document, ...change }),
+    })
+    await using mirror = await startMirror({ origin })
+    await mirror.version(provider, '1.0.0')
+    origin.fault({ kind: 'download', version: '2.0.0', times: 1 }, { delayMs: 3_500 })
+    const answer = mirror.version(provider, '2.0.0')
+    await origin.until(() => origin.count(`signature ${provider} 2.0.0`) > 0)
+    expect((await answer).status).toBe(status)
+    if (status === 200) expect(origin.count(`sums ${provider} 2.0.0`)).toBe(1)
+  })
+})

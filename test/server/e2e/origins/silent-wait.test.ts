@@ -1,0 +1,29 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { IncomingMessage } from 'node:http'
+import { expect, onTestFinished, test } from 'vitest'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../../../fixtures/origin/origin.ts'
+
+const REQUESTS = 'http.server.request.start'
+
+test.each([{}, { range: 'bytes=1-' }])(
+  'a client is not dropped for silence while its archive is fetched (%o)',
+  async (headers) => {
+    await using origin = await startOrigin()
+    await using mirror = await startMirror({ origin })
+    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    const path = mirror.archivePath('acme/widget', '1.0.0', 'linux_amd64')
+    // The limit is five minutes, so this looks at it whenever the origin gets a request, instead of waiting for it.
+    let waiting: IncomingMessage | undefined
+    const limits = new Set<number | undefined>()
+    const onRequest = (message: unknown): void => {
+      const { request } = message as { request: IncomingMessage }
+      if (request.url === path) waiting = request
+      else if (request.url?.includes('.zip')) limits.add(waiting?.socket.timeout)
+    }
+    subscribe(REQUESTS, onRequest)
+    onTestFinished(() => void unsubscribe(REQUESTS, onRequest))
+    expect((await mirror.ask(path, { headers })).status).toBeLessThan(300)
+    expect([...limits]).toEqual([0])
+  },
+)

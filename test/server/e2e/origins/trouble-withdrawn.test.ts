@@ -1,0 +1,63 @@
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { versionsIn, warm } from '../../../fixtures/status-answers.ts'
+import { TestClock } from '../../../fixtures/test-clock.ts'
+
+const MINUTE = 60_000
+
+let origin: TestOrigin
+let clock: TestClock
+
+beforeEach(async () => {
+  clock = new TestClock()
+  origin = await startOrigin()
+  await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+  await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
+})
+afterEach(() => origin[Symbol.asyncDispose]())
+
+describe('a version that the origin lists but cannot give', () => {
+  test.each([404, 403, 410])('its checksums are %i: 502 that names them; cached earlier: served on', async (status) => {
+    await using mirror = await startMirror({ origin, now: clock.now })
+    await warm(mirror)
+    clock.advance(10 * MINUTE)
+    origin.fault({ kind: ['sums', 'signature', 'archive'] }, { status })
+    const unheld = await mirror.version('acme/widget', '1.1.0')
+    expect(unheld.status).toBe(502)
+    expect(unheld.json().error).toContain(`checksums ${status}`)
+    expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).json().error).toContain(`checksums ${status}`)
+    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
+    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.1.0'])
+  })
+})
+
+describe('a version that was withdrawn while lock files name it', () => {
+  test('is listed and served on if it is cached, and is gone if it is not', async () => {
+    await using mirror = await startMirror({ origin, now: clock.now })
+    await warm(mirror)
+    await mirror.version('acme/widget', '1.1.0')
+    origin.withdraw('acme/widget', '1.0.0')
+    origin.withdraw('acme/widget', '1.1.0')
+    await origin.publish({ provider: 'acme/widget', version: '1.2.0' })
+    clock.advance(10 * MINUTE)
+    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.2.0'])
+    await mirror.restart()
+    expect(await versionsIn(mirror)).toEqual(['1.0.0', '1.2.0'])
+    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('linux_amd64')
+    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+    expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(404)
+  })
+
+  test('the whole provider is gone: what is cached stays, marked', async () => {
+    await using mirror = await startMirror({ origin, now: clock.now })
+    await warm(mirror)
+    origin.withdraw('acme/widget')
+    clock.advance(10 * MINUTE)
+    const index = await mirror.index('acme/widget')
+    expect([index.json(), index.headers['terramirror-cache']]).toEqual([{ versions: { '1.0.0': {} } }, 'stale'])
+    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+    expect((await mirror.version('acme/widget', '1.1.0')).json()).toEqual({ archives: {} })
+  })
+})

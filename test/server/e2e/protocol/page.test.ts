@@ -1,0 +1,228 @@
+import { execFileSync, spawnSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
+import { existsSync } from 'node:fs'
+import { chmod, readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { requires, runsAsRoot } from '../../../prerequisites.ts'
+import { codeBlocksIn } from '../../ui/page-text.ts'
+
+const BROWSER = { accept: 'text/html,application/xhtml+xml,application/xml;q=0.9,image/avif,*/*;q=0.8' }
+const CLIENTS: Record<string, string>[] = [
+  {},
+  { accept: '*/*' },
+  { accept: 'application/json' },
+  { accept: 'application/json, text/html;q=0.5' },
+]
+const PAGE = 'text/html; charset=utf-8'
+const SYSTEM_ROOTS = '/etc/ssl/certs/ca-certificates.crt'
+
+let origin: TestOrigin
+let mirror: TestMirror
+
+beforeAll(async () => {
+  origin = await startOrigin()
+  await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: ['linux_amd64', 'darwin_arm64'] })
+  mirror = await startMirror({ origin })
+})
+afterAll(async () => {
+  await mirror?.[Symbol.asyncDispose]()
+  await origin?.[Symbol.asyncDispose]()
+})
+
+async function page(path = '/', headers: Record<string, string> = BROWSER): Promise<string> {
+  return (await mirror.ask(path, { headers })).body.toString()
+}
+
+describe('the page at /', () => {
+  test('everybody gets it, with the address that was asked in its configurations', async () => {
+    for (const headers of [BROWSER, ...CLIENTS]) {
+      const answer = await mirror.ask('/', { headers })
+      expect(answer.status).toBe(200)
+      expect(answer.headers['content-type']).toBe(PAGE)
+      expect(answer.body.toString()).toContain(`url = &quot;${mirror.url}providers/&quot;`)
+    }
+  })
+
+  test('its headers keep everything else away', async () => {
+    const { headers } = await mirror.ask('/')
+    expect(headers['content-security-policy']).toMatch(/^default-src 'none'; .*frame-ancestors 'none'$/)
+    expect(headers).toMatchObject({
+      'x-content-type-options': 'nosniff',
+      'referrer-policy': 'no-referrer',
+      'x-frame-options': 'DENY',
+      'cache-control': 'no-store',
+    })
+  })
+
+  test('HEAD answers as GET would', async () => {
+    for (const path of ['/', '/ca.pem', '/docs/limits.md', '/v1/providers/', '/browse/providers']) {
+      const whole = await mirror.ask(path, { headers: BROWSER })
+      const head = await mirror.ask(path, { headers: BROWSER, method: 'HEAD' })
+      expect([head.status, head.body.length]).toEqual([whole.status, 0])
+      for (const name of ['content-type', 'content-length', 'content-security-policy', 'cache-control', 'vary']) {
+        expect(head.headers[name], `${path} ${name}`).toBe(whole.headers[name])
+      }
+      expect(whole.headers['content-length']).toBe(String(whole.body.length))
+    }
+  })
+
+  test.each(['evil.example/"><script>', '<b>.example', 'a!b.example', 'user@evil.example', 'x'.repeat(300), '[::1'])(
+    'a Host that is none is not repeated: %s',
+    async (host) => {
+      const answer = await mirror.ask('/', { headers: { ...BROWSER, host } })
+      expect(answer.body.toString()).not.toContain(host.slice(0, 200))
+      expect(answer.body.toString()).not.toContain('evil.example')
+    },
+  )
+
+  test('it counts what it has cached', async () => {
+    await expect.poll(() => page()).toContain('<span>0 packages cached</span>')
+    for (const platform of ['linux_amd64', 'darwin_arm64']) await mirror.archive('acme/widget', '1.0.0', platform)
+    expect(await page()).toMatch(/<span>2 packages cached<\/span> <span>[1-9][\d.]* kB<\/span>/)
+    await mirror.restart()
+    await expect.poll(() => page()).toContain('<span>2 packages cached</span>')
+  })
+})
+
+describe('a path at which nothing is served', () => {
+  const paths = ['/providers/x', '/v1/providers/', '/registry.example.test/acme/widget/index.json', '/x-secret-x']
+  test.each(paths)('%s is a 404: the page for browsers, JSON for clients', async (path) => {
+    const shown = await mirror.ask(path, { headers: BROWSER })
+    expect([shown.status, shown.headers['content-type'], shown.headers.vary]).toEqual([404, PAGE, 'Accept'])
+    expect(shown.body.toString()).toContain(`<code>${mirror.url}providers/</code>`)
+    expect(shown.body.toString()).not.toContain('x-secret-x')
+    for (const headers of CLIENTS) {
+      const told = await mirror.ask(path, { headers })
+      expect([told.status, told.headers['content-type']]).toEqual([404, 'application/json'])
+      expect(told.json()).toMatchObject({ code: 'ROUTE_NOT_FOUND', base_url: `${mirror.url}providers/` })
+    }
+  })
+
+  test('a base URL is distinguished from a wrong path', async () => {
+    for (const path of ['/v1/providers/registry.example.test/', '/v1/providers']) {
+      expect(await page(path), path).toContain('This path is for clients, not for browsers.')
+    }
+    expect(await page('/elsewhere')).toContain('Nothing is served at this path.')
+  })
+
+  test('a client of the registry protocol is told its base URL', async () => {
+    const html = await page('/v1/providers/acme/widget/versions')
+    expect(html).toContain(`<code>${mirror.url}v1/providers/REGISTRY/</code>`)
+    expect(html).toContain('where REGISTRY is the host of the source addresses')
+    expect(await page('/providers/x')).not.toContain('REGISTRY')
+  })
+
+  test('refusals of what is served stay JSON for browsers too', async () => {
+    const answer = await mirror.ask('/providers/elsewhere.example/acme/widget/index.json', { headers: BROWSER })
+    expect([answer.status, answer.json().code]).toEqual([404, 'ORIGIN_NOT_ALLOWED'])
+  })
+})
+
+describe('/ca.pem', () => {
+  test('is the certificate that clients must trust, and nothing else', async () => {
+    const answer = await mirror.ask('/ca.pem')
+    expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
+    const text = answer.body.toString()
+    expect(text).toMatch(/^-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]+-----END CERTIFICATE-----\n$/)
+    const expected = await readFile(join(mirror.dataDir, 'state', 'tls', 'ca.pem'), 'utf8')
+    const { fingerprint256 } = new X509Certificate(text)
+    expect(fingerprint256).toBe(new X509Certificate(expected).fingerprint256)
+    expect((await page()).replaceAll('<wbr>', '')).toContain(fingerprint256)
+  })
+
+  test('it is absent if the mirror has no authority', async () => {
+    await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
+    const answer = await plain.ask('/ca.pem')
+    expect([answer.status, answer.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
+    expect((await plain.ask('/')).body.toString()).toContain('This address is plain http.')
+  })
+})
+
+describe('/ca-bundle.pem', () => {
+  test('has the public roots and the certificate of the mirror, as the file does that every user can read', async () => {
+    const answer = await mirror.ask('/ca-bundle.pem')
+    expect([answer.status, answer.headers['content-type']]).toEqual([200, 'application/x-pem-file'])
+    const text = answer.body.toString()
+    expect(text).toContain(mirror.caPem.trim())
+    expect(text.match(/BEGIN CERTIFICATE/g)?.length).toBeGreaterThan(50)
+    expect(text).toBe(await readFile(join(mirror.dataDir, 'trust', 'ca-bundle.pem'), 'utf8'))
+  })
+
+  test.runIf(runsAsRoot())('another user of the machine can read that file', async () => {
+    await chmod(mirror.folder, 0o755)
+    const nobody = { uid: 65_534, gid: 65_534, encoding: 'utf8' } as const
+    const file = join(mirror.dataDir, 'trust', 'ca-bundle.pem')
+    expect(execFileSync('cat', [file], nobody)).toContain(mirror.caPem.trim())
+    expect(spawnSync('ls', [mirror.dataDir], nobody).status).not.toBe(0)
+  })
+
+  test('it is absent if the mirror has no authority', async () => {
+    await using plain = await startMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
+    expect((await plain.ask('/ca-bundle.pem')).status).toBe(404)
+  })
+})
+
+describe('/docs/', () => {
+  const manual = new URL('../../../../docs/', import.meta.url)
+
+  test('every linked page is the one of the repository, with its heading', async () => {
+    const links = [...(await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)">([^<]+)</g)]
+    expect(links.length).toBeGreaterThan(5)
+    for (const [, path = '', title = ''] of links) {
+      const answer = await mirror.ask(`/${path}`)
+      expect([answer.status, answer.headers['content-type']]).toEqual([200, 'text/plain; charset=utf-8'])
+      expect(answer.body.toString()).toBe(await readFile(new URL(path.slice('docs/'.length), manual), 'utf8'))
+      expect(answer.body.toString()).toMatch(new RegExp(`^# ${title}\n`))
+    }
+  })
+
+  test('so is everything that these pages link to', async () => {
+    const reached = new Set<string>()
+    for (const [, path = ''] of (await page()).matchAll(/href="[^"]*\/(docs\/[^"]+)"/g)) {
+      const text = await readFile(new URL(path.slice('docs/'.length), manual), 'utf8')
+      for (const [, link = ''] of text.matchAll(/\]\((?!https?:)([^)#]+)/g)) {
+        reached.add(new URL(link, `https://mirror/${path}`).pathname)
+      }
+    }
+    expect([...reached]).toEqual(expect.arrayContaining(['/README.md', '/config.example.yaml', '/docs/monitoring.md']))
+    for (const path of reached) {
+      const { status, body } = await mirror.ask(path)
+      expect([path, status, body.toString()]).toEqual([path, 200, await readFile(new URL(`..${path}`, manual), 'utf8')])
+    }
+  })
+
+  test.each([
+    ['/docs/provider-registry-door.md', 'protocols.md'],
+    ['/docs/README.md', '../README.md'],
+  ])('links to the former page %s lead to %s', async (path, current) => {
+    const { status, body } = await mirror.ask(path)
+    expect([status, body.toString()]).toEqual([200, await readFile(new URL(current, manual), 'utf8')])
+  })
+
+  test.each(['package.json', 'nothing.md', 'adr', '..%2fpackage.json', 'limits.md/', 'constructor'])(
+    '%s is not',
+    async (name) => {
+      expect((await mirror.ask(`/docs/${name}`)).status).toBeOneOf([400, 404])
+    },
+  )
+})
+
+const missing = terraformAvailable() === undefined || !requires(SYSTEM_ROOTS, existsSync(SYSTEM_ROOTS))
+describe.skipIf(missing)('with the real terraform', () => {
+  test('the script for CI installs, with the certificate from /ca.pem', async () => {
+    const [block] = codeBlocksIn(await page()).filter(({ caption }) => caption === 'Shell, before Terraform runs')
+    const lines = block?.code.trimEnd().split('\n') ?? []
+    expect(lines.pop()).toBe('terraform init')
+    const providers = { widget: { source: 'registry.example.test/acme/widget' } }
+    const runner = ['bash', '-euc', `${lines.join('\n')}\n"$@"`, 'job']
+    await using workspace = await createWorkspace({ providers, cliConfig: '', runner })
+    await writeFile(join(workspace.dir, 'ca.pem'), (await mirror.ask('/ca.pem')).body)
+    const run = await workspace.run(['init'])
+    expect(run.code, run.output).toBe(0)
+    expect(await workspace.installed()).toEqual([expect.stringContaining('acme/widget/1.0.0/')])
+  })
+})

@@ -1,0 +1,145 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { describe, expect, test } from 'vitest'
+import { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { askModule, locationOf } from '../../fixtures/module-client.ts'
+import { askVersions } from '../../fixtures/registry-client.ts'
+import { useEngine } from './fleet.suite.ts'
+import {
+  cacheWidget,
+  download,
+  operate,
+  outcomeOf,
+  publishWidget,
+  releaseObject,
+  statedDigest,
+} from './fleet-client.ts'
+import { LINUX, NET, type TestFleet, WIDGET } from './fleet-fixture.ts'
+
+const openFleet = useEngine('memory')
+
+async function listed(mirror: TestMirror): Promise<string[] | string> {
+  const answer = await mirror.index(WIDGET)
+  return answer.status === 200 ? Object.keys(answer.json().versions) : outcomeOf(answer)
+}
+
+describe('a new replica knows', () => {
+  test('versions that the origin has withdrawn', async () => {
+    await using fleet = await openFleet()
+    await publishWidget(fleet.origin, '2.0.0')
+    const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
+    fleet.origin.withdraw(WIDGET, '1.0.0')
+    const replica = await fleet.start()
+    await expect.poll(async () => (await askVersions(replica, WIDGET)).json().versions).toHaveLength(2)
+    expect(await download(replica, '1.0.0')).toBe(digest)
+  })
+
+  test('platforms whose documents came after the version was frozen', async () => {
+    await using fleet = await openFleet()
+    const platforms = [LINUX, 'linux_arm64', 'linux_386', 'darwin_arm64', 'darwin_amd64', 'windows_amd64']
+    await cacheWidget(fleet, await fleet.start(), '1.0.0', { platforms })
+    await expect.poll(() => fleet.read(releaseObject('1.0.0'))).toContain('"complete":true')
+    await fleet.origin.stop()
+    expect(Object.keys((await (await fleet.start()).version(WIDGET, '1.0.0')).json().archives).sort()).toEqual(
+      platforms.sort(),
+    )
+  })
+
+  test('that a provider was signed, until an operator has it forgotten', async () => {
+    await using fleet = await openFleet()
+    const config = { verification: { signatures: 'whenListed' } }
+    const unsigned = await publishWidget(fleet.origin, '2.0.0', { key: null })
+    const [first, second, early] = [
+      await fleet.start({ config }),
+      await fleet.start({ config }),
+      await fleet.start({ config }),
+    ]
+    expect(await statedDigest(early, '2.0.0')).toBe(unsigned)
+    await cacheWidget(fleet, first, '1.0.0')
+    for (const replica of [second, early]) expect(await download(replica, '2.0.0')).toBe('502 SIGNATURE_REQUIRED')
+    await operate(second, `DELETE /packages/${HOST}/${WIDGET}?forget=true`)
+    await expect.poll(() => download(first, '2.0.0')).toBe(unsigned)
+  })
+
+  test('the current and the previous archive of a module that follows a branch', async () => {
+    await using source = await GitRepository.make()
+    await using fleet = await openFleet()
+    const [eager, lazy] = [await fleet.start({ config: { freshness: { versions: '0' } } }), await fleet.start()]
+    fleet.origin.serveGit('acme/net', { path: source.path })
+    fleet.origin.publishModule({
+      module: NET,
+      version: '1.0.0',
+      location: `git::https://${HOST}/git/acme/net.git?ref=main`,
+    })
+    const locate = async (replica: TestMirror) => locationOf(await askModule(replica, NET, '1.0.0'), NET, '1.0.0')
+    await source.commit({ 'main.tf': '# before\n' })
+    const before = await locate(lazy)
+    await source.commit({ 'main.tf': '# after\n' })
+    await expect.poll(() => locate(eager)).not.toEqual(before)
+    const after = await locate(eager)
+    for (const replica of [lazy, await fleet.start()]) {
+      for (const { path, digest } of [after, before]) expect(outcomeOf(await replica.ask(path))).toBe(digest)
+    }
+  })
+})
+
+describe('minimumAge', () => {
+  const history = `history/providers/${HOST}/${WIDGET}.json`
+  const withAge = (minimumAge: string) => ({
+    policy: { minimumAge },
+    verification: { signatures: 'whenListed' },
+    freshness: { versions: '0' },
+  })
+
+  /** Without signature and date, only its first sighting shows that 2.0.0 is young. */
+  async function seeNewVersion(fleet: TestFleet): Promise<void> {
+    const first = await fleet.start({ config: withAge('30m') })
+    await cacheWidget(fleet, first, '1.0.0', { key: null })
+    await publishWidget(fleet.origin, '2.0.0', { key: null })
+    await expect
+      .poll(async () => [await listed(first), await fleet.read(history)])
+      .toEqual([['1.0.0'], expect.stringContaining('2.0.0')])
+  }
+
+  test('hides a young version at a new replica too, whether it is sealed or its clock is ahead', async () => {
+    await using fleet = await openFleet()
+    await seeNewVersion(fleet)
+    await cacheWidget(fleet, await fleet.start({ config: withAge('0') }), '2.0.0', { key: null })
+    expect(await listed(await fleet.start({ config: withAge('30m'), now: () => Date.now() + 3_600_000 }))).toEqual([
+      '1.0.0',
+    ])
+    expect(await listed(await fleet.start({ config: { ...withAge('30m'), mode: 'sealed' } }))).toEqual(['1.0.0'])
+  })
+
+  test('does not start again at a new replica', async () => {
+    await using fleet = await openFleet()
+    await seeNewVersion(fleet)
+    await sleep(2_100)
+    expect(await listed(await fleet.start({ config: withAge('1s') }))).toEqual(['1.0.0', '2.0.0'])
+  })
+
+  test('while the bucket is down, a replica uses its own dates; without any it refuses to guess', async () => {
+    await using fleet = await openFleet()
+    await seeNewVersion(fleet)
+    const [informed, ignorant] = [
+      await fleet.start({ config: withAge('30m') }),
+      await fleet.start({ config: withAge('30m') }),
+    ]
+    await listed(informed)
+    for (const { link } of [informed, ignorant]) link.fault = () => 503
+    expect([await listed(informed), await listed(ignorant)]).toEqual([['1.0.0'], '503 BUCKET_UNAVAILABLE'])
+  })
+})
+
+test.each(['the download starts again', 'the server refuses parts'])(
+  'a large archive reaches the bucket also if %s',
+  async (trouble) => {
+    await using fleet = await openFleet()
+    const replica = await fleet.start()
+    if (trouble.includes('parts')) replica.link.fault = (request) => (request.startsWith('POST') ? 403 : undefined)
+    else fleet.origin.fault({ kind: 'archive', times: 1 }, { torn: 0.98, ignoreRange: true, wrongBytes: true })
+    const digest = await cacheWidget(fleet, replica, '1.0.0', { archiveBytes: 9_000_000 })
+    expect(await download(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
+  },
+)

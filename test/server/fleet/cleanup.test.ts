@@ -1,0 +1,192 @@
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { GitStage, itemOf, operate as runCommand } from '../../fixtures/git-stage.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModule, moduleDownloadPath } from '../../fixtures/module-client.ts'
+import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { useEngine } from './fleet.suite.ts'
+import { cacheWidget, download, hold, jobEnd, operate, publishWidget } from './fleet-client.ts'
+import { LINUX, NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.ts'
+
+const openFleet = useEngine('memory')
+/** These replicas hear of no purge unless they read its record. */
+const DEAF = { syncEvery: '1h' }
+let stage: GitStage
+let exporter: TestMirror
+let digest: string
+
+const KINDS = [
+  {
+    kind: 'provider',
+    item: `${HOST}/${WIDGET}`,
+    purge: `/packages/${HOST}/${WIDGET}?forget=true`,
+    use: async (mirror: TestMirror) => expect(await download(mirror, '1.0.0')).toBe(digest),
+  },
+  {
+    kind: 'module',
+    item: `${HOST}/${NET}`,
+    purge: `/modules/${HOST}/${NET}?forget=true`,
+    use: async (mirror: TestMirror) => expect(await fetchModule(mirror, NET, '1.0.0')).toHaveProperty(['main.tf']),
+  },
+  {
+    kind: 'repository',
+    item: itemOf('net'),
+    purge: `/repositories?address=${itemOf('net')}&forget=true`,
+    use: async (mirror: TestMirror) => expect(await stage.clone(mirror, 'net', 'v1.0.0')).toBe('# one'),
+  },
+]
+
+async function run(mirror: TestMirror, ...args: string[]): Promise<void> {
+  const { code, stdout, stderr } = await runCommand(mirror, ...args)
+  expect(code, stdout + stderr).toBe(0)
+}
+
+async function verify(mirror: TestMirror): Promise<void> {
+  const { id } = await operate(mirror, 'POST /verify', { repair: true })
+  expect(await jobEnd(mirror, id)).toMatchObject({ state: 'done' })
+}
+
+function startSealed(fleet: TestFleet) {
+  return fleet.start({ ...stage.options({ mode: 'sealed' }), shared: DEAF })
+}
+
+describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => {
+  beforeAll(async () => {
+    stage = await GitStage.open()
+    await stage.publish('net')
+    digest = await publishWidget(stage.origin, '1.0.0')
+    publishNet(stage.origin, '1.0.0')
+    exporter = await startMirror(stage.options())
+    for (const { kind, item, use } of KINDS) {
+      await use(exporter)
+      await run(exporter, 'export', join(exporter.folder, `${kind}.tar`), item)
+    }
+  })
+  afterAll(async () => {
+    await exporter?.[Symbol.asyncDispose]()
+    await stage?.[Symbol.asyncDispose]()
+  })
+
+  describe.each(KINDS)('and a $kind', ({ kind, purge, use }) => {
+    const importAt = (mirror: TestMirror) => run(mirror, 'import', join(exporter.folder, `${kind}.tar`))
+    const purgeAt = (mirror: TestMirror) => operate(mirror, `DELETE ${purge}`)
+
+    test('that another one imports before the DELETE arrives: it is in the bucket, under its usual name', async () => {
+      await using fleet = await openFleet()
+      const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
+      await importAt(importer)
+      const blobs = await fleet.objects('blobs/')
+      const deletion = hold(cleaner, /^DELETE blobs/)
+      const purging = purgeAt(cleaner)
+      await deletion.arrived
+      await importAt(importer)
+      deletion.release()
+      await purging
+      await use(await startSealed(fleet))
+      await verify(cleaner)
+      expect(await fleet.objects('blobs/')).toEqual(blobs)
+    })
+
+    test('that is imported after the purge was retried: it survives the first DELETE, and the next purge frees it', async () => {
+      await using fleet = await openFleet()
+      const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
+      await importAt(cleaner)
+      const [blob = ''] = await fleet.objects('blobs/')
+      let resets = 1
+      cleaner.link.fault = (request) => (request.startsWith('DELETE blobs') && resets-- > 0 ? 'reset' : undefined)
+      await purgeAt(cleaner)
+      await importAt(importer)
+      await verify(cleaner)
+      await fleet.bucket.delete(blob)
+      await use(await startSealed(fleet))
+      await purgeAt(cleaner)
+      expect(await fleet.objects('blobs/')).toEqual([])
+    })
+
+    test('whose upload ends later: the archive does not stay in the bucket', async () => {
+      await using fleet = await openFleet()
+      const [cleaner, holder] = [await startSealed(fleet), await startSealed(fleet)]
+      await importAt(holder)
+      for (const name of await fleet.objects('blobs/')) await fleet.bucket.delete(name)
+      const upload = hold(holder, /^PUT blobs/)
+      const verifying = verify(holder)
+      await upload.arrived
+      await purgeAt(cleaner)
+      upload.release()
+      await verifying
+      await expect.poll(() => fleet.objects('blobs/')).toEqual([])
+    })
+  })
+
+  test('that is killed with its DELETE underway loses nothing that a client fetches afterward', async () => {
+    await using fleet = await openFleet()
+    const [cleaner, other] = [await fleet.spawn(), await fleet.start()]
+    const digest = await cacheWidget(fleet, cleaner, '1.0.0')
+    const [blob = ''] = await fleet.objects('blobs/')
+    const deletion = hold(cleaner, /^DELETE blobs/)
+    const purging = operate(cleaner, `DELETE /packages/${HOST}/${WIDGET}`).catch(() => undefined)
+    await deletion.arrived
+    cleaner.child.kill('SIGKILL')
+    await purging
+    expect(await download(other, '1.0.0')).toBe(digest)
+    await expect.poll(() => fleet.read(`releases/${HOST}/${WIDGET}/1.0.0.json`)).toContain('"stored"')
+    await fleet.bucket.delete(blob)
+    expect(await download(await fleet.start({ config: { mode: 'sealed' } }), '1.0.0')).toBe(digest)
+  })
+
+  test('does not take the archive from an import that has found it, and has not written its record yet', async () => {
+    await using fleet = await openFleet()
+    const [cleaner, importer] = [await startSealed(fleet), await startSealed(fleet)]
+    const file = join(exporter.folder, 'module.tar')
+    await run(cleaner, 'import', file)
+    const announcement = hold(cleaner, /^PUT deletions/)
+    const purging = operate(cleaner, `DELETE /modules/${HOST}/${NET}`)
+    await announcement.arrived
+    const record = hold(importer, /^PUT modules/)
+    const importing = run(importer, 'import', file)
+    await record.arrived
+    announcement.release()
+    await purging
+    record.release()
+    await importing
+    expect(await fetchModule(await startSealed(fleet), NET, '1.0.0')).toHaveProperty(['main.tf'])
+  })
+
+  test('does not undo a later warm at a replica that still has the items', async () => {
+    await using fleet = await openFleet()
+    const [cleaner, holder] = [await fleet.start(), await fleet.start({ shared: DEAF })]
+    await cacheWidget(fleet, holder, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(holder, NET, '1.0.0')
+    const blobs = await fleet.objects('blobs/')
+    await operate(cleaner, `DELETE /packages/${HOST}/${WIDGET}`)
+    await operate(cleaner, `DELETE /modules/${HOST}/${NET}`)
+    await run(holder, 'warm', `${HOST}/${WIDGET}@1.0.0`, `${HOST}/${NET}@1.0.0`, '--platform', LINUX)
+    expect(await fleet.objects('blobs/')).toEqual(blobs)
+  })
+
+  test('is not undone by fetches that were waiting for the bucket, but by the next request', async () => {
+    await using fleet = await openFleet()
+    const [cleaner, late] = [await fleet.start(), await fleet.start()]
+    const digest = await cacheWidget(fleet, cleaner, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(cleaner, NET, '1.0.0')
+    const outage = hold(late, /./)
+    const waiting = download(late, '1.0.0')
+    // The client is sent on to the archive, while the fetch continues in the background.
+    expect((await late.ask(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
+    await expect.poll(() => late.link.requests).toContainEqual(expect.stringMatching(/^GET releases/))
+    // Replicas know the clock of the bucket only to a second.
+    await sleep(2_100)
+    await operate(cleaner, `DELETE /packages/${HOST}/${WIDGET}`)
+    await operate(cleaner, `DELETE /modules/${HOST}/${NET}`)
+    outage.release()
+    expect(await waiting).toBe('503 ITEM_PURGED')
+    await expect.poll(() => late.logText).toContain(`${NET} 1.0.0 was purged`)
+    expect(await fleet.objects('blobs/')).toEqual([])
+    expect(await download(late, '1.0.0')).toBe(digest)
+    expect(await fetchModule(late, NET, '1.0.0')).toHaveProperty(['main.tf'])
+  })
+})

@@ -1,0 +1,252 @@
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { blobName } from '../../../src/server/store/bucket/bucket-blobs.ts'
+import { FleetKeys } from '../../../src/server/store/bucket/fleet-keys.ts'
+import { operate as run } from '../../fixtures/git-stage.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModule } from '../../fixtures/module-client.ts'
+import { useEngine } from './fleet.suite.ts'
+import {
+  cachedAt,
+  cacheWidget,
+  download,
+  jobEnd,
+  operate,
+  publishWidget,
+  releaseObject,
+  versions,
+} from './fleet-client.ts'
+import { KEY, LINUX, NET, publishNet, TestFleet, WIDGET } from './fleet-fixture.ts'
+import { createMemoryS3 } from './memory-s3.ts'
+import { BUCKET, serveLocally } from './s3-server.ts'
+
+const openFleet = useEngine('memory')
+const DAY = 24 * 3_600_000
+
+async function versionsInFleet(mirror: TestMirror): Promise<string[]> {
+  return (await operate(mirror, 'GET /packages?scope=fleet')).items.map(({ version }: { version: string }) => version)
+}
+
+async function verify(mirror: TestMirror): Promise<void> {
+  const { id } = await operate(mirror, 'POST /verify', { repair: true })
+  expect(await jobEnd(mirror, id)).toMatchObject({ state: 'done' })
+}
+
+/** A fleet whose S3 server has a clock that the test can advance. */
+async function openFleetWithClock() {
+  const [objects, opened] = [createMemoryS3(BUCKET), new AsyncDisposableStack()]
+  let aheadMs = 0
+  const s3 = opened.use(
+    await serveLocally((request, response) =>
+      objects(request, response.setHeader('date', new Date(Date.now() + aheadMs).toUTCString())),
+    ),
+  )
+  const fleet = opened.use(await TestFleet.open(s3))
+  async function advance(ms: number, replica: TestMirror): Promise<void> {
+    aheadMs += ms
+    // Any request to the bucket sets the clock of a replica.
+    await operate(replica, 'GET /jobs')
+  }
+  return Object.assign(opened, { fleet, advance })
+}
+
+describe('a replica that has nothing cached', () => {
+  test('lists, shows and counts what the fleet has, with the uses of all replicas', async () => {
+    await using fleet = await openFleet()
+    const [first, second] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, first, '1.0.0')
+    await cacheWidget(fleet, first, '2.0.0')
+    await download(second, '2.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(second, NET, '1.0.0')
+    const { cachedAt: _, lastUsedAt: __, hashes, ...row } = (await operate(first, 'GET /packages')).items[1]
+    const [module] = (await operate(second, 'GET /modules')).items
+    const isFirstWrite = new Set<string>()
+    second.link.fault = (request) =>
+      request.startsWith('PUT usage') && !isFirstWrite.has(request) && isFirstWrite.add(request)
+        ? 'unanswered'
+        : undefined
+    await Promise.all([first.restart(), second.restart()])
+
+    const empty = await fleet.start()
+    const { next } = await operate(empty, 'GET /packages?scope=fleet&limit=1')
+    const page = await operate(empty, `GET /packages?scope=fleet&cursor=${next}`)
+    expect(page).toEqual({
+      items: [expect.objectContaining({ ...row, hits: 2 })],
+      next: null,
+      indexedAt: expect.any(String),
+    })
+    expect((await operate(empty, 'GET /modules?scope=fleet')).items).toEqual([
+      { ...module, calls: null, lastUsedAt: expect.any(String) },
+    ])
+    expect(await operate(empty, 'GET /stats?scope=fleet')).toMatchObject({
+      packages: { count: 0 },
+      fleet: { packages: { count: 2 }, modules: { count: 1 }, top: [{ item: row.item, hits: 2 }, {}, {}] },
+    })
+    for (const args of [['list'], ['show', WIDGET], ['stats']])
+      expect((await run(empty, ...args, '--fleet')).stdout).toMatch(/acme\/widget +2\.0\.0/)
+    expect(await cachedAt(empty)).toEqual([])
+  })
+
+  test('exports what the fleet has, without the origin', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    const digest = await cacheWidget(fleet, holder, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    const files = await fetchModule(holder, NET, '1.0.0')
+    fleet.origin.fault({}, { status: 503 })
+    const file = join(empty.folder, 'fleet.tar')
+    expect((await run(empty, 'export', file, '--replica')).stderr).toContain('nothing is cached')
+    expect((await run(empty, 'export', '-', '--since', '2999-01-01')).stderr).toContain('nothing that is cached')
+    expect((await run(empty, 'export', `${file}.one`, WIDGET)).stdout).toContain('exported 1 item')
+    expect((await run(empty, 'export', file)).stdout).toContain('exported 2 items')
+    await using sealed = await startMirror({ origin: fleet.origin, config: { mode: 'sealed' } })
+    expect(await run(sealed, 'import', file)).toMatchObject({ code: 0 })
+    expect([await download(sealed, '1.0.0'), await fetchModule(sealed, NET, '1.0.0')]).toEqual([digest, files])
+  })
+
+  test('follows what other replicas add and purge, and leaves out forged records', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    expect(await versionsInFleet(empty)).toEqual(['1.0.0'])
+    await fleet.overwrite(
+      releaseObject('3.0.0'),
+      (await fleet.read(releaseObject('1.0.0'))).replaceAll('1.0.0', '3.0.0'),
+    )
+    await cacheWidget(fleet, holder, '2.0.0')
+    await operate(holder, `DELETE /packages/${HOST}/${WIDGET}/1.0.0`)
+    await expect.poll(() => versionsInFleet(empty)).toEqual(['2.0.0'])
+  })
+
+  test('reads a saved index instead of every record, and pages make no request', async () => {
+    await using fleet = await openFleet()
+    const holder = await fleet.start()
+    await cacheWidget(fleet, holder, '9.0.0')
+    const { signed } = JSON.parse((await fleet.read(releaseObject('9.0.0'))).replace(/,"storedAt":\d+/, ''))
+    const keys = new FleetKeys([KEY])
+    for (const version of versions(200)) {
+      const content = { ...signed.content, release: { ...signed.content.release, version } }
+      await fleet.overwrite(releaseObject(version), keys.sign(releaseObject(version), { ...signed, content }))
+    }
+    expect((await operate(holder, 'GET /stats?scope=fleet')).fleet.packages.count).toBe(201)
+    await expect.poll(() => fleet.objects('index/')).toHaveLength(1)
+    await operate(holder, `DELETE /packages/${HOST}/${WIDGET}/9.0.0`)
+
+    const empty = await fleet.start({ shared: { syncEvery: '1h' } })
+    expect((await operate(empty, 'GET /stats?scope=fleet')).fleet.packages.count).toBe(200)
+    expect(await versionsInFleet(empty)).toHaveLength(100)
+    expect(empty.link.requests.filter((request) => request.startsWith('GET releases'))).toHaveLength(1)
+    empty.link.fault = () => 403
+    expect(await versionsInFleet(empty)).toHaveLength(100)
+  })
+})
+
+describe('the bucket shrinks', () => {
+  test('when archives are replaced, and when old ones have no record', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const replica = await fleet.start()
+    await cacheWidget(fleet, replica, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(replica, NET, '1.0.0')
+    const replaced = await fleet.objects('blobs/')
+    await publishWidget(fleet.origin, '1.0.0')
+    publishNet(fleet.origin, '1.0.0', '# new\n')
+    for (const name of [WIDGET, NET])
+      await operate(replica, 'POST /refresh', { address: `${HOST}/${name}`, version: '1.0.0', accept: true })
+    await expect.poll(async () => (await fleet.objects('blobs/')).filter((name) => replaced.includes(name))).toEqual([])
+
+    const orphan = blobName('0'.repeat(64))
+    await fleet.overwrite(orphan, 'about to get a record')
+    await verify(replica)
+    const before = await fleet.objects('blobs/')
+    expect(before).toContain(orphan)
+    await advance(DAY, replica)
+    await fleet.overwrite(releaseObject('2.0.0'), 'may name any archive')
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual(before)
+    await fleet.bucket.delete(releaseObject('2.0.0'))
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual(before.filter((name) => name !== orphan))
+  })
+
+  test.each(['provider', 'module'])(
+    'but keeps an old %s archive that gets a record during the cleanup',
+    async (kind) => {
+      await using stage = await openFleetWithClock()
+      const { fleet, advance } = stage
+      const [first, cleaner, importer] = [
+        await fleet.start(),
+        await fleet.start({ shared: { syncEvery: '1h' } }),
+        await fleet.start({ config: { mode: 'sealed' } }),
+      ]
+      publishNet(fleet.origin, '1.0.0')
+      await (kind === 'module' ? fetchModule(first, NET, '1.0.0') : cacheWidget(fleet, first, '1.0.0'))
+      const file = join(first.folder, 'fleet.tar')
+      await run(first, 'export', file)
+      first.link.fault = () => 'reset'
+      for (const name of await fleet.objects(kind === 'module' ? 'modules/' : 'releases/'))
+        await fleet.bucket.delete(name)
+      const blobs = await fleet.objects('blobs/')
+      await advance(DAY, cleaner)
+      await advance(0, importer)
+
+      let imported: ReturnType<typeof run> | undefined
+      cleaner.link.fault = async (request) => {
+        if (!/^(?:HEAD|DELETE) blobs/.test(request)) return undefined
+        imported ??= run(importer, 'import', file)
+        await imported
+      }
+      await verify(cleaner)
+      expect(await imported).toMatchObject({ code: 0 })
+      expect(await fleet.objects('blobs/')).toEqual([...blobs, `${blobs[0]}.1`])
+    },
+  )
+
+  test('to maxSize, keeping what is pinned and what another replica has used', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const user = await fleet.start()
+    for (const version of versions(3)) await publishWidget(fleet.origin, version)
+    const digests: string[] = []
+    for (const version of versions(3)) digests.push(await cacheWidget(fleet, user, version, { archiveBytes: 100_000 }))
+    await operate(user, 'PUT /pins/base', { items: [`${HOST}/${WIDGET} 1.0.0`] })
+    await advance(DAY, user)
+    await download(user, '1.0.1')
+    await user.restart()
+    await advance(DAY, user)
+    await verify(await fleet.start({ shared: { maxSize: '1kB' }, config: { mode: 'sealed' } }))
+    expect(await fleet.objects('blobs/')).toHaveLength(3)
+
+    await fleet.start({ shared: { maxSize: '250kB' } })
+    await expect.poll(() => fleet.objects('blobs/')).toEqual(digests.slice(0, 2).map(blobName).sort())
+    await expect.poll(() => cachedAt(user)).toEqual(versions(2).map((version) => `${WIDGET} ${version} ${LINUX}`))
+    await publishWidget(fleet.origin, '1.0.2')
+    expect(await download(user, '1.0.2')).toBe('502 CHECKSUM_MISMATCH')
+  })
+
+  test('by maxAge, which counts only from when uses are known', async () => {
+    await using stage = await openFleetWithClock()
+    const { fleet, advance } = stage
+    const holder = await fleet.start()
+    const [unused, used] = [await cacheWidget(fleet, holder, '1.0.0'), await cacheWidget(fleet, holder, '2.0.0')]
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(holder, NET, '1.0.0')
+    // Like a replica of an older release, it reports no usage.
+    holder.link.fault = () => 'reset'
+    const replica = await fleet.start({ shared: { maxAge: '30d', syncEvery: '1h' } })
+    await verify(replica)
+    await advance(100 * DAY, replica)
+    for (const name of await fleet.objects('usage/')) await fleet.bucket.delete(name)
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toHaveLength(3)
+    await advance(20 * DAY, replica)
+    await download(replica, '2.0.0')
+    await advance(20 * DAY, replica)
+    await verify(replica)
+    expect(await fleet.objects('blobs/')).toEqual([blobName(used)])
+    expect(await download(replica, '1.0.0')).toBe(unused)
+  })
+})

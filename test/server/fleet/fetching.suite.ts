@@ -1,0 +1,197 @@
+import { describe, expect, test } from 'vitest'
+import { each } from '../../../src/base/concurrency/each.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { askModule, askModuleVersions, fetchModule, locationOf } from '../../fixtures/module-client.ts'
+import type { Behaviour } from '../../fixtures/origin/fault.ts'
+import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { askVersions, fetchPackage } from '../../fixtures/registry-client.ts'
+import {
+  cacheWidget,
+  download,
+  NEVER,
+  operate,
+  outcomeOf,
+  publishWidget,
+  statedDigest,
+  versions,
+} from './fleet-client.ts'
+import { LINUX, NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.ts'
+
+const DIGEST = expect.stringMatching(/^[0-9a-f]{64}$/)
+
+/** Where a fetch stands still: at its nth request of a kind to the bucket, or at the origin. */
+const MOMENTS: readonly ({ request: string; nth?: number } | { origin: Behaviour })[] = [
+  { request: 'GET blobs' },
+  { request: 'PUT leases' },
+  { origin: { hang: true } },
+  { origin: { stall: 0.5 } },
+  { origin: { stall: 0.99 } },
+  { request: 'PUT releases' },
+  { request: 'HEAD blobs' },
+  { request: 'PUT blobs' },
+  { request: 'PUT releases', nth: 2 },
+  { request: 'DELETE leases' },
+]
+
+/** One fetch and one digest, however many replicas are asked. */
+export function describeFetching(
+  openFleet: () => Promise<TestFleet>,
+  race: { providers: number; modules: number },
+): void {
+  describe('fetching', () => {
+    test('200 clients at three replicas cause one fetch of a cold archive, and one of a module', async () => {
+      await using fleet = await openFleet()
+      const [a, b, c] = [await fleet.start(), await fleet.start(), await fleet.start()]
+      const digest = await publishWidget(fleet.origin, '1.0.0', { archiveBytes: 500_000 })
+      publishNet(fleet.origin, '1.0.0')
+      const [archives, modules] = await Promise.all([
+        Promise.all(Array.from({ length: 200 }, (_, client) => download([a, b][client % 3] ?? c, '1.0.0'))),
+        Promise.all([a, b, c].map((replica) => fetchModule(replica, NET, '1.0.0'))),
+      ])
+      expect(archives).toEqual(Array(200).fill(digest))
+      expect(modules).toEqual(Array(3).fill({ 'main.tf': '# 1.0.0\n' }))
+      expect(fleet.origin.count('archive')).toBe(1)
+      expect(fleet.origin.requests.filter(({ url }) => url.includes('/files/net-'))).toHaveLength(1)
+    })
+
+    test('SIGKILL at ten moments of a fetch costs at most one more fetch, and fails no client of another replica', async () => {
+      await using fleet = await openFleet()
+      const { origin } = fleet
+      const [victim, ...others] = [await fleet.spawn(), await fleet.start(), await fleet.start()]
+      const fetches = await Promise.all(
+        MOMENTS.map(async (moment, index) => {
+          const version = `1.0.${index}`
+          const fault = 'origin' in moment ? origin.fault({ kind: 'archive', version }, moment.origin) : undefined
+          return { moment, version, fault, digest: await publishWidget(origin, version), requests: 0, isHeld: false }
+        }),
+      )
+      victim.link.fault = (request) => {
+        const fetch = fetches.find(
+          ({ version, digest }) => request.endsWith(digest) || request.endsWith(`/${version}.json`),
+        )
+        if (fetch === undefined || 'origin' in fetch.moment || !request.startsWith(fetch.moment.request))
+          return undefined
+        fetch.isHeld = ++fetch.requests >= (fetch.moment.nth ?? 1)
+        return fetch.isHeld ? NEVER : undefined
+      }
+      const own: Promise<boolean>[] = []
+      for (const fetch of fetches) {
+        own.push(
+          download(victim, fetch.version).then(
+            (digest) => digest === fetch.digest,
+            () => true,
+          ),
+        )
+        await expect.poll(() => fetch.isHeld || Boolean(fetch.fault?.struck)).toBe(true)
+      }
+      origin.reset()
+      const answers = fetches.map(({ version }) => Promise.all(others.map((replica) => download(replica, version))))
+      await victim.kill()
+      expect(await Promise.all(answers)).toEqual(fetches.map(({ digest }) => [digest, digest]))
+      expect(await Promise.all(own), 'its own clients get the right bytes or a broken connection').not.toContain(false)
+      const again = fetches.map(({ version }) => origin.count(`archive ${WIDGET} ${version}`))
+      expect(Math.max(...again)).toBe(1)
+      expect(again.slice(-2), 'these were uploaded already').toEqual([0, 0])
+    })
+
+    test(`two origins that disagree about ${race.providers} versions and ${race.modules} modules: all replicas give one digest for each`, {
+      timeout: 300_000,
+    }, async () => {
+      await using other = await startOrigin()
+      await using fleet = await openFleet()
+      const [a, b, c] = await Promise.all([fleet.spawn(), fleet.spawn({ origin: other }), fleet.spawn()])
+      const atAll = async <T>(ask: (replica: TestMirror) => Promise<T>) => [
+        ...new Set(await Promise.all([a, b, c].map(ask))),
+      ]
+      for (const [side, origin] of [fleet.origin, other].entries()) {
+        for (const version of versions(race.providers))
+          await publishWidget(origin, version, { files: { program: Buffer.from(`${side} ${version}`) } })
+        for (const version of versions(race.modules)) publishNet(origin, version, `# ${side} ${version}\n`)
+      }
+      const pace = { atOnce: 8, signal: new AbortController().signal }
+      await each(versions(race.providers), pace, async (version) => {
+        // Each replica knows the answer of its own origin before the race begins.
+        await expect.poll(() => atAll((replica) => statedDigest(replica, version))).toEqual([DIGEST, DIGEST])
+        const archives = await atAll((replica) => download(replica, version))
+        expect(archives).toEqual([DIGEST])
+        expect(await atAll((replica) => statedDigest(replica, version))).toEqual(archives)
+      })
+      const raceForModule = async (version: string): Promise<void> => {
+        const paths = await atAll(
+          async (replica) => locationOf(await askModule(replica, NET, version), NET, version).path,
+        )
+        const digests = await atAll(async (replica) => outcomeOf(await replica.ask(paths[0] ?? '')))
+        expect(paths).toHaveLength(1)
+        expect(digests).toEqual([paths[0]?.split('/').at(-2)])
+      }
+      await each(versions(race.modules), pace, raceForModule)
+    })
+
+    test('a large archive is uploaded while it arrives, and appears in the bucket only if it is the right one', async () => {
+      await using fleet = await openFleet()
+      const replica = await fleet.start()
+      const digest = await publishWidget(fleet.origin, '1.0.0', { archiveBytes: 9_000_000 })
+      const count = (method: string) =>
+        replica.link.requests.filter((request) => request.startsWith(`${method} blobs`)).length
+      {
+        using _wrong = fleet.origin.fault({ kind: 'archive' }, { wrongBytes: true })
+        expect(await download(replica, '1.0.0')).toBe('502 CHECKSUM_MISMATCH')
+      }
+      await expect.poll(() => count('DELETE')).toBe(2)
+      expect(await fleet.objects('blobs/')).toEqual([])
+
+      await operate(replica, 'POST /refresh', { address: `${HOST}/${WIDGET}` })
+      const frozen = Promise.withResolvers<undefined>()
+      replica.link.fault = (request) => (request.startsWith('PUT releases') ? frozen.promise : undefined)
+      replica.link.requests.length = 0
+      const first = download(replica, '1.0.0')
+      await expect.poll(() => count('PUT')).toBe(2)
+      expect(await fleet.objects('blobs/')).toEqual([])
+      frozen.resolve(undefined)
+      expect([await first, await download(await fleet.start(), '1.0.0')]).toEqual([digest, digest])
+      expect([count('PUT'), fleet.origin.count('archive')]).toEqual([2, 3])
+    })
+
+    test('a new replica serves lists, documents and archives while the origin is down', async () => {
+      await using fleet = await openFleet()
+      const first = await fleet.start()
+      const digest = await cacheWidget(fleet, first, '1.0.0')
+      publishNet(fleet.origin, '1.0.0')
+      const files = await fetchModule(first, NET, '1.0.0')
+      await fleet.origin.stop()
+      const replica = await fleet.start({ config: { upstream: { retries: 0 } } })
+      expect((await replica.index(WIDGET)).json()).toEqual({ versions: { '1.0.0': {} } })
+      expect((await askModuleVersions(replica, NET)).json().modules[0].versions).toMatchObject([{ version: '1.0.0' }])
+      const { sums, signature, archive } = await fetchPackage(replica, WIDGET, '1.0.0', LINUX)
+      expect([sums.status, signature.status, outcomeOf(archive)]).toEqual([200, 200, digest])
+      expect(await fetchModule(replica, NET, '1.0.0')).toEqual(files)
+    })
+
+    test('a sealed replica serves what reaches the bucket, and connects to no origin', async () => {
+      await using untouched = await startOrigin()
+      await using fleet = await openFleet()
+      const [online, sealed] = [
+        await fleet.start(),
+        await fleet.start({ origin: untouched, config: { mode: 'sealed' } }),
+      ]
+      expect([(await sealed.index(WIDGET)).status, await download(sealed, '1.0.0')]).toEqual([404, '404 NOT_CACHED'])
+      const digest = await cacheWidget(fleet, online, '1.0.0', { platforms: [LINUX, 'darwin_arm64'] })
+      publishNet(fleet.origin, '1.0.0')
+      const files = await fetchModule(online, NET, '1.0.0')
+      const platforms = async () => Object.keys((await sealed.version(WIDGET, '1.0.0')).json().archives).sort()
+      await expect
+        .poll(async () => (await askVersions(sealed, WIDGET)).json().versions)
+        .toMatchObject([{ platforms: [{ os: 'linux' }] }])
+      expect(await platforms()).toEqual([LINUX])
+      expect((await sealed.archive(WIDGET, '1.0.0', LINUX, { method: 'HEAD' })).status).toBe(200)
+      expect(await download(sealed, '1.0.0')).toBe(digest)
+      expect(outcomeOf(await sealed.archive(WIDGET, '1.0.0', 'darwin_arm64'))).toBe('404 NOT_CACHED')
+      expect(await fetchModule(sealed, NET, '1.0.0')).toEqual(files)
+      expect(outcomeOf(await askModule(sealed, NET, '2.0.0'))).toBe('404 NOT_CACHED')
+      await online.archive(WIDGET, '1.0.0', 'darwin_arm64')
+      await expect.poll(platforms).toEqual(['darwin_arm64', LINUX])
+      expect(untouched.connections).toBe(0)
+    })
+  })
+}

@@ -1,0 +1,121 @@
+import { randomUUID } from 'node:crypto'
+import { Readable } from 'node:stream'
+import { zipSync } from 'fflate'
+import type { Bucket } from '../../../src/server/store/bucket/bucket.ts'
+import { openS3Bucket } from '../../../src/server/store/bucket/s3-bucket.ts'
+import {
+  type MirrorOptions,
+  type SpawnedMirror,
+  spawnMirror,
+  startMirror,
+  type TestMirror,
+} from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { bufferBody } from '../../fixtures/origin/reply.ts'
+import { MAIN } from '../../programs.ts'
+import { type BucketLink, openBucketLink } from './bucket-link.ts'
+import { BUCKET, type LocalServer, S3_ENV } from './s3-server.ts'
+
+export const KEY = 'the-key-of-the-fleet-in-these-tests-0123456789'
+export const WIDGET = 'acme/widget'
+export const NET = 'acme/net/aws'
+export const LINUX = 'linux_amd64'
+
+/** How a replica differs from the others. */
+export interface ReplicaOptions extends Partial<MirrorOptions> {
+  /** Keys below `shared`. */
+  readonly shared?: Record<string, unknown>
+  /** The fault of its link from the start. */
+  readonly fault?: BucketLink['fault']
+  /** Only for a process: what `Date` says there is this much later. */
+  readonly clockAheadMs?: number
+}
+
+/** A mirror with its own link to the bucket. It speaks plain HTTP, as behind a load balancer. */
+export type Replica<Mirror = TestMirror> = Mirror & { readonly link: BucketLink }
+
+/** An origin, a new prefix in a bucket, and the replicas that a test adds. Disposing of it stops them all. */
+export class TestFleet implements AsyncDisposable {
+  readonly origin: TestOrigin
+  /** Direct access, without the key. */
+  readonly bucket: Bucket
+  readonly #s3: LocalServer
+  readonly #prefix: string
+  readonly #started = new AsyncDisposableStack()
+
+  private constructor(s3: LocalServer, prefix: string, origin: TestOrigin, bucket: Bucket) {
+    this.#s3 = s3
+    this.#prefix = prefix
+    this.origin = this.#started.use(origin)
+    this.bucket = this.#started.use(bucket)
+  }
+
+  static async open(s3: LocalServer): Promise<TestFleet> {
+    const bucket = `${BUCKET}/${randomUUID()}`
+    return new TestFleet(
+      s3,
+      bucket,
+      await startOrigin(),
+      openS3Bucket({ bucket, endpoint: `http://127.0.0.1:${s3.port}` }),
+    )
+  }
+
+  /** Starts a replica inside this process. */
+  start(options: ReplicaOptions = {}): Promise<Replica> {
+    return this.#add(startMirror, options)
+  }
+
+  /** Starts a replica as a process. */
+  spawn({ clockAheadMs, ...options }: ReplicaOptions = {}): Promise<Replica<SpawnedMirror>> {
+    const variables = Object.entries(S3_ENV).map(([name, value]) => `${name}=${value}`)
+    const clock = clockAheadMs === undefined ? [] : ['--import', shiftedClock(clockAheadMs)]
+    return this.#add(spawnMirror, { program: ['env', ...variables, process.execPath, ...clock, MAIN], ...options })
+  }
+
+  /** The names of the objects below a prefix. */
+  async objects(prefix = ''): Promise<string[]> {
+    return await Array.fromAsync(this.bucket.list(prefix), ({ name }) => name)
+  }
+
+  /** The text of an object; empty if there is none. */
+  async read(name: string): Promise<string> {
+    return (await this.bucket.read(name))?.text ?? ''
+  }
+
+  /** Writes an object as somebody without the key can. */
+  async overwrite(name: string, text: string): Promise<void> {
+    await this.bucket.upload(name, { size: Buffer.byteLength(text), read: () => Readable.from([Buffer.from(text)]) })
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#started.disposeAsync()
+  }
+
+  async #add<Mirror extends TestMirror>(
+    start: (options: MirrorOptions) => Promise<Mirror>,
+    options: ReplicaOptions,
+  ): Promise<Replica<Mirror>> {
+    const link = this.#started.use(await openBucketLink(this.#s3.port))
+    link.fault = options.fault
+    const shared = { bucket: this.#prefix, endpoint: link.endpoint, key: KEY, syncEvery: '500ms', ...options.shared }
+    const config = { listen: { port: 0, tls: 'off' }, shared, ...options.config }
+    return Object.assign(this.#started.use(await start({ origin: this.origin, ...options, config })), { link })
+  }
+}
+
+/** Publishes a version of {@link NET} with this text in `main.tf`. */
+export function publishNet(origin: TestOrigin, version: string, text = `# ${version}\n`): void {
+  const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from(text) })))
+  origin.page(HOST, `/files/net-${version}.zip`, { status: 200, headers: {}, body })
+  origin.publishModule({ module: NET, version, location: `https://${HOST}/files/net-${version}.zip` })
+}
+
+function shiftedClock(aheadMs: number): string {
+  const code = `const Real = Date, now = () => Real.now() + ${aheadMs}
+    globalThis.Date = new Proxy(Real, {
+      construct: (_, args, target) => Reflect.construct(Real, args.length === 0 ? [now()] : args, target),
+      get: (_, name) => (name === 'now' ? now : Real[name]),
+    })`
+  return `data:text/javascript,${encodeURIComponent(code)}`
+}

@@ -1,0 +1,192 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import type { GitRepository } from '../../fixtures/git-source-fixture.ts'
+import { GitStage, itemOf, moveRelease, operate } from '../../fixtures/git-stage.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
+import { useEngine } from './fleet.suite.ts'
+import type { Replica, TestFleet } from './fleet-fixture.ts'
+
+const ITEM = itemOf('net')
+const RECORD = `git/${HOST}/git/acme/net.json`
+const SEALED = { mode: 'sealed' }
+
+const openFleet = useEngine('memory')
+let fleet: TestFleet
+let stage: GitStage
+let repository: GitRepository
+
+function start(config = {}): Promise<Replica> {
+  return fleet.start(stage.options(config))
+}
+
+/** What a client gets for a tag after the replica has looked for changes; or the error. */
+function clone(replica: TestMirror, tag = 'v1.0.0'): Promise<string> {
+  stage.expire()
+  return stage.clone(replica, 'net', tag).catch(String)
+}
+
+async function run(replica: TestMirror, ...args: string[]): Promise<void> {
+  const { code, stdout, stderr } = await operate(replica, ...args)
+  expect(code, stdout + stderr).toBe(0)
+}
+
+describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', () => {
+  beforeEach(async () => {
+    fleet = await openFleet()
+    stage = await GitStage.open()
+    repository = await stage.publish('net')
+  })
+  afterEach(async () => {
+    await fleet[Symbol.asyncDispose]()
+    await stage[Symbol.asyncDispose]()
+  })
+
+  test('a replica without a clone lists and exports a repository, and the size limit evicts it', async () => {
+    const [holder, empty] = await Promise.all([start(), start(SEALED)])
+    await clone(holder)
+    const listed = async () => (await askAdmin(empty, '/repositories?scope=fleet')).json.items
+    await expect.poll(listed).toMatchObject([{ item: ITEM, releaseTags: 1 }])
+    expect((await operate(empty, 'export', `${empty.folder}/git.tar`, ITEM)).stdout).toContain('exported 1 item')
+    await run(holder, 'import', `${empty.folder}/git.tar`)
+    await fleet.start({ ...stage.options(), shared: { maxSize: '1B', syncEvery: '20ms' } })
+    await expect.poll(() => fleet.objects('blobs/')).toEqual([])
+    await expect.poll(listed).toEqual([])
+  })
+
+  test('two replicas that fetch different commits for a new tag serve the same one', async () => {
+    const [first, second] = await Promise.all([start(), start()])
+    const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]
+    second.link.fault = (request) => {
+      if (request !== `PUT ${RECORD}`) return undefined
+      arrived.resolve()
+      return released.promise
+    }
+    const late = clone(second)
+    await arrived.promise
+    await moveRelease(repository)
+    expect(await clone(first)).toBe('# moved')
+    released.resolve(undefined)
+    expect(await late).toBe('# moved')
+  })
+
+  test.each([
+    { bucket: 'healthy', failures: 0 },
+    { bucket: 'failing at first', failures: 6 },
+  ])('another spelling gets the first copy of the fleet, with a bucket that is $bucket', async ({ failures }) => {
+    const [first, second] = await Promise.all([start(), start()])
+    await clone(first)
+    await moveRelease(repository)
+    let failed = 0
+    second.link.fault = (request) => (request.startsWith(`LIST git/${HOST}`) && failed++ < failures ? 503 : undefined)
+    stage.origin.serveGit('acme/Net', repository)
+    expect(await stage.clone(second, 'Net', 'v1.0.0')).toBe('# one')
+    expect(await fleet.objects('git/')).toEqual([RECORD])
+    expect(failed).toBeGreaterThan(failures)
+  })
+
+  test('a sealed replica learns of a rename from the bucket', async () => {
+    const online = await start()
+    await run(online, 'warm', ITEM)
+    stage.origin.serveGit('acme/moved', repository)
+    const redirect = `https://${HOST}/git/acme/moved.git/info/refs?service=git-upload-pack`
+    using _moved = stage.origin.fault({ kind: 'git', when: ({ url }) => url.includes('/net.git') }, { redirect })
+    await run(online, 'refresh', ITEM)
+    const sealed = await start({ ...SEALED, policy: { git: { exclude: [`${HOST}/git/acme/moved`] } } })
+    expect(await clone(sealed)).toContain('does not serve')
+  })
+
+  test('a new replica serves from the bundle while the origin is down, and a lost bundle is replaced', async () => {
+    const [old, fresh] = await Promise.all([start(), start()])
+    await run(old, 'warm', ITEM)
+    const [blob = ''] = await fleet.objects('blobs/')
+    await fleet.overwrite(blob, 'wrong bytes')
+    {
+      using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+      expect(await clone(fresh)).toContain('502')
+      expect(fresh.logText).toContain('rejected a git bundle in the bucket')
+    }
+    await run(old, 'verify')
+    using _down = stage.origin.fault({ kind: 'git' }, { status: 503 })
+    expect(await clone(fresh)).toBe('# one')
+  })
+
+  test('a slow bucket does not hide a new tag from a sealed replica', async () => {
+    const [online, sealed] = await Promise.all([start(), start(SEALED)])
+    await run(online, 'warm', ITEM)
+    await clone(sealed)
+    await repository.commit({ 'main.tf': '# two' }, { tag: 'v2.0.0' })
+    await run(online, 'warm', ITEM)
+    sealed.link.fault = (request) => (request === `GET ${RECORD}` ? sleep(1_600, undefined) : undefined)
+    expect(await clone(sealed, 'v2.0.0')).toBe('# two')
+  })
+
+  test('a purge keeps the bundle that a fork shares', async () => {
+    const replica = await start()
+    stage.origin.serveGit('acme/fork', repository)
+    await run(replica, 'warm', ITEM, itemOf('fork'))
+    expect(await fleet.objects('blobs/')).toHaveLength(1)
+    await run(replica, 'purge', itemOf('fork'), '--yes')
+    expect(await clone(await start(SEALED))).toBe('# one')
+  })
+
+  test('a moved tag stays at all replicas until an operator accepts it at one', async () => {
+    const [one, other, sealed] = await Promise.all([start(), start(), start(SEALED)])
+    await run(one, 'warm', ITEM)
+    await moveRelease(repository)
+    expect([await clone(other), await clone(sealed)]).toEqual(['# one', '# one'])
+    await run(one, 'refresh', ITEM, 'v1.0.0', '--accept')
+    for (const replica of [other, sealed]) await expect.poll(() => clone(replica)).toBe('# moved')
+    await expect.poll(() => fleet.objects('blobs/')).toHaveLength(1)
+  })
+
+  test('a purge at a replica without the repository reaches all, also one that was cut off', async () => {
+    const [empty, one, away] = await Promise.all([start(), start(), start()])
+    for (const replica of [one, away]) await run(replica, 'warm', ITEM)
+    await moveRelease(repository)
+    const purged = (replica: TestMirror) =>
+      expect.poll(async () => (await askAdmin(replica, '/repositories')).json.items).toEqual([])
+    await run(one, 'pin', 'set', 'kept', ITEM)
+    expect((await operate(empty, 'purge', ITEM, '--yes')).stdout).toContain('1 kept')
+    await run(one, 'pin', 'delete', 'kept')
+    away.link.fault = () => 403
+    await run(empty, 'purge', ITEM, '--yes')
+    await purged(one)
+    expect(await fleet.objects('blobs/')).toEqual([])
+    expect(await clone(empty)).toBe('# one')
+    await run(empty, 'purge', ITEM, '--yes', '--forget')
+    away.link.fault = undefined
+    await purged(away)
+    expect(await clone(away)).toBe('# moved')
+  })
+
+  test('an import at one sealed replica is served by another', async () => {
+    await using outside = await stage.start()
+    const [one, other] = await Promise.all([start(SEALED), start(SEALED)])
+    const file = stage.newPath()
+    await run(outside, 'warm', ITEM)
+    await run(outside, 'export', file)
+    stage.origin.reset()
+    expect(await clone(other)).toContain('is not cached')
+    await run(one, 'import', file)
+    expect([await clone(other), stage.origin.requests]).toEqual(['# one', []])
+  })
+
+  test('a record that is unreachable, altered or deleted does not change what a replica serves', async () => {
+    const [one, fresh] = await Promise.all([start(), start()])
+    await run(one, 'warm', ITEM)
+    const [first, second] = [repository.git('rev-parse', 'HEAD'), await moveRelease(repository)]
+    one.link.fault = () => 503
+    expect(await clone(one)).toBe('# one')
+    one.link.fault = undefined
+    await fleet.overwrite(RECORD, (await fleet.read(RECORD)).replace(first, second))
+    expect([await clone(one), await clone(fresh)]).toEqual(['# one', expect.stringContaining('it was altered')])
+    await fleet.bucket.delete(RECORD)
+    expect([await clone(fresh), await clone(one)]).toEqual(['# moved', '# one'])
+    await fleet.overwrite(RECORD, 'garbage')
+    await run(fresh, 'refresh', ITEM, 'v1.0.0', '--accept')
+    await expect.poll(() => clone(one)).toBe('# moved')
+  })
+})

@@ -1,0 +1,63 @@
+import { describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { cachedAt, cacheWidget, download, jobEnd, operate, publishWidget, versions } from './fleet-client.ts'
+import { LINUX, type TestFleet, WIDGET } from './fleet-fixture.ts'
+
+const HOUR = 3_600_000
+
+/** Publishes 12 versions, and starts a job that gets 8 of them and then waits for the origin. */
+export async function startStuckJob(fleet: TestFleet, owner: TestMirror): Promise<string> {
+  for (const version of versions(12)) await publishWidget(fleet.origin, version)
+  await cacheWidget(fleet, owner, '0.1.0')
+  const stuck = fleet.origin.fault({ kind: 'archive', after: 8 }, { hang: true })
+  const providers = versions(12).map((version) => ({ source: `${HOST}/${WIDGET}`, version }))
+  const { id } = await operate(owner, 'POST /warm', { providers, platforms: [LINUX] })
+  await expect.poll(() => stuck.struck).toBe(4)
+  await expect.poll(async () => (await fleet.read(`jobs/${id}.json`)).match(/"outcome":"done"/g)?.length).toBe(8)
+  fleet.origin.reset()
+  return id
+}
+
+/** Jobs and leases when replicas die or disagree about the time. */
+export function describeJobs(openFleet: () => Promise<TestFleet>): void {
+  describe('takeover', () => {
+    test('a job continues at another replica after its owner was killed, and no finished item runs again', async () => {
+      await using fleet = await openFleet()
+      const owner = await fleet.spawn({ clockAheadMs: HOUR })
+      const id = await startStuckJob(fleet, owner)
+      await owner.kill()
+      const [heir, watcher] = [await fleet.start({ shared: { takeoverAfter: '500ms' } }), await fleet.start()]
+      const events = askAdmin(watcher, `/jobs/${id}/events`)
+      expect(await jobEnd(watcher, id)).toMatchObject({ state: 'done', outcomes: { done: 12, held: 0, failed: 0 } })
+      expect([fleet.origin.count('archive'), (await cachedAt(heir)).length]).toEqual([4, 4])
+      expect((await events).text).toContain('"state":"done"')
+    })
+
+    test('with clocks an hour apart, nobody takes the work of a live replica, and all accept its records', async () => {
+      await using fleet = await openFleet()
+      const [behind, ahead] = [await fleet.start(), await fleet.spawn({ clockAheadMs: HOUR })]
+      const digests = {
+        '1.0.0': await publishWidget(fleet.origin, '1.0.0'),
+        '2.0.0': await publishWidget(fleet.origin, '2.0.0'),
+      }
+      for (const [version, first, second] of [
+        ['1.0.0', behind, ahead],
+        ['2.0.0', ahead, behind],
+      ] as const) {
+        const slow = fleet.origin.fault({ kind: 'archive' }, { delayMs: 700 })
+        const { id } = await operate(first, 'POST /warm', {
+          providers: [{ source: `${HOST}/${WIDGET}`, version }],
+          platforms: [LINUX],
+        })
+        await expect.poll(() => slow.struck).toBe(1)
+        expect([await download(second, version), slow.struck]).toEqual([digests[version], 1])
+        expect(await jobEnd(second, id)).toMatchObject({ outcomes: { done: 1 } })
+        await operate(second, `DELETE /packages/${HOST}/${WIDGET}`)
+        await expect.poll(() => cachedAt(first)).toEqual([])
+      }
+      expect(behind.logText + ahead.logText).not.toMatch(/took over|taking over a download|rejected a record/)
+    })
+  })
+}

@@ -1,0 +1,180 @@
+import { hostname } from 'node:os'
+import { describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { askModule, fetchModule, moduleCalls } from '../../fixtures/module-client.ts'
+import { useEngine } from './fleet.suite.ts'
+import {
+  cachedAt,
+  cacheWidget,
+  download,
+  jobEnd,
+  operate,
+  outcomeOf,
+  publishWidget,
+  statedDigest,
+  versions,
+} from './fleet-client.ts'
+import { LINUX, NET, publishNet, WIDGET } from './fleet-fixture.ts'
+import { startStuckJob } from './jobs.suite.ts'
+
+const openFleet = useEngine('memory')
+const PACKAGE = `${WIDGET} 1.0.0 ${LINUX}`
+
+describe('what an operator does at a replica that has nothing cached', () => {
+  test('refresh replaces a provider and a module everywhere, but only with accept', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    await fetchModule(holder, NET, '1.0.0')
+    const digest = await publishWidget(fleet.origin, '1.0.0')
+    publishNet(fleet.origin, '1.0.0', '# new\n')
+    for (const name of [WIDGET, NET]) {
+      const body = { address: `${HOST}/${name}`, version: '1.0.0' }
+      expect((await askAdmin(empty, '/refresh', { method: 'POST', body })).status).toBe(409)
+      expect(await operate(empty, 'POST /refresh', { ...body, accept: true })).toMatchObject({ outcome: 'replaced' })
+    }
+    await expect.poll(() => statedDigest(holder, '1.0.0')).toBe(digest)
+    expect(await download(holder, '1.0.0')).toBe(digest)
+    await expect.poll(() => fetchModule(holder, NET, '1.0.0')).toEqual({ 'main.tf': '# new\n' })
+  })
+
+  test('refresh shows a new version in the lists of all', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    await publishWidget(fleet.origin, '2.0.0')
+    await operate(empty, 'POST /refresh', { address: `${HOST}/${WIDGET}` })
+    await expect.poll(async () => Object.keys((await holder.index(WIDGET)).json().versions)).toContain('2.0.0')
+  })
+
+  test('purge removes archives everywhere; only forget lets them come back with other bytes', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    const first = await cacheWidget(fleet, holder, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    const purge = async (query = '') => [
+      ...(await operate(empty, `DELETE /packages/${HOST}/${WIDGET}${query}`)).removed,
+      ...(await operate(empty, `DELETE /modules/${HOST}/${NET}${query}`)).removed,
+    ]
+    for (const _ of ['cached', 'fetched again']) {
+      expect([await download(holder, '1.0.0'), await fetchModule(holder, NET, '1.0.0')]).toEqual([
+        first,
+        { 'main.tf': '# 1.0.0\n' },
+      ])
+      await expect.poll(() => fleet.objects('leases/')).toEqual([])
+      expect(await purge()).toEqual([`${HOST}/${PACKAGE}`, `${HOST}/${NET} 1.0.0`])
+      await expect.poll(() => cachedAt(holder)).toEqual([])
+      expect(await fleet.objects('blobs/')).toEqual([])
+    }
+    const second = await publishWidget(fleet.origin, '1.0.0')
+    publishNet(fleet.origin, '1.0.0', '# new\n')
+    expect(await download(empty, '1.0.0')).toBe('502 CHECKSUM_MISMATCH')
+    expect(outcomeOf(await askModule(empty, NET, '1.0.0'))).toBe('502 RELEASE_CHANGED')
+    await purge('?forget=true')
+    expect([await download(holder, '1.0.0'), await fetchModule(holder, NET, '1.0.0')]).toEqual([
+      second,
+      { 'main.tf': '# new\n' },
+    ])
+  })
+
+  test('purge keeps an archive in the bucket that another item shares', async () => {
+    await using fleet = await openFleet()
+    const replica = await fleet.start()
+    for (const version of versions(2)) publishNet(fleet.origin, version, '# same\n')
+    for (const version of versions(2)) await fetchModule(replica, NET, version)
+    await operate(await fleet.start(), `DELETE /modules/${HOST}/${NET}/1.0.0`)
+    expect(await fleet.objects('blobs/')).toHaveLength(1)
+  })
+
+  test('a replica that missed a purge catches up, even if the list of changes is lost', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    await operate(empty, 'PUT /pins/base', { items: [`${HOST}/${NET}`] })
+    await expect.poll(() => operate(holder, 'GET /pins/base')).toBeDefined()
+    holder.link.fault = () => 'reset'
+    await operate(empty, `DELETE /packages/${HOST}/${WIDGET}/1.0.0/${LINUX}`)
+    await fleet.bucket.delete('changes.json')
+    holder.link.fault = undefined
+    await expect.poll(() => cachedAt(holder)).toEqual([])
+  })
+
+  test('pins protect at all replicas, new ones too, and every action is in the audit log of the bucket', async () => {
+    await using fleet = await openFleet()
+    const [holder, empty] = [await fleet.start(), await fleet.start()]
+    await cacheWidget(fleet, holder, '1.0.0')
+    await operate(empty, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
+    const late = await fleet.start()
+    expect(await operate(late, `DELETE /packages/${HOST}/${WIDGET}?forget=true`)).toMatchObject({
+      removed: [],
+      pinned: [`${HOST}/${PACKAGE}`],
+    })
+    await expect.poll(async () => (await operate(holder, 'GET /packages')).items).toMatchObject([{ pins: ['base'] }])
+    await operate(late, 'DELETE /pins/base')
+    await expect.poll(async () => (await operate(holder, 'GET /packages')).items).toMatchObject([{ pins: [] }])
+    await expect.poll(() => fleet.objects('audit/')).toHaveLength(3)
+    const [line = ''] = await fleet.objects('audit/')
+    expect(JSON.parse(await fleet.read(line)).signed.content).toMatchObject({ replica: hostname(), result: 'done' })
+  })
+
+  test('listings and statistics say that they are those of one replica', async () => {
+    await using fleet = await openFleet()
+    const replica = await fleet.start()
+    for (const path of ['packages', 'modules', 'stats'])
+      expect(await operate(replica, `GET /${path}`)).toMatchObject({ replica: hostname() })
+  })
+})
+
+describe('jobs', () => {
+  test('any replica lists and cancels a job', async () => {
+    await using fleet = await openFleet()
+    const [owner, other] = [await fleet.start({ shared: { takeoverAfter: '1s' } }), await fleet.start()]
+    const id = await startStuckJob(fleet, owner)
+    expect((await operate(other, 'GET /jobs')).items).toMatchObject([
+      { id, state: 'running', progress: { done: 8, total: 12 } },
+    ])
+    expect(await operate(other, `DELETE /jobs/${id}`)).toMatchObject({ state: 'cancelled' })
+    expect((await operate(other, 'PUT /pins/warmed', { jobs: [id] })).items).toHaveLength(8)
+    expect((await askAdmin(other, '/jobs/unknown')).status).toBe(404)
+  })
+
+  test('a replica that stops hands over its jobs and leases at once', async () => {
+    await using fleet = await openFleet()
+    const [owner, heir] = [await fleet.start(), await fleet.start({ shared: { takeoverAfter: '1h' } })]
+    const id = await startStuckJob(fleet, owner)
+    await owner.restart()
+    expect(await jobEnd(heir, id)).toMatchObject({ state: 'done', outcomes: { done: 12 } })
+    expect(owner.logText).not.toContain('taking over a download')
+  })
+
+  test('an owner that was paused is refused when it wakes up', async () => {
+    await using fleet = await openFleet()
+    const shared = { takeoverAfter: '500ms' }
+    const owner = await fleet.spawn({ shared })
+    const id = await startStuckJob(fleet, owner)
+    owner.child.kill('SIGSTOP')
+    const ended = await jobEnd(await fleet.start({ shared }), id)
+    owner.child.kill('SIGCONT')
+    await expect.poll(() => owner.logText).toContain(`another replica has taken over job ${id}`)
+    expect(await operate(owner, `GET /jobs/${id}`)).toEqual(ended)
+    expect([ended.outcomes.done, fleet.origin.count('archive')]).toEqual([12, 4])
+  })
+
+  test('the next owner reads a long request, and follows the calls of modules that the previous one fetched', async () => {
+    await using fleet = await openFleet()
+    const owner = await fleet.start()
+    const calling = (version: string) => moduleCalls({ net: { source: `${HOST}/${NET}`, version } })
+    publishNet(fleet.origin, '1.0.0', calling('2.0.0'))
+    publishNet(fleet.origin, '2.0.0')
+    const stuck = fleet.origin.fault({ when: ({ url }) => url.endsWith('net-2.0.0.zip'), times: 1 }, { hang: true })
+    const { id } = await operate(owner, 'POST /warm', {
+      configuration: { 'main.tf': `# ${'x'.repeat(20_000)}\n${calling('1.0.0')}` },
+    })
+    await expect.poll(() => stuck.struck).toBe(1)
+    await owner[Symbol.asyncDispose]()
+    expect(await fleet.objects('journals/')).toHaveLength(1)
+    expect(await jobEnd(await fleet.start(), id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 0 } })
+  })
+})

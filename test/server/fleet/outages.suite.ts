@@ -1,0 +1,143 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import { describe, expect, test } from 'vitest'
+import { blobName } from '../../../src/server/store/bucket/bucket-blobs.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModule, moduleDownloadPath } from '../../fixtures/module-client.ts'
+import {
+  cacheWidget,
+  download,
+  jobEnd,
+  NEVER,
+  operate,
+  publishWidget,
+  releaseObject,
+  statedDigest,
+} from './fleet-client.ts'
+import { NET, publishNet, type TestFleet, WIDGET } from './fleet-fixture.ts'
+
+/** What clients get when the bucket fails. */
+export function describeOutages(openFleet: () => Promise<TestFleet>): void {
+  describe('a bucket that fails', () => {
+    test('silent: what is cached and new documents are served, and cold archives when it is back', async () => {
+      await using fleet = await openFleet()
+      const replica = await fleet.start()
+      const cold = await publishWidget(fleet.origin, '2.0.0')
+      const cached = await cacheWidget(fleet, replica, '1.0.0')
+      publishNet(fleet.origin, '1.0.0')
+      const back = Promise.withResolvers<undefined>()
+      replica.link.fault = () => back.promise
+      replica.link.requests.length = 0
+      expect([await download(replica, '1.0.0'), await statedDigest(replica, '1.0.0')]).toEqual([cached, cached])
+      expect(replica.link.requests.filter((request) => /releases|blobs/.test(request))).toEqual([])
+      // A document that waited for the bucket would miss its deadline, and be a 504.
+      expect(await statedDigest(replica, '2.0.0')).toBe(cold)
+      expect([(await replica.index(WIDGET)).status, (await replica.ask('/readyz')).status]).toEqual([200, 200])
+      expect((await replica.ask(moduleDownloadPath(NET, '1.0.0'))).status).toBe(204)
+      const waiting = Promise.all([download(replica, '2.0.0'), fetchModule(replica, NET, '1.0.0')])
+      expect(await Promise.race([waiting, sleep(300, 'waits')])).toBe('waits')
+      back.resolve(undefined)
+      expect(await waiting).toEqual([cold, { 'main.tf': '# 1.0.0\n' }])
+    })
+
+    test.each([
+      { fault: 'reset', outageTimeout: '300ms', code: 'BUCKET_UNAVAILABLE' },
+      { fault: 503, outageTimeout: '300ms', code: 'BUCKET_UNAVAILABLE' },
+      { fault: 403, outageTimeout: '1h', code: 'BUCKET_REFUSED' },
+    ] as const)(
+      '$fault for one replica: only its cold archives fail, with $code',
+      async ({ fault, outageTimeout, code }) => {
+        await using fleet = await openFleet()
+        const [replica, other] = [await fleet.start({ shared: { outageTimeout } }), await fleet.start()]
+        const cold = await publishWidget(fleet.origin, '2.0.0')
+        const cached = await cacheWidget(fleet, replica, '1.0.0')
+        replica.link.fault = () => fault
+        expect([await download(replica, '1.0.0'), await statedDigest(replica, '2.0.0')]).toEqual([cached, cold])
+        expect([await download(replica, '2.0.0'), await download(other, '2.0.0')]).toEqual([`503 ${code}`, cold])
+        await expect.poll(() => fleet.objects('leases/')).toEqual([])
+        replica.link.fault = undefined
+        expect(await download(replica, '2.0.0')).toBe(cold)
+      },
+    )
+
+    test.each([
+      { what: 'every request', silent: /./ },
+      { what: 'archives only', silent: /blobs/ },
+    ])('silent for $what: a cold archive fails after one try, and a restart does not wait', async ({ silent }) => {
+      await using fleet = await openFleet()
+      const replica = await fleet.start({ shared: { outageTimeout: '2s' } })
+      await publishWidget(fleet.origin, '2.0.0')
+      const cached = await cacheWidget(fleet, replica, '1.0.0')
+      replica.link.fault = (request) => (silent.test(request) ? NEVER : undefined)
+      replica.link.requests.length = 0
+      expect(await download(replica, '2.0.0')).toBe('503 BUCKET_UNAVAILABLE')
+      expect(
+        replica.link.requests.filter((request) => silent.test(request) && /blobs|2\.0/.test(request)),
+      ).toHaveLength(1)
+      await replica.restart()
+      expect(await download(replica, '1.0.0')).toBe(cached)
+    })
+
+    test('slow, with a torn body, without LIST: the archive still comes from the bucket', async () => {
+      await using fleet = await openFleet()
+      const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0', { archiveBytes: 300_000 })
+      const replica = await fleet.start()
+      let [delays, tears] = [1, 2]
+      replica.link.fault = async (request) => {
+        if (request.startsWith('LIST')) return await NEVER
+        if (request.startsWith('GET releases') && delays-- > 0) await sleep(1_300)
+        return request.startsWith('GET blobs') && tears-- > 0 ? 'torn' : undefined
+      }
+      expect([await statedDigest(replica, '1.0.0'), await download(replica, '1.0.0')]).toEqual([digest, digest])
+      expect([(await replica.index(WIDGET)).status, tears, fleet.origin.count('archive')]).toEqual([200, -1, 1])
+    })
+
+    test('answers to writes are lost: the replica recognizes its own lease and record', async () => {
+      await using fleet = await openFleet()
+      const replica = await fleet.start({ shared: { takeoverAfter: '1h' } })
+      const seen = new Set<string>()
+      replica.link.fault = (request) =>
+        request.startsWith('PUT') && !seen.has(request) && seen.add(request) ? 'unanswered' : undefined
+      await cacheWidget(fleet, replica, '1.0.0')
+      expect([seen.size, fleet.origin.count('archive')]).toEqual([4, 1])
+    })
+
+    test('wrong bytes under a digest reach no client, and are replaced', async () => {
+      await using fleet = await openFleet()
+      const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
+      await fleet.overwrite(blobName(digest), 'wrong')
+      const replica = await fleet.start({ config: { archives: { delivery: 'progressive' } } })
+      expect(await download(replica, '1.0.0')).toBe(digest)
+      expect(await replica.metrics()).toContain('terramirror_bucket_rejections_total{kind="blob"} 1')
+      await expect.poll(() => fleet.read(blobName(digest))).toMatch(/^PK/)
+    })
+
+    test('an expired archive is fetched again, and must have the frozen bytes', async () => {
+      await using fleet = await openFleet()
+      await fleet.bucket.delete(blobName(await cacheWidget(fleet, await fleet.start(), '1.0.0')))
+      await publishWidget(fleet.origin, '1.0.0')
+      expect(await download(await fleet.start(), '1.0.0')).toBe('502 CHECKSUM_MISMATCH')
+    })
+
+    test('emptied: replicas keep their copies, verify fills it again, and an operator decides a conflict', async () => {
+      await using fleet = await openFleet()
+      const old = await fleet.start()
+      const [kept, before] = [await cacheWidget(fleet, old, '1.0.0'), await cacheWidget(fleet, old, '2.0.0')]
+      old.link.fault = () => 'reset'
+      for (const name of await fleet.objects()) await fleet.bucket.delete(name)
+      // Records are ordered by the clock of the bucket, which counts seconds.
+      await sleep(1_100)
+      const after = await cacheWidget(fleet, await fleet.start(), '2.0.0')
+      old.link.fault = undefined
+      await jobEnd(old, (await operate(old, 'POST /verify', { repair: true })).id)
+      expect(await fleet.objects()).toEqual(expect.arrayContaining([blobName(kept), releaseObject('1.0.0')]))
+      expect(await download(old, '2.0.0')).toBe(before)
+      expect(old.logText).toContain(`was ${before}, and is now ${after}`)
+      await operate(await fleet.start(), 'POST /refresh', {
+        address: `${HOST}/${WIDGET}`,
+        version: '2.0.0',
+        accept: true,
+      })
+      await expect.poll(() => download(old, '2.0.0')).toBe(after)
+    })
+  })
+}

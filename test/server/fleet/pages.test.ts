@@ -1,0 +1,33 @@
+import { expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { fetchModule } from '../../fixtures/module-client.ts'
+import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
+import { HOST, tokenEntry, tokenOf } from '../access/two-teams.ts'
+import { signIn } from '../ui/console-client.ts'
+import { visit } from '../ui/visit.ts'
+import { useEngine } from './fleet.suite.ts'
+import { cacheWidget } from './fleet-client.ts'
+import { NET } from './fleet-fixture.ts'
+
+const openFleet = useEngine('memory')
+
+test('a replica that has nothing cached shows the items, READMEs, callers and traffic of the others', async () => {
+  await using fleet = await openFleet()
+  const config = {
+    page: { catalog: 'all' },
+    admin: { listen: { port: 0 }, tokens: { oncall: tokenEntry('oncall', { role: 'write' }) } },
+  }
+  const [busy, idle] = [await fleet.start({ config }), await fleet.start({ config })]
+  await cacheWidget(fleet, busy, '1.0.0')
+  publishFiles(fleet.origin, NET, '1.0.0', { 'main.tf': '# net', 'README.md': 'From the bucket.' })
+  await fetchModule(busy, NET, '1.0.0')
+  await askAdmin(busy, '/usage')
+
+  await expect
+    .poll(async () => (await visit(idle, `/browse/modules/${HOST}/${NET}`)).text)
+    .toContain('From the bucket.')
+  await expect.poll(async () => (await visit(idle, '/browse/providers')).text).toContain('acme/widget')
+  const { open } = await signIn(busy, tokenOf('oncall'))
+  expect((await open('usage', idle)).text).toMatch(/acme\/widget 1\.0\.0 127\.0\.0\.1/)
+  expect((await open('', idle)).text).toMatch(/Cached: 1 package, 1 module.*of requests served from the cache.*Bucket/)
+})

@@ -1,0 +1,102 @@
+import { expect, test } from 'vitest'
+import { blobName } from '../../../src/server/store/bucket/bucket-blobs.ts'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { useEngine } from './fleet.suite.ts'
+import { cachedAt, cacheWidget, download, jobEnd, NEVER, operate, publishWidget, statedDigest } from './fleet-client.ts'
+import { WIDGET } from './fleet-fixture.ts'
+
+const openFleet = useEngine('memory')
+const PURGE = `/packages/${HOST}/${WIDGET}`
+
+test("a list has what another replica cached, although this replica's list of the origin is older or newer", async () => {
+  await using fleet = await openFleet()
+  const [a, b] = [await fleet.start(), await fleet.start()]
+  const listed = async () => Object.keys((await b.index(WIDGET)).json().versions)
+  await cacheWidget(fleet, a, '1.0.0')
+  expect(await listed()).toEqual(['1.0.0'])
+  await cacheWidget(fleet, a, '2.0.0')
+  await expect.poll(listed).toEqual(['1.0.0', '2.0.0'])
+  fleet.origin.withdraw(WIDGET, '1.0.0')
+  await operate(b, 'POST /refresh', { address: `${HOST}/${WIDGET}` })
+  await expect.poll(listed).toEqual(['1.0.0', '2.0.0'])
+})
+
+test('a document states the frozen digest of a replaced version, although the first read of the bucket fails', async () => {
+  await using fleet = await openFleet()
+  const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
+  await publishWidget(fleet.origin, '1.0.0')
+  const replica = await fleet.start()
+  let failures = 2
+  replica.link.fault = (request) => (request.startsWith('GET releases') && failures-- > 0 ? 503 : undefined)
+  expect(await statedDigest(replica, '1.0.0')).toBe(digest)
+})
+
+test('verify replaces a truncated archive in the bucket, and fails if its replica stops', async () => {
+  await using fleet = await openFleet()
+  const owner = await fleet.start()
+  const blob = blobName(await cacheWidget(fleet, owner, '1.0.0'))
+  await fleet.overwrite(blob, 'short')
+  await jobEnd(owner, (await operate(owner, 'POST /verify', { repair: true })).id)
+  expect(await fleet.read(blob)).toMatch(/^PK/)
+  owner.link.fault = (request) => (request.startsWith('HEAD blobs') ? NEVER : undefined)
+  const { id } = await operate(owner, 'POST /verify', { repair: true })
+  await owner[Symbol.asyncDispose]()
+  expect(await jobEnd(await fleet.start(), id)).toMatchObject({
+    state: 'failed',
+    reason: expect.stringContaining('run verify'),
+  })
+})
+
+test('a damaged set of pins stops a purge; a replica that knows the set restores it and keeps its items', async () => {
+  await using fleet = await openFleet()
+  const holder = await fleet.start({ shared: { syncEvery: '1h' } })
+  await cacheWidget(fleet, holder, '1.0.0')
+  await operate(holder, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
+  await fleet.overwrite('pins/base.json', '{}')
+  const fresh = await fleet.start()
+  expect((await askAdmin(fresh, PURGE, { method: 'DELETE' })).json.code).toBe('BUCKET_RECORD_INVALID')
+  await fleet.bucket.delete('pins/base.json')
+  await operate(fresh, `DELETE ${PURGE}?forget=true`)
+  expect((await operate(holder, `DELETE ${PURGE}`)).pinned).toHaveLength(1)
+  await expect.poll(async () => (await operate(fresh, 'GET /pins')).items).toMatchObject([{ name: 'base' }])
+})
+
+test('a running replica fills an emptied bucket again', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start()
+  await cacheWidget(fleet, replica, '1.0.0')
+  const names = await fleet.objects()
+  for (const name of [...names.filter((each) => each !== 'changes.json'), 'changes.json'])
+    await fleet.bucket.delete(name)
+  await expect.poll(() => fleet.objects()).toEqual(names)
+})
+
+test('an upload that was lost is made up for when the version is used after a restart', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start({ fault: (request) => (request.startsWith('PUT blobs') ? 403 : undefined) })
+  const digest = await publishWidget(fleet.origin, '1.0.0')
+  await download(replica, '1.0.0')
+  await replica.restart()
+  replica.link.fault = undefined
+  await statedDigest(replica, '1.0.0')
+  await expect.poll(() => fleet.objects('blobs/')).toEqual([blobName(digest)])
+})
+
+test('a purge that could not be announced reaches the other replicas later', async () => {
+  await using fleet = await openFleet()
+  const [holder, other] = [await fleet.start(), await fleet.start()]
+  await cacheWidget(fleet, holder, '1.0.0')
+  other.link.fault = (request) => (request === 'PUT changes.json' ? 503 : undefined)
+  await operate(other, `DELETE ${PURGE}`)
+  other.link.fault = undefined
+  await expect.poll(() => cachedAt(holder)).toEqual([])
+})
+
+test('an idle replica sends one request in each interval, also after jobs and pins', async () => {
+  await using fleet = await openFleet()
+  const replica = await fleet.start({ shared: { syncEvery: '200ms' } })
+  await operate(replica, 'PUT /pins/base', { items: [`${HOST}/${WIDGET}`] })
+  await jobEnd(replica, (await operate(replica, 'POST /verify', {})).id)
+  await expect.poll(() => replica.link.requests.slice(-6)).toEqual(Array(6).fill('HEAD changes.json'))
+})

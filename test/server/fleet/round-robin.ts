@@ -1,0 +1,51 @@
+import { request } from 'node:http'
+import { pipeline } from 'node:stream'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { startTlsFront } from '../../fixtures/tls-front.ts'
+import { serveLocally } from './s3-server.ts'
+
+/** A load balancer that ends TLS. */
+export interface RoundRobin extends AsyncDisposable {
+  readonly url: string
+  readonly caPem: string
+  /** The balancer without TLS. */
+  readonly plainUrl: string
+  /** Who gets requests. Tests change it. */
+  replicas: TestMirror[]
+  /** Awaited before each request is passed on. */
+  beforeRequest: ((path: string) => Promise<void>) | undefined
+  /** How many requests a replica has not begun to answer. */
+  unanswered(replica: TestMirror): number
+}
+
+/** Sends every single request to the next replica, and never repeats one. The caller disposes of it. */
+export async function startRoundRobin(replicas: TestMirror[]): Promise<RoundRobin> {
+  const waiting = new Map<unknown, TestMirror>()
+  let turn = 0
+  const server = await serveLocally(async ({ url: path = '', method, headers }, outgoing) => {
+    await balancer.beforeRequest?.(path)
+    const replica = balancer.replicas[turn++ % balancer.replicas.length] as TestMirror
+    waiting.set(outgoing, replica)
+    const { port } = new URL(replica.url)
+    const passed = request({ host: '127.0.0.1', port, path, method, headers, agent: false }, (answer) => {
+      waiting.delete(outgoing)
+      pipeline(answer, outgoing.writeHead(answer.statusCode ?? 502, answer.headers), () => undefined)
+    })
+    passed.on('error', () => waiting.delete(outgoing.destroy())).end()
+  })
+  const plainUrl = `http://127.0.0.1:${server.port}/`
+  const front = await startTlsFront({ prefix: '', target: plainUrl })
+  const balancer: RoundRobin = {
+    url: front.url.replace('localhost', '127.0.0.1'),
+    caPem: front.caPem,
+    plainUrl,
+    replicas,
+    beforeRequest: undefined,
+    unanswered: (replica) => [...waiting.values()].filter((each) => each === replica).length,
+    async [Symbol.asyncDispose]() {
+      await front[Symbol.asyncDispose]()
+      await server[Symbol.asyncDispose]()
+    },
+  }
+  return balancer
+}

@@ -1,0 +1,117 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { glob, mkdtemp, rm } from 'node:fs/promises'
+import { createServer, type RequestListener } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { CreateBucketCommand, PutObjectCommand, S3Client } from '@aws-sdk/client-s3'
+import { findPrograms } from '../../clients.ts'
+import { freePorts } from '../../fixtures/free-port.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { createMemoryS3 } from './memory-s3.ts'
+
+/** The one bucket of every server. Tests use prefixes. */
+export const BUCKET = 'fleet'
+
+/** With these variables the SDK reads no file of the user and asks no metadata service. */
+export const S3_ENV = {
+  AWS_ACCESS_KEY_ID: 'test-access',
+  AWS_SECRET_ACCESS_KEY: 'test-secret-of-the-bucket',
+  AWS_SESSION_TOKEN: '',
+  AWS_PROFILE: '',
+  AWS_REGION: 'us-east-1',
+  AWS_EC2_METADATA_DISABLED: 'true',
+  AWS_CONFIG_FILE: '/dev/null',
+  AWS_SHARED_CREDENTIALS_FILE: '/dev/null',
+}
+// For mirrors inside this process.
+Object.assign(process.env, S3_ENV)
+
+/** The kinds of servers: one in memory, or the name of a real program. */
+export type Engine = 'memory' | 'minio' | 'weed'
+
+/** A server on 127.0.0.1. */
+export interface LocalServer extends AsyncDisposable {
+  readonly port: number
+}
+
+/** False if the program is not installed. */
+export function hasEngine(engine: Engine): boolean {
+  return engine === 'memory' || hasPrograms(engine)
+}
+
+/** Starts an S3 server with the bucket {@link BUCKET}. The caller disposes of it. */
+export async function startS3(engine: Engine): Promise<LocalServer> {
+  return await (engine === 'memory' ? serveLocally(createMemoryS3(BUCKET)) : startProgram(engine))
+}
+
+/** Serves plain HTTP on any free port. */
+export async function serveLocally(listener: RequestListener): Promise<LocalServer> {
+  const server = createServer({ keepAliveTimeout: 600_000 }, listener).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  return {
+    port: (server.address() as AddressInfo).port,
+    async [Symbol.asyncDispose]() {
+      server.close()
+      server.closeAllConnections()
+    },
+  }
+}
+
+async function startProgram(engine: 'minio' | 'weed'): Promise<LocalServer> {
+  await using started = new AsyncDisposableStack()
+  const folder = await mkdtemp(join(tmpdir(), 'test-s3-'))
+  started.defer(() => rm(folder, { recursive: true, force: true }))
+  const ports = await freePorts(8)
+  const [port = 0] = ports
+  started.defer(async () => {
+    // SeaweedFS has no option for where these go.
+    for await (const socket of glob(`/tmp/seaweedfs-*-grpc-{${ports}}.sock`)) await rm(socket, { force: true })
+  })
+  const args =
+    engine === 'minio'
+      ? ['--address', `127.0.0.1:${port}`, '--quiet', join(folder, 'data')]
+      : seaweedOptions(folder, ports)
+  const minio = { MINIO_ROOT_USER: S3_ENV.AWS_ACCESS_KEY_ID, MINIO_ROOT_PASSWORD: S3_ENV.AWS_SECRET_ACCESS_KEY }
+  const quiet = { MINIO_UPDATE: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_BROWSER: 'off' }
+  const env = { ...S3_ENV, ...minio, ...quiet, HOME: folder, TMPDIR: folder }
+  const child = spawn(findPrograms(engine)[0] ?? engine, ['server', ...args], {
+    cwd: folder,
+    env,
+    stdio: ['ignore', 'ignore', 'pipe'],
+  })
+  let output = ''
+  child.stderr.on('data', (chunk) => {
+    output = (output + chunk).slice(-2_000)
+  })
+  const exited = once(child, 'exit')
+  started.defer(async () => void (child.kill('SIGKILL') && (await exited)))
+  for (const end = performance.now() + 55_000; !(await createBucket(port)); await sleep(200)) {
+    if (child.exitCode !== null || performance.now() > end) throw new Error(`${engine} did not start: ${output}`)
+  }
+  return Object.assign(started.move(), { port })
+}
+
+function seaweedOptions(folder: string, ports: readonly number[]): string[] {
+  const listeners = ['s3', 'master', 'volume', 'filer'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])
+  return [
+    ...listeners.map((name, index) => `-${name}=${ports[index]}`),
+    ...['-ip=127.0.0.1', '-ip.bind=127.0.0.1', '-master.telemetry=false', '-master.peers=none'],
+    ...['-s3', '-s3.port.iceberg=0', `-s3.localSocket=${folder}/s3`, `-filer.localSocket=${folder}/filer`],
+    ...[`-dir=${folder}`, '-volume.max=30', '-volume.minFreeSpace=0', '-master.volumeSizeLimitMB=1000'],
+  ]
+}
+
+/** True once the bucket takes an object. */
+async function createBucket(port: number): Promise<boolean> {
+  const client = new S3Client({ endpoint: `http://127.0.0.1:${port}`, forcePathStyle: true, maxAttempts: 1 })
+  const limit = { abortSignal: AbortSignal.timeout(10_000) }
+  await client.send(new CreateBucketCommand({ Bucket: BUCKET }), limit).catch(() => undefined)
+  const put = await client
+    .send(new PutObjectCommand({ Bucket: BUCKET, Key: 'ready', Body: 'yes' }), limit)
+    .catch(() => undefined)
+  client.destroy()
+  return put !== undefined
+}

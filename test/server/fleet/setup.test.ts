@@ -1,0 +1,164 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { examine } from '../../../src/doctor/examination.ts'
+import { spawnMirror, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { fetchModule } from '../../fixtures/module-client.ts'
+import { type CommandRun, runCommand } from '../../fixtures/run-command.ts'
+import { startTlsFront } from '../../fixtures/tls-front.ts'
+import { runOnTerminal, terminalAvailable } from '../../operator/pseudo-terminal.ts'
+import { MAIN } from '../../programs.ts'
+import { useEngine } from './fleet.suite.ts'
+import { cachedAt, cacheWidget, download, publishWidget } from './fleet-client.ts'
+import { KEY, NET, publishNet, WIDGET } from './fleet-fixture.ts'
+import { S3_ENV } from './s3-server.ts'
+
+const openFleet = useEngine('memory')
+const OTHER_KEY = 'another-key-of-at-least-32-characters'
+
+function adminOptions({ adminUrl, dataDir }: TestMirror): string[] {
+  return ['--server', adminUrl, '--token-file', join(dataDir, 'state', 'admin-token')]
+}
+
+function run(mirror: TestMirror, ...args: string[]): Promise<CommandRun> {
+  return runCommand([...args, ...adminOptions(mirror)])
+}
+
+describe('the start', () => {
+  test.each([
+    {
+      what: 'a server that ignores conditions',
+      options: { fault: () => 'unconditional' as const },
+      says: 'conditional writes',
+    },
+    { what: 'another key', options: { shared: { key: OTHER_KEY } }, says: 'was not signed with shared.key' },
+    { what: 'a short key', options: { shared: { key: 'short' } }, says: 'at least 32 characters' },
+    { what: 'a missing bucket', options: { shared: { bucket: 'missing' } }, says: 'correct shared.bucket' },
+    { what: 'a missing authority', options: { shared: { caFile: './none.pem' } }, says: 'shared.caFile' },
+  ])('is refused with $what', async ({ options, says }) => {
+    await using fleet = await openFleet()
+    const folder = join((await fleet.start()).folder, 'second')
+    await expect(fleet.start({ ...options, folder })).rejects.toThrow(says)
+  })
+
+  test('succeeds during an outage, and the server is checked before the first record is written', async () => {
+    await using fleet = await openFleet()
+    const digest = await publishWidget(fleet.origin, '1.0.0')
+    const replica = await fleet.start({ fault: () => 'reset' })
+    replica.link.fault = () => 'unconditional'
+    expect(await download(replica, '1.0.0')).toBe('503 BUCKET_REFUSED')
+    replica.link.fault = undefined
+    expect(await download(replica, '1.0.0')).toBe(digest)
+  })
+
+  test('trusts an https server by shared.caFile, also for large uploads', async () => {
+    await using fleet = await openFleet()
+    const { link, folder } = await fleet.start()
+    await using front = await startTlsFront({ prefix: '', target: link.endpoint })
+    const [endpoint, caFile] = [front.url.replace('localhost', '127.0.0.1'), join(folder, 's3-ca.pem')]
+    await writeFile(caFile, front.caPem)
+    await expect(fleet.start({ shared: { endpoint }, folder: join(folder, 'second') })).rejects.toThrow('shared.caFile')
+    await cacheWidget(fleet, await fleet.start({ shared: { endpoint, caFile } }), '1.0.0', { archiveBytes: 3_000_000 })
+  })
+
+  test('loads no code for buckets without `shared`, and logs no secret with it', async () => {
+    await using fleet = await openFleet()
+    const hook = `import { registerHooks } from 'node:module'
+      registerHooks({ load(url, context, next) {
+        const loaded = next(url, context)
+        for (const [name] of String(loaded.source).matchAll(/S3Client|SignedRecords|ReleaseSync|SharedJobs/g)) console.error('loaded', name)
+        return loaded
+      } })`
+    const variables = Object.entries(S3_ENV).map((entry) => entry.join('='))
+    const program = [
+      'env',
+      ...variables,
+      process.execPath,
+      '--import',
+      `data:text/javascript,${encodeURIComponent(hook)}`,
+      MAIN,
+    ] as const
+    await using alone = await spawnMirror({ origin: fleet.origin, program })
+    const replica = await fleet.spawn({ program })
+    const digest = await cacheWidget(fleet, replica, '1.0.0')
+    expect(await download(alone, '1.0.0')).toBe(digest)
+    expect([alone, replica].map(({ logText }) => new Set(logText.match(/^loaded \w+$/gm)).size)).toEqual([0, 4])
+    for (const secret of [KEY, S3_ENV.AWS_SECRET_ACCESS_KEY]) expect(replica.logText).not.toContain(secret)
+  })
+})
+
+test('doctor names the permission that is missing, and leaves nothing behind', async () => {
+  await using fleet = await openFleet()
+  const { link, folder } = await fleet.start({ config: { mode: 'sealed' } })
+  const findBucket = async () =>
+    (await examine({ set: [], cwd: folder, env: {}, isOffline: false, providers: [] })).find(
+      ({ check }) => check === 'bucket',
+    )
+  expect([(await findBucket())?.verdict, await fleet.objects()]).toEqual(['ok', ['changes.json', 'format.json']])
+  for (const [method, permission] of Object.entries({
+    GET: 'GetObject',
+    LIST: 'ListBucket',
+    PUT: 'PutObject',
+    DELETE: 'DeleteObject',
+  })) {
+    link.fault = (request) => (request.startsWith(method) ? 403 : undefined)
+    expect(await findBucket()).toMatchObject({ verdict: 'problem', text: expect.stringContaining(`s3:${permission}`) })
+  }
+})
+
+test('after verify with two keys, the new key alone is enough', async () => {
+  await using fleet = await openFleet()
+  const digest = await cacheWidget(fleet, await fleet.start(), '1.0.0')
+  expect(await run(await fleet.start({ shared: { key: [OTHER_KEY, KEY] } }), 'verify')).toMatchObject({ code: 0 })
+  expect(await download(await fleet.start({ shared: { key: OTHER_KEY }, config: { mode: 'sealed' } }), '1.0.0')).toBe(
+    digest,
+  )
+})
+
+test.each(['its folder and verify', 'export and import'])(
+  'the cache of a single mirror reaches a sealed fleet by %s',
+  async (way) => {
+    await using fleet = await openFleet()
+    const config = { mode: 'sealed' }
+    const other = await fleet.start({ config })
+    const [folder, file] = [join(other.folder, 'single'), join(other.folder, 'export.tar')]
+    const digest = await publishWidget(fleet.origin, '1.0.0')
+    publishNet(fleet.origin, '1.0.0')
+    {
+      await using single = await startMirror({
+        origin: fleet.origin,
+        folder,
+        config: { listen: { port: 0, tls: 'off' } },
+      })
+      await Promise.all([download(single, '1.0.0'), fetchModule(single, NET, '1.0.0')])
+      await run(single, 'export', file)
+    }
+    const result = way.includes('verify')
+      ? run(await fleet.start({ config, folder }), 'verify')
+      : run(await fleet.start({ config }), 'import', file)
+    expect(await result).toMatchObject({ code: 0 })
+    expect([await download(other, '1.0.0'), await fetchModule(other, NET, '1.0.0')]).toEqual([
+      digest,
+      { 'main.tf': '# 1.0.0\n' },
+    ])
+  },
+)
+
+test.runIf(terminalAvailable())('commands say that they see one replica, and purge what only others have', async () => {
+  await using fleet = await openFleet()
+  const [holder, empty] = [await fleet.start(), await fleet.start()]
+  await cacheWidget(fleet, holder, '1.0.0')
+  for (const args of [['list'], ['show', WIDGET]])
+    expect((await run(empty, ...args)).stderr).toContain('the bucket may have')
+  expect((await run(empty, 'stats')).stdout).toContain('not for the fleet')
+  expect(await run(empty, 'purge', WIDGET, '--yes')).toMatchObject({
+    code: 2,
+    stderr: expect.stringContaining('name the origin'),
+  })
+  await using terminal = runOnTerminal(['purge', `${HOST}/${WIDGET}`, ...adminOptions(empty)])
+  await terminal.waitFor(/from the bucket and all replicas\?/)
+  terminal.type('y\n')
+  expect(await terminal.exitCode).toBe(0)
+  await expect.poll(() => cachedAt(holder)).toEqual([])
+})

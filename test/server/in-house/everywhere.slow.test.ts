@@ -1,0 +1,117 @@
+import { rm, symlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { useEngine } from '../fleet/fleet.suite.ts'
+import { MARKUP, visit } from '../ui/visit.ts'
+import {
+  directoryWith,
+  HOST,
+  moduleFiles,
+  NETWORK,
+  NO_ORIGIN,
+  operate,
+  release,
+  serve,
+  TOOL,
+  trusting,
+  write,
+  zipOf,
+} from './in-house-fixture.ts'
+
+const key = await createOriginKey()
+const page = { catalog: 'all' }
+const MODULES = 'modules/team/network/aws'
+const FILES = {
+  'README.md': '# Networks for everyone',
+  'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${TOOL}" }\n  }\n}
+variable "cidr" {\n  type = string\n  description = "${MARKUP}"\n}
+output "id" {\n  value = 1\n  description = "Of the network"\n}\n`,
+}
+
+/** Publishes two versions of a module and a provider, beside one that was copied, and looks for them everywhere. */
+async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, directory: string): Promise<void> {
+  await write(directory, { [`${MODULES}/0.9.0.zip`]: zipOf({ 'main.tf': '# copied' }) })
+  for (const version of ['1.0.0', '1.1.0'])
+    await operate(publisher, 'publish', await directoryWith(FILES), NETWORK, version)
+  await operate(publisher, 'publish', await directoryWith(await release('1.0.0', { sums: key })), TOOL)
+  await moduleFiles(mirror, '1.0.0')
+
+  const rows = []
+  for (let cursor = ''; cursor !== null; ) {
+    const { json } = await askAdmin(mirror, `/modules?published=true&limit=1${cursor && `&cursor=${cursor}`}`)
+    rows.push(
+      ...[...json.items, ...json.uncached].map((row: Record<string, unknown>) => [row.version, row.cachedAt !== null]),
+    )
+    cursor = json.next
+  }
+  expect(rows).toEqual([
+    ['0.9.0', false],
+    ['1.0.0', true],
+    ['1.1.0', false],
+  ])
+  expect(await operate(mirror, 'list', 'arm64')).toMatch(/^0 .*darwin_arm64 .* no .*linux_arm64/s)
+  expect(await operate(mirror, 'show', 'team/network/aws', '1.1.0')).toMatch(/^0 .*published/s)
+
+  expect((await visit(mirror, '/browse/modules?q=network')).text).toContain('1.1.0 3 versions')
+  const { text, html } = await visit(mirror, `/browse/modules/${NETWORK}`)
+  expect(text).toMatch(
+    /1 of 3 versions.*team\/tool.*cidr required .* string .*id Of the network.*Networks for everyone/,
+  )
+  expect(html).not.toContain(MARKUP)
+  expect((await visit(mirror, `/browse/modules/${NETWORK}?version=1.0.0`)).text).toContain('cidr required')
+  expect((await visit(mirror, `/browse/providers/${TOOL}`)).text).toMatch(/key \w+ .*linux_arm64 [0-9a-f]{64}/)
+  // Looking must not freeze files that someone may still correct.
+  expect((await askAdmin(mirror, '/modules')).json.items).toHaveLength(1)
+
+  await write(directory, { [`${MODULES}/0.8.0.zip`]: zipOf({ 'notes.txt': 'not a module' }) })
+  const file = join(await directoryWith(), 'all.tar')
+  expect(await operate(mirror, 'export', file)).toMatch(/^0 exported 6 items.*0\.8\.0 is left out: .*no \.tf/s)
+  await using sealed = await startMirror({ origin: NO_ORIGIN, config: { mode: 'sealed', origins: { [HOST]: {} } } })
+  expect(await operate(sealed, 'import', file)).toMatch(/^0 /)
+  expect(await moduleFiles(sealed, '0.9.0')).toEqual({ 'main.tf': '# copied' })
+  expect((await sealed.archive(TOOL, '1.0.0', 'linux_arm64')).status).toBe(200)
+
+  await operate(mirror, 'purge', NETWORK, '--yes')
+  expect(await operate(mirror, 'export', `${file}.2`, 'team/network/aws', '1.1.0')).toMatch(/^0 exported 1 item/)
+}
+
+test('list, show, the catalog and export have what was published, copied or evicted', async () => {
+  const directory = await directoryWith()
+  await using mirror = await serve(directory, await trusting(key), { page })
+  await expectEverywhere(mirror, mirror, directory)
+
+  await rm(directory, { recursive: true })
+  await symlink(directory, directory)
+  await expect
+    .poll(() => operate(mirror, 'list', '--modules'), { timeout: 30_000 })
+    .toMatch(/^0 .*1\.1\.0.*could not be listed/s)
+}, 90_000)
+
+describe('a fleet', () => {
+  const openFleet = useEngine('memory')
+
+  test('has it at another replica', async () => {
+    await using fleet = await openFleet()
+    const filesystem = await directoryWith()
+    const config = { mode: 'sealed', page, origins: { [HOST]: { filesystem, ...(await trusting(key)) } } }
+    await expectEverywhere(await fleet.start({ config }), await fleet.start({ config }), filesystem)
+  }, 90_000)
+})
+
+test('the catalog applies policies to in-house versions that no client has requested', async () => {
+  const directory = await directoryWith({ [`${MODULES}/1.0.0.zip`]: zipOf(FILES) })
+  await write(join(directory, TOOL), await release('1.0.0', { sums: key }))
+  const origins = { [HOST]: { filesystem: directory, ...(await trusting(key)) } }
+  await using mirror = await serve('', {}, { origins, page })
+  const listed = async (config: object) => {
+    await mirror.reload({ mode: 'sealed', origins, page, ...config })
+    const texts = [await visit(mirror, '/browse/providers'), await visit(mirror, '/browse/modules')]
+    return texts.flatMap(({ text }) => /team\/(tool|network)/.exec(text)?.[1] ?? [])
+  }
+  expect(await listed({ policy: { minimumAge: '1d' } })).toEqual([])
+  expect(await listed({ policy: { signers: { [TOOL]: ['0123456789ABCDEF'] } } })).toEqual(['network'])
+  expect(await listed({ policy: { modules: { exclude: [NETWORK] } } })).toEqual(['tool'])
+})

@@ -1,0 +1,152 @@
+import { rm, utimes } from 'node:fs/promises'
+import { join } from 'node:path'
+import * as openpgp from 'openpgp'
+import { expect, test } from 'vitest'
+import { examine } from '../../../src/doctor/examination.ts'
+import { signChecksums, signsUntil } from '../../../src/server/in-house/signing.ts'
+import { readToken } from '../../fixtures/admin-client.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { signIn } from '../ui/console-client.ts'
+import {
+  directoryWith,
+  HOST,
+  inHouse,
+  moduleVersions,
+  NETWORK,
+  publishing,
+  release,
+  serve,
+  TOOL,
+  write,
+} from './in-house-fixture.ts'
+
+const DAY = 86_400_000
+const daysAgo = (days: number) => new Date(Math.floor(Date.now() / 1_000) * 1_000 - days * DAY)
+const userIDs = { name: 'Acme' }
+
+/** A key that was created 100 days ago. */
+async function keyFor(days: number, more: object = {}) {
+  const options = { userIDs, date: daysAgo(100), keyExpirationTime: days * 86_400, ...more }
+  return await openpgp.generateKey({ ...options, format: 'object' })
+}
+
+/** The provider in version 1.0.0 from 50 days ago, and in 2.0.0 from today. */
+async function releases(files: Record<string, string>): Promise<string> {
+  const root = await directoryWith(files)
+  const old = await release('1.0.0')
+  await write(join(root, TOOL), { ...old, ...(await release('2.0.0')) })
+  for (const name of Object.keys(old)) await utimes(join(root, TOOL, name), daysAgo(50), daysAgo(50))
+  return root
+}
+
+const download = (mirror: TestMirror, version: string) =>
+  mirror.ask(`/v1/providers/${TOOL}/${version}/download/linux/amd64`)
+
+async function reports(mirror: TestMirror) {
+  const findings = await examine({ set: [], cwd: mirror.folder, env: {}, isOffline: true, providers: [] })
+  return {
+    doctor: findings.filter(({ check, verdict }) => check === `origin ${HOST}` && verdict !== 'ok'),
+    console: (await (await signIn(mirror, await readToken(mirror))).open('')).text,
+    metric: /^terramirror_origin_key_expiry\S+ (\d+)$/m.exec(await mirror.metrics())?.[1],
+  }
+}
+
+test('a key that expires soon is reported, until a reload finds a renewed one', async () => {
+  const { privateKey } = await keyFor(110)
+  const root = await releases({ '.key': privateKey.armor() })
+  const settings = { signingKeyFile: join(root, '.key') }
+  await using mirror = await serve(root, settings)
+  expect(await reports(mirror)).toEqual({
+    doctor: [expect.objectContaining({ verdict: 'warning', text: expect.stringContaining('expires on') })],
+    console: expect.stringContaining(`The signing key of ${HOST} expires soon`),
+    metric: String(Number(await privateKey.getExpirationTime()) / 1_000),
+  })
+  await write(root, { '.key': (await openpgp.reformatKey({ privateKey, userIDs })).privateKey })
+  await mirror.reload(inHouse(root, settings).config ?? {})
+  expect(await reports(mirror)).toEqual({
+    doctor: [],
+    console: expect.not.stringContaining('signing key'),
+    metric: undefined,
+  })
+  expect((await download(mirror, '1.0.0')).status).toBe(200)
+})
+
+test('with an expired key, the mirror starts, serves earlier versions, and publishes only modules', async () => {
+  const root = await releases({ '.key': (await keyFor(90)).privateKey.armor() })
+  await using mirror = await serve(root, { signingKeyFile: join(root, '.key') })
+  expect((await download(mirror, '1.0.0')).status).toBe(200)
+  expect((await download(mirror, '2.0.0')).json()).toMatchObject({
+    code: 'ORIGIN_KEY_UNUSABLE',
+    error: expect.stringContaining('expired on'),
+  })
+  const provider = await runCommand(await publishing(mirror, [await directoryWith(await release('3.0.0')), TOOL]))
+  expect(provider).toMatchObject({ code: 1, stderr: expect.stringContaining('signingKeyFile expired on') })
+  await runCommand(await publishing(mirror, [await directoryWith({ 'main.tf': 'locals {}' }), NETWORK, '1.0.0']))
+  expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
+})
+
+test.each(['revoked', 'damaged', 'deleted'])('a key that is %s stops neither a reload nor a restart', async (fault) => {
+  const { privateKey } = await keyFor(0)
+  const root = await releases({ '.key': privateKey.armor() })
+  const settings = { signingKeyFile: join(root, '.key') }
+  await using mirror = await serve(root, settings)
+  const before = (await download(mirror, '1.0.0')).json()
+  await mirror.restart()
+  if (fault === 'deleted') await rm(settings.signingKeyFile)
+  else await write(root, { '.key': fault === 'damaged' ? 'x' : (await privateKey.revoke()).armor() })
+  for (const apply of [() => mirror.reload(inHouse(root, settings).config ?? {}), () => mirror.restart()]) {
+    await apply()
+    expect((await download(mirror, '1.0.0')).json()).toEqual(before)
+    expect((await download(mirror, '2.0.0')).json().code).toBe('ORIGIN_KEY_UNUSABLE')
+  }
+  expect(await reports(mirror)).toEqual({
+    doctor: [expect.objectContaining({ verdict: 'problem', text: expect.stringContaining('signingKeyFile') })],
+    console: expect.stringContaining('cannot serve new provider versions'),
+    metric: '0',
+  })
+})
+
+test("a missing file of publishers' keys stops only the first start, and never lets a release pass unverified", async () => {
+  const key = await createOriginKey()
+  const root = await directoryWith()
+  await write(join(root, TOOL), await release('1.0.0', { sums: key }))
+  const settings = { keys: join(root, '.keys'), verification: { signatures: 'whenListed' } }
+  await expect(serve(root, settings)).rejects.toThrow('cannot be read')
+  await write(root, { '.keys': key.asciiArmor })
+  await using mirror = await serve(root, settings)
+  await rm(settings.keys)
+  await mirror.restart()
+  expect((await download(mirror, '1.0.0')).json().code).toBe('ORIGIN_KEY_UNUSABLE')
+})
+
+test('a signature is backdated, for clients whose clock is behind', async () => {
+  const root = await releases({ '.key': (await keyFor(0)).privateKey.armor() })
+  await using mirror = await serve(root, { signingKeyFile: join(root, '.key') })
+  const link = (await download(mirror, '2.0.0')).json().shasums_signature_url
+  const { body } = await mirror.ask(
+    new URL(link, `${mirror.url}v1/providers/${TOOL}/2.0.0/download/linux/amd64`).pathname,
+  )
+  expect(await signedAt(body)).toBeLessThan(Date.now() - 3_000_000)
+})
+
+test('a renewed key signs earlier releases as of its renewal, so that the bytes stay the same', async () => {
+  const date = daysAgo(5)
+  const { privateKey } = await openpgp.reformatKey({
+    privateKey: (await keyFor(0)).privateKey,
+    userIDs,
+    date,
+    format: 'object',
+  })
+  expect(await signedAt((await signChecksums(new Map(), privateKey, Number(daysAgo(50)))).signature)).toBe(Number(date))
+})
+
+test('a key signs as long as any of its parts can', async () => {
+  const { privateKey } = await keyFor(200, { subkeys: [{ sign: true, keyExpirationTime: 86_400 }] })
+  expect(await signsUntil(privateKey)).toBe(Number(await privateKey.getExpirationTime()))
+})
+
+async function signedAt(binarySignature: Uint8Array): Promise<number> {
+  return Number((await openpgp.readSignature({ binarySignature })).packets[0]?.created)
+}

@@ -1,0 +1,110 @@
+import { readFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import { type AddressInfo, connect } from 'node:net'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream'
+import { afterAll, beforeAll, beforeEach, expect, test } from 'vitest'
+import { finish, Laptop, LOCK_FILE } from '../../client/laptop.ts'
+import { findClients } from '../../clients.ts'
+import { freePort } from '../../fixtures/free-port.ts'
+import { type LocalMirror, type MirrorOptions, startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { DEFAULT_HOSTS, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
+import { startTeamsOrigin, tokenEntry, tokenOf } from '../access/two-teams.ts'
+import { directoryWith, HOST, release, write, zipOf } from './in-house-fixture.ts'
+
+const [PUBLIC, OTHER] = DEFAULT_HOSTS
+let origin: TestOrigin
+let server: Laptop
+let mirror: LocalMirror
+let config: NonNullable<MirrorOptions['config']>
+
+// The public registry has the same names, in newer versions.
+beforeAll(async () => {
+  origin = await startTeamsOrigin()
+  server = await Laptop.create()
+  const filesystem = await write(join(server.root, 'in-house'), {
+    'modules/acme/net/aws/0.1.0.zip': zipOf({ 'main.tf': '# in-house' }),
+  })
+  await write(
+    join(filesystem, HOST, 'acme/widget'),
+    await release('0.1.0', { type: 'widget', platforms: [CURRENT_PLATFORM] }),
+  )
+  const port = await freePort()
+  config = {
+    listen: { port },
+    publicUrl: `https://${HOST}:${port}/`,
+    defaultOrigin: PUBLIC,
+    origins: { [HOST]: { filesystem } },
+  }
+  mirror = await startMirror({ origin, config })
+})
+beforeEach(() => expect.poll(() => mirror.logText).toContain('the mirror signs the providers'))
+afterAll(async () => {
+  for (const part of [mirror, origin, server]) await part[Symbol.asyncDispose]()
+})
+
+async function discover(at: TestMirror, headers: Record<string, string>): Promise<string> {
+  const services = (await at.ask('/.well-known/terraform.json', { headers })).json()
+  return decodeURIComponent(services['modules.v1'].split('/').at(-2))
+}
+
+test.each([
+  ['its name', { host: HOST }, HOST],
+  ['its name in another spelling', { host: `${HOST.toUpperCase()}.:443` }, HOST],
+  ['its name with another port', { host: `${HOST}:8443` }, HOST],
+  ['X-Forwarded-Host', { 'x-forwarded-host': `${HOST}:8443, inner.example` }, HOST],
+  ['Forwarded', { forwarded: `for=192.0.2.1;host="${HOST}"` }, HOST],
+  ['a Host that a proxy replaced silently', { host: 'backend.internal:8443' }, HOST],
+  ['a proxy that does not say which name was requested', { 'x-forwarded-for': '192.0.2.1' }, HOST],
+  ['the name of another origin', { host: OTHER }, OTHER],
+  ['another name of the mirror', {}, PUBLIC],
+  ['another name of the mirror, behind a proxy', { host: 'backend', 'x-forwarded-host': 'mirror.example' }, PUBLIC],
+])('a request with %s gets the right origin, with and without discovery', async (_, headers, expected) => {
+  expect(await discover(mirror, headers)).toBe(expected)
+  for (const path of ['/v1/modules/acme/net/aws/versions', '/v1/providers/acme/widget/versions']) {
+    const body = (await mirror.ask(path, { headers })).body.toString()
+    expect([body.includes('0.1.0'), body.includes('1.1.0')]).toEqual([expected === HOST, expected === PUBLIC])
+  }
+})
+
+test('a private name that is not published is not found, although the public registry has it', async () => {
+  for (const path of ['/v1/modules/blue/net/aws/versions', '/v1/providers/blue/widget/versions']) {
+    expect((await mirror.ask(path)).status).toBe(200)
+    expect((await mirror.ask(path, { headers: { host: HOST } })).status).toBe(404)
+  }
+})
+
+test('a reload gives the name to an origin, also to one that a sealed mirror only imports', async () => {
+  const sealed = { mode: 'sealed', defaultOrigin: PUBLIC }
+  await using own = await startMirror({ origin, config: sealed })
+  expect(await discover(own, { host: HOST })).toBe(PUBLIC)
+  await own.reload({ ...sealed, origins: { [HOST]: {} } })
+  expect(await discover(own, { host: HOST })).toBe(HOST)
+  await own.reload({ ...sealed, origins: { [`${HOST}:8443`]: { filesystem: await directoryWith() } } })
+  expect(await discover(own, { host: HOST })).toBe(`${HOST}:8443`)
+})
+
+test.each(findClients())('$name installs the in-house items with only a token', async (client) => {
+  await mirror.reload({ ...config, auth: { tokens: { ci: tokenEntry('ci') } } })
+  // Stands in for DNS.
+  await using proxy = createServer().on('connect', ({ url }, socket) => {
+    if (url !== `${HOST}:443`) return void socket.destroy()
+    socket.write('HTTP/1.1 200 OK\r\n\r\n')
+    pipeline(socket, connect(Number(new URL(mirror.url).port), '127.0.0.1'), socket, () => undefined)
+  })
+  await new Promise<void>((resolve) => proxy.listen(0, '127.0.0.1', resolve))
+  await using laptop = await Laptop.create(client)
+  await laptop.write({ 'ca.pem': mirror.caPem })
+  const cwd = await laptop.project({
+    'main.tf': `terraform {\n  required_providers {\n    widget = { source = "${HOST}/acme/widget" }\n  }\n}\nmodule "net" {\n  source = "${HOST}/acme/net/aws"\n}\n`,
+  })
+  const env = {
+    https_proxy: `http://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+    SSL_CERT_FILE: join(laptop.home, 'ca.pem'),
+    TF_TOKEN_tf_acme_example: tokenOf('ci'),
+  }
+  expect(await finish(laptop.start([client.program, 'init'], { cwd, env }))).toMatchObject({ code: 0 })
+  expect(await readFile(join(cwd, '.terraform/modules/net/main.tf'), 'utf8')).toBe('# in-house')
+  expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).toContain('"0.1.0"')
+})

@@ -1,0 +1,92 @@
+import { join } from 'node:path'
+import fc from 'fast-check'
+import * as openpgp from 'openpgp'
+import { expect, test } from 'vitest'
+import { stringify } from 'yaml'
+import { loadConfig } from '../../../src/config/load.ts'
+import { readPublisherKeys } from '../../../src/server/in-house/signing.ts'
+import { parseReleaseFile } from '../../../src/terraform/protocol/release-files.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { directoryWith, HOST } from './in-house-fixture.ts'
+
+const load = async (config: object) =>
+  await loadConfig({ set: [], cwd: await directoryWith({ 'config.yaml': stringify(config) }), env: {} })
+
+test('an in-house origin adds to the default registries, and to a list of registries', async () => {
+  const inHouse = { [HOST]: { filesystem: '.' } }
+  const { origins, defaultOrigin } = await load({ origins: inHouse })
+  expect(origins).toEqual({ ...(await load({})).origins, [HOST]: expect.anything() })
+  expect(defaultOrigin).toBe('registry.terraform.io')
+  const own = await load({ origins: { 'registry.acme.example': {}, ...inHouse } })
+  expect(Object.keys(own.origins)).toEqual(['registry.acme.example', HOST])
+  expect(own.defaultOrigin).toBe('registry.acme.example')
+})
+
+const operator = (more: object) => ({ admin: { tokens: { ci: { sha256: 'a'.repeat(64), ...more } } } })
+const optIn = { verification: { signatures: 'whenListed' } }
+
+test.each([
+  [{ origins: { acme: { filesystem: '.' } } }, 'with a dot'],
+  [{ origins: { '*.acme.example': { filesystem: '.' } } }, 'one host name'],
+  [{ origins: { [HOST]: { keys: 'a.asc' } } }, 'only to an origin with filesystem'],
+  [{ origins: { [HOST]: { filesystem: '.', keys: 'a', signingKeyFile: 'b' } } }, 'cannot be combined with keys'],
+  [{ origins: { [HOST]: { filesystem: '.', networkMirror: 'https://a.example/', ...optIn } } }, 'one source'],
+  [{ origins: { [HOST]: { networkMirror: 'https://a.example/' } }, ...optIn }, 'has no signatures'],
+  [{ origins: { [HOST]: { networkMirror: 'http://a.example/', ...optIn } } }, 'allowHttp'],
+  [operator({ role: 'publish' }), 'needs a list of addresses'],
+  [operator({ role: 'write', addresses: [`${HOST}/team/*`] }), 'no other role'],
+  [operator({ role: 'publish', addresses: ['team/*'] }), 'expected providers such as'],
+])('%j is rejected', async (config, message) => {
+  await expect(load(config)).rejects.toThrow(message)
+})
+
+test('a token for publishing needs addresses, and its entry loads', async () => {
+  expect((await runCommand(['token', 'ci', '--role', 'publish'])).code).toBe(2)
+  const { stdout } = await runCommand(['token', 'ci', '--role', 'publish', '--address', `${HOST}/team/*`, '--json'])
+  const { admin } = await load(operator(JSON.parse(stdout).entry))
+  expect(admin).toMatchObject({ tokens: { ci: { role: 'publish', addresses: [`${HOST}/team/*`] } } })
+})
+
+test('publisher keys are read as gpg and shells write them', async () => {
+  const [first, second] = await Promise.all([createOriginKey(), createOriginKey()])
+  const text = first.asciiArmor + second.asciiArmor
+  const binary = await Promise.all([first, second].map(({ asciiArmor }) => openpgp.readKey({ armoredKey: asciiArmor })))
+  const files = {
+    plain: text,
+    windows: `\ufeff${text.replaceAll('\n', '\r\n')}`,
+    binary: Buffer.concat(binary.map((key) => key.write())),
+  }
+  const directory = await directoryWith({ ...files, empty: '', utf16: Buffer.from(`\ufeff${text}`, 'utf16le') })
+  for (const name of Object.keys(files)) {
+    const keys = await readPublisherKeys(join(directory, name), 'keys')
+    expect(
+      keys.map(({ document }) => document.key_id),
+      name,
+    ).toEqual([first.keyId, second.keyId])
+  }
+  await expect(readPublisherKeys(join(directory, 'empty'), 'keys')).rejects.toThrow('gpg --armor --export')
+  await expect(readPublisherKeys(join(directory, 'utf16'), 'keys')).rejects.toThrow('save it as UTF-8')
+})
+
+test('the name of a package is read back, whatever its type and version', () => {
+  const type = fc.stringMatching(/^[a-z][a-z0-9_-]{0,20}$/)
+  const version = fc.stringMatching(/^[1-9]\.[0-9]\.[0-9](-rc[1-9])?(\+b[0-9])?$/)
+  const readsBack = fc.property(type, version, fc.constantFrom('', 'v'), (type, version, prefix) => {
+    expect(parseReleaseFile(`terraform-provider-${type}_${prefix}${version}_linux_386.zip`)).toEqual({
+      role: 'package',
+      release: { type, version, spelling: prefix + version },
+      platform: { os: 'linux', arch: '386' },
+    })
+  })
+  fc.assert(readsBack, { seed: 1 })
+})
+
+test('no name of a release file is a path', () => {
+  const name = 'terraform-provider-tool_1.0.0-rc1_linux_amd64.zip'
+  for (let at = 0; at <= name.length; at++) {
+    for (const piece of ['/', '\\', '/../', '\0']) {
+      expect(parseReleaseFile(name.slice(0, at) + piece + name.slice(at))).toBeUndefined()
+    }
+  }
+})

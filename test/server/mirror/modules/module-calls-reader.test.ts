@@ -1,0 +1,179 @@
+import { randomBytes } from 'node:crypto'
+import { describe, expect, it, vi } from 'vitest'
+import { packModule } from '../../../../src/server/mirror/modules/module-archive.ts'
+import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
+import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
+import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
+import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { recordingLog } from '../parts-fixture.ts'
+
+/** Turns each line `module SOURCE [VERSION]` or `provider ADDRESS [CONSTRAINT]` into a block. */
+function toHcl(text: string): string {
+  return text.replace(/^(module|provider) ([^"\s]+) ?(.*)$/gm, (_, kind, source, version, at) => {
+    const body = `{\n  source = "${source}"\n${version && `  version = "${version}"\n`}}`
+    return kind === 'module' ? `module "m${at}" ${body}` : `terraform {\nrequired_providers {\np${at} = ${body}\n}\n}`
+  })
+}
+
+async function* once(bytes: Buffer) {
+  yield bytes
+}
+
+async function pack(blobs: MemoryBlobStore, files: Readonly<Record<string, string | Buffer>>): Promise<Sha256> {
+  await using blob = await blobs.create()
+  const entries = Object.entries(files).map(([path, content]) => {
+    const bytes = Buffer.from(typeof content === 'string' ? toHcl(content) : content)
+    return [path, { size: bytes.length, executable: false, read: () => once(bytes) }] as const
+  })
+  const revision = { kind: 'archive', digest: '' } as const
+  const tree = { revision, files: new Map(entries), notes: [], [Symbol.asyncDispose]: async () => undefined }
+  await packModule(tree, blob, new AbortController().signal)
+  return assertSha256((await blob.commit()).digest)
+}
+
+function createReader() {
+  const blobs = new MemoryBlobStore()
+  const records = new MemoryRecordStore()
+  const { log, lines } = recordingLog()
+  const opened = vi.spyOn(blobs, 'open')
+  const create = () => new ModuleCallsReader({ blobs, records, log, shutdown: new AbortController().signal })
+  const hold = async (files: Readonly<Record<string, string | Buffer>>, subfolder = ''): Promise<ModuleRecord> =>
+    recordOf(await pack(blobs, files), subfolder)
+  return { blobs, records, lines, hold, create, reader: create(), reads: () => opened.mock.calls.length }
+}
+
+function recordOf(digest: Sha256, subfolder = ''): ModuleRecord {
+  const state: ModuleRecord['state'] = {
+    ...{ digest, size: 1, tarDigest: digest, unpackedBytes: 1, files: 1, source: '', subfolder, cachedAt: '' },
+    revision: { kind: 'archive', digest },
+  }
+  return { format: 1, address: 'r', version: assertVersion('1.0.0'), spelling: '1.0.0', state, earlier: [] }
+}
+
+const aws = 'registry.terraform.io/hashicorp/aws'
+const module = {
+  'main.tf': `module ./modules/a\nmodule acme/net/aws ~> 1.0\nprovider ${aws} >= 5.0`,
+  'versions.tf': '\nmodule git::https://user:secret@git.example.test/x.git?ref=v1&token=hush',
+  'modules/a/main.tf': `module ../../internal\nprovider ${aws} < 6.0`,
+  'internal/main.tf': 'module corp.example/acme/deep/aws//sub 2.0.0',
+  'modules/b/main.tf': 'provider registry.terraform.io/hashicorp/random',
+  'modules/b/nested/main.tf': 'provider registry.terraform.io/hashicorp/null',
+  'examples/all/main.tf': 'provider registry.terraform.io/hashicorp/google\nmodule ../..',
+  'README.md': 'module acme/readme/aws',
+}
+
+describe('what a module calls', () => {
+  it('is read again if an earlier version of the program recorded it', async () => {
+    const { reader, hold, records } = createReader()
+    const record = await hold({
+      'main.tf': 'module "a" {\n  source = "acme/#{lower("NET")}/aws"\n}\n'.replace('#', '$'),
+    })
+    const root = { modules: [], otherSources: [], providers: [], local: [] }
+    await records.put(['calls', record.state.digest], { format: 1, folders: { '': root } })
+    expect((await reader.read(record))?.modules).toEqual([
+      { source: 'registry.terraform.io/acme/net/aws', version: null },
+    ])
+  })
+
+  it('is what its root and its published submodules call, with the constraints of all their folders', async () => {
+    const { reader, hold } = createReader()
+    expect(await reader.read(await hold(module))).toEqual({
+      modules: [
+        { source: 'corp.example/acme/deep/aws//sub', version: '2.0.0' },
+        { source: 'registry.terraform.io/acme/net/aws', version: '~> 1.0' },
+      ],
+      otherSources: ['git::https://git.example.test/x.git'],
+      providers: [
+        { source: aws, version: '< 6.0' },
+        { source: aws, version: '>= 5.0, < 6.0' },
+        { source: 'registry.terraform.io/hashicorp/random', version: null },
+      ],
+    })
+  })
+
+  it('is read from the folder that its location names', async () => {
+    const { reader, hold } = createReader()
+    const record = await hold(module, 'modules/b')
+    expect(await reader.read(record)).toMatchObject({
+      modules: [],
+      providers: [{ source: 'registry.terraform.io/hashicorp/random', version: null }],
+    })
+  })
+
+  it('is unknown for an archive that is not cached', async () => {
+    const { reader } = createReader()
+    expect(await reader.read(recordOf(assertSha256('0'.repeat(64))))).toBeNull()
+  })
+
+  it('is empty without configuration files', async () => {
+    const { reader, hold } = createReader()
+    const nothing = { modules: [], otherSources: [], providers: [] }
+    expect(await reader.read(await hold({ 'README.md': '' }))).toEqual(nothing)
+  })
+})
+
+describe('an archive', () => {
+  it('is read once for all callers, the next process included', async () => {
+    const parts = createReader()
+    const record = await parts.hold({ 'main.tf': 'module acme/net/aws' })
+    const answers = await Promise.all([parts.reader.read(record), parts.reader.read(record)])
+    expect(answers[0]).toEqual(answers[1])
+    expect(await parts.create().read(record)).toEqual(answers[0])
+    expect(parts.reads()).toBe(1)
+    await parts.reader.forget(record.state.digest)
+    await parts.reader.read(record)
+    expect(parts.reads()).toBe(2)
+  })
+
+  it('that was lost is read when it is fetched again', async () => {
+    const parts = createReader()
+    const record = await parts.hold({ 'main.tf': 'module acme/net/aws' })
+    await parts.blobs.delete(record.state.digest)
+    expect(await parts.reader.read(record)).toBeNull()
+    await parts.hold({ 'main.tf': 'module acme/net/aws' })
+    expect(await parts.reader.read(record)).toMatchObject({ modules: [{ version: null }] })
+  })
+
+  it('that is damaged is logged once and remembered as unreadable', async () => {
+    const { blobs, reader, create, lines } = createReader()
+    const { digest } = await blobs.put(randomBytes(5_000))
+    const record = recordOf(assertSha256(digest))
+    expect([await reader.read(record), await reader.read(record), await create().read(record)]).toEqual(
+      Array(3).fill(null),
+    )
+    expect(lines).toMatchObject([{ reason: 'its archive is damaged' }])
+  })
+
+  it('with an absurd number of configuration files is not read', async () => {
+    const { reader, hold } = createReader()
+    const many = Object.fromEntries(Array.from({ length: 5_001 }, (_, index) => [`f${index}.tf`, '']))
+    expect(await reader.read(await hold(many))).toBeNull()
+    const large = Object.fromEntries(Array.from({ length: 33 }, (_, index) => [`f${index}.tf`, ' '.repeat(999_999)]))
+    expect(await reader.read(await hold(large))).toBeNull()
+  })
+
+  it('is read without files that are too large for configuration', async () => {
+    const { reader, hold } = createReader()
+    const record = await hold({
+      'big.tf': `module acme/big/aws\n${' '.repeat(1_000_000)}`,
+      'main.tf': 'module acme/net/aws',
+    })
+    expect(await reader.read(record)).toMatchObject({ modules: [{ source: 'registry.terraform.io/acme/net/aws' }] })
+  })
+
+  it('may have calls in a circle, calls that leave it, and folders with names from JavaScript', async () => {
+    const { reader, hold } = createReader()
+    const record = await hold({
+      'main.tf': 'module ./modules/a\nmodule ./__proto__\nmodule ./constructor\nmodule ../../etc\nmodule ./gone',
+      'modules/a/main.tf': 'module ../..\nmodule ../a',
+      '__proto__/main.tf': 'module acme/proto/aws',
+    })
+    expect(await reader.read(record)).toEqual({
+      modules: [{ source: 'registry.terraform.io/acme/proto/aws', version: null }],
+      otherSources: [],
+      providers: [],
+    })
+  })
+})

@@ -1,0 +1,319 @@
+import { beforeEach, describe, expect, it } from 'vitest'
+import type { Answer } from '../../../src/server/mirror/call.ts'
+import { type OriginList, OriginLists } from '../../../src/server/mirror/origin-lists.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
+import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
+import { failureOf, freshness, newCall, recordingLog, StillClock, widget } from './parts-fixture.ts'
+import { hang, outage, providerNotFound } from './scripted-upstream.ts'
+
+const KEY = 'versions registry.example.test/acme/widget'
+
+/** A list that says which copy of it this is. */
+interface TestList extends OriginList {
+  readonly copy: string
+}
+
+type TestLists = OriginLists<ProviderAddress, TestList>
+
+let clock: StillClock
+let cache: MemoryMetadataCache
+let shutdown: AbortController
+let fetched: number
+let backedOff: [string, number][]
+let origin: (signal: AbortSignal) => Promise<string>
+
+beforeEach(() => {
+  clock = new StillClock()
+  cache = new MemoryMetadataCache()
+  shutdown = new AbortController()
+  fetched = 0
+  backedOff = []
+  origin = async () => `copy ${fetched}`
+})
+
+function listOf(copy: string): TestList {
+  return { copy, versions: [], problems: [] }
+}
+
+function createLists(times: Partial<typeof freshness> = {}): TestLists {
+  return new OriginLists<ProviderAddress, TestList>(
+    {
+      cache,
+      onBackOff: (hostname, untilMs) => void backedOff.push([hostname, untilMs]),
+      freshness: () => ({ ...freshness, ...times }),
+      now: clock.now,
+      log: recordingLog().log,
+      shutdown: shutdown.signal,
+    },
+    {
+      name: 'provider',
+      formatAddress: formatProviderAddress,
+      parse: (stored) => (isTestList(stored) ? stored : undefined),
+      ask: async (_, { signal }) => {
+        fetched += 1
+        return listOf(await origin(signal))
+      },
+    },
+  )
+}
+
+function isTestList(stored: unknown): stored is TestList {
+  return typeof stored === 'object' && stored !== null && 'copy' in stored && typeof stored.copy === 'string'
+}
+
+async function get(lists: TestLists, deadlineMs?: number): Promise<Answer<string>> {
+  const answer = await lists.get(widget, newCall(deadlineMs))
+  return { ...answer, value: answer.value.copy }
+}
+
+function goDown(): void {
+  origin = async () => {
+    throw outage()
+  }
+}
+
+function answerAbsent(): void {
+  origin = async () => {
+    throw providerNotFound(widget)
+  }
+}
+
+describe('while it is fresh', () => {
+  it('a list is used without a request, up to the last millisecond, and by the next process too', async () => {
+    const first = createLists()
+    expect(await get(first)).toEqual({ value: 'copy 1', outcome: 'miss' })
+    clock.advance(freshness.freshForMs - 1)
+    expect(await get(first)).toMatchObject({ value: 'copy 1', outcome: 'hit' })
+    expect(await get(createLists())).toMatchObject({ value: 'copy 1', outcome: 'hit' })
+    clock.advance(1)
+    expect(await get(first)).toEqual({ value: 'copy 2', outcome: 'miss' })
+    expect(fetched).toBe(2)
+  })
+
+  it('its age counts from the request, not from the answer', async () => {
+    origin = async () => {
+      clock.advance(freshness.freshForMs)
+      return 'slow copy'
+    }
+    const slow = createLists()
+    await get(slow)
+    origin = async () => 'next copy'
+    expect(await get(slow)).toEqual({ value: 'next copy', outcome: 'miss' })
+  })
+
+  it('simultaneous callers cause one request', async () => {
+    const lists = createLists()
+    const answers = await Promise.all([get(lists), get(lists), get(lists)])
+    expect(answers.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced', 'coalesced'])
+    expect(fetched).toBe(1)
+  })
+})
+
+describe('when it is old', () => {
+  it('and the origin is down, it is served as stale, with the reason', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    goDown()
+    const stale = { value: 'copy 1', outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } }
+    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs })
+    clock.advance(1)
+    expect(await get(lists)).toMatchObject({ ...stale, staleForMs: freshness.freshForMs + 1 })
+  })
+
+  it('and the origin hangs, it is served as stale after the grace; the refresh continues', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    const gate = Promise.withResolvers<string>()
+    origin = () => gate.promise
+    const startedAt = performance.now()
+    expect(await get(lists)).toMatchObject({
+      value: 'copy 1',
+      outcome: 'stale',
+      reason: { code: 'UPSTREAM_TIMEOUT', fields: { host: 'registry.example.test' } },
+      staleForMs: freshness.freshForMs,
+    })
+    expect(performance.now() - startedAt).toBeGreaterThan(freshness.graceMs - 5)
+    gate.resolve('late copy')
+    await lists.idle()
+    expect(await get(lists)).toMatchObject({ value: 'late copy', outcome: 'hit' })
+    expect(fetched).toBe(2)
+  })
+
+  it('after a failure it is served at once, without a request, during the back-off', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    goDown()
+    await get(lists)
+    expect(backedOff).toEqual([['registry.example.test', clock.nowMs + freshness.backOffMs]])
+    clock.advance(freshness.backOffMs - 1)
+    expect(await get(lists)).toMatchObject({ outcome: 'stale', reason: { code: 'UPSTREAM_UNREACHABLE' } })
+    expect(fetched).toBe(2)
+    clock.advance(1)
+    await get(lists)
+    expect(fetched).toBe(3)
+  })
+
+  it('a success ends the back-off', async () => {
+    const lists = createLists({ freshForMs: 1_000 })
+    await get(lists)
+    clock.advance(1_000)
+    goDown()
+    expect(await get(lists)).toMatchObject({ outcome: 'stale' })
+    origin = async () => `copy ${fetched}`
+    await lists.fetch(widget, newCall())
+    clock.advance(1_000)
+    expect(await get(lists)).toEqual({ value: 'copy 4', outcome: 'miss' })
+  })
+
+  it('the refresh has its own deadline, and ends with the process', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    let seen: AbortSignal | undefined
+    origin = (signal) => {
+      seen = signal
+      return hang(signal)
+    }
+    await get(lists, 5)
+    expect(seen?.aborted).toBe(false)
+    shutdown.abort()
+    expect(seen?.aborted).toBe(true)
+    await lists.idle()
+  })
+})
+
+describe('with nothing cached', () => {
+  it('the caller waits until its deadline, and the refresh continues for the next one', async () => {
+    const lists = createLists()
+    const gate = Promise.withResolvers<string>()
+    origin = () => gate.promise
+    expect(await failureOf(get(lists, 20))).toMatchObject({ code: 'UPSTREAM_TIMEOUT' })
+    const next = get(lists)
+    gate.resolve('late copy')
+    expect(await next).toEqual({ value: 'late copy', outcome: 'coalesced' })
+    expect(fetched).toBe(1)
+  })
+
+  it('an outage is reported, and never remembered', async () => {
+    const lists = createLists()
+    goDown()
+    expect(await failureOf(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+    expect(await cache.get(KEY)).toBeUndefined()
+    origin = async () => 'back again'
+    expect(await get(lists)).toEqual({ value: 'back again', outcome: 'miss' })
+  })
+
+  it('a bug is taken neither for an outage nor for a 404', async () => {
+    const lists = createLists()
+    origin = async () => {
+      throw new TypeError('a bug')
+    }
+    expect(await failureOf(get(lists))).toBeInstanceOf(TypeError)
+    expect(await cache.get(KEY)).toBeUndefined()
+  })
+})
+
+describe('an absence', () => {
+  it('is remembered for a short time, by the next process too, then checked again', async () => {
+    const lists = createLists()
+    answerAbsent()
+    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    clock.advance(freshness.notFoundForMs - 1)
+    expect(await failureOf(get(createLists()))).toMatchObject({
+      code: 'PROVIDER_NOT_FOUND',
+      message: 'registry.example.test/acme/widget: 404',
+      fields: { address: 'registry.example.test/acme/widget', upstreamStatus: 404 },
+    })
+    expect(fetched).toBe(1)
+    clock.advance(1)
+    origin = async () => 'published since'
+    expect(await get(lists)).toEqual({ value: 'published since', outcome: 'miss' })
+  })
+
+  it('is reported even if a list is cached: a 404 never becomes stale', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    answerAbsent()
+    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    expect(await failureOf(get(lists))).toMatchObject({ code: 'PROVIDER_NOT_FOUND' })
+    expect(fetched).toBe(2)
+  })
+
+  it('is not reported during a later outage', async () => {
+    const lists = createLists()
+    answerAbsent()
+    await failureOf(get(lists))
+    clock.advance(freshness.notFoundForMs)
+    goDown()
+    expect(await failureOf(get(lists))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+  })
+})
+
+describe('a clock that is set back', () => {
+  const year = 365 * 86_400_000
+
+  it('does not keep a list fresh forever', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(-year)
+    expect(await get(lists)).toEqual({ value: 'copy 2', outcome: 'miss' })
+    expect(await get(lists)).toMatchObject({ value: 'copy 2', outcome: 'hit' })
+  })
+
+  it('does not keep a 404 forever', async () => {
+    const lists = createLists()
+    answerAbsent()
+    await failureOf(get(lists))
+    clock.advance(-year)
+    origin = async () => 'there'
+    expect(await get(lists)).toMatchObject({ value: 'there' })
+  })
+
+  it('does not prolong the back-off', async () => {
+    const lists = createLists()
+    await get(lists)
+    clock.advance(freshness.freshForMs)
+    goDown()
+    await get(lists)
+    clock.advance(-year)
+    origin = async () => 'back again'
+    expect(await get(lists)).toEqual({ value: 'back again', outcome: 'miss' })
+  })
+})
+
+describe('what another program left in the cache', () => {
+  const at = new StillClock().now()
+  const foreign: unknown[] = [
+    'text',
+    null,
+    [],
+    42,
+    {},
+    { at },
+    { at: 'now', value: listOf('x') },
+    { at, value: 42 },
+    { at, value: null },
+    { at, absent: null },
+    { at, absent: 'gone' },
+    { at, absent: { code: 'UPSTREAM_UNREACHABLE', message: 'an outage is no absence', fields: {} } },
+    { at, absent: { code: 'PROVIDER_NOT_FOUND' } },
+    { at, absent: { code: 7, message: 'x' } },
+    { at: null, value: listOf('x') },
+  ]
+  it.each(foreign.map((content) => ({ content })))('is as good as nothing: $content', async ({ content }) => {
+    await cache.set(KEY, content)
+    expect(await get(createLists())).toEqual({ value: 'copy 1', outcome: 'miss' })
+  })
+})
+
+it('different providers have separate lists', async () => {
+  const lists = createLists()
+  await get(lists)
+  expect(await cache.get(KEY)).toEqual({ at: clock.now(), value: listOf('copy 1') })
+  const other = { ...widget, type: 'other' }
+  expect(await lists.get(other, newCall())).toEqual({ value: listOf('copy 2'), outcome: 'miss' })
+})

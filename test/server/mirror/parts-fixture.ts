@@ -1,0 +1,170 @@
+import { createDeadline } from '../../../src/base/concurrency/deadline.ts'
+import { createLog, type Log } from '../../../src/base/log.ts'
+import { Inventory } from '../../../src/server/cache/inventory/inventory.ts'
+import { ItemRemoval } from '../../../src/server/cache/inventory/item-removal.ts'
+import type { ReleaseId } from '../../../src/server/cache/item-name.ts'
+import type { MirrorObserver } from '../../../src/server/cache/observer.ts'
+import type { Call } from '../../../src/server/mirror/call.ts'
+import type { Freshness } from '../../../src/server/mirror/freshness.ts'
+import type { Delivery, FindUnsafety } from '../../../src/server/mirror/providers/archive-download.ts'
+import { Archives } from '../../../src/server/mirror/providers/archives.ts'
+import { DownloadDocuments } from '../../../src/server/mirror/providers/download-documents.ts'
+import { type Hasher, PackageHashes } from '../../../src/server/mirror/providers/package-hashes.ts'
+import { PackageItems } from '../../../src/server/mirror/providers/package-items.ts'
+import { ProviderCatalogue } from '../../../src/server/mirror/providers/provider-catalogue.ts'
+import { ProviderLists } from '../../../src/server/mirror/providers/provider-lists.ts'
+import { Providers } from '../../../src/server/mirror/providers/providers.ts'
+import { ReleaseReplacement } from '../../../src/server/mirror/providers/release-replacement.ts'
+import { Releases } from '../../../src/server/mirror/providers/releases.ts'
+import { VersionDetails } from '../../../src/server/mirror/providers/version-details.ts'
+import type { View } from '../../../src/server/mirror/view.ts'
+import { BlobLeases } from '../../../src/server/store/blob-leases.ts'
+import type { BlobStore } from '../../../src/server/store/blob-store.ts'
+import type { MetadataCache } from '../../../src/server/store/metadata-cache.ts'
+import type { RecordStore } from '../../../src/server/store/record-store.ts'
+import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
+import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
+import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
+import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
+import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
+import { ScriptedUpstream } from './scripted-upstream.ts'
+
+export const widget = parseProviderAddressText('registry.example.test/acme/widget')
+export const gadget = parseProviderAddressText('other.example.test/acme/gadget')
+export const v1 = assertVersion('1.0.0')
+export const widgetV1: ReleaseId = { address: widget, version: v1 }
+export const everything: View = { id: 'test', allowsOrigin: () => true }
+
+/** The grace is short, and real time; the rest is by the clock of the test. */
+export const freshness: Freshness = {
+  freshForMs: 300_000,
+  notFoundForMs: 30_000,
+  graceMs: 60,
+  backOffMs: 10_000,
+  refreshForMs: 7_500,
+}
+
+/** A clock that stands still until it is moved. */
+export class StillClock {
+  nowMs = Date.parse('2026-11-30T12:00:00Z')
+  readonly now = (): number => this.nowMs
+
+  advance(ms: number): void {
+    this.nowMs += ms
+  }
+}
+
+/** A log that a test can look into. */
+export function recordingLog(): { log: Log; lines: Record<string, unknown>[] } {
+  const lines: Record<string, unknown>[] = []
+  const log = createLog({ level: 'debug', format: 'json' }, { write: (line) => void lines.push(JSON.parse(line)) })
+  return { log, lines }
+}
+
+export function newCall(deadlineMs = 8_000): Call {
+  return { deadline: createDeadline(deadlineMs), hops: [] }
+}
+
+/** What a test wants otherwise than usual. */
+export interface PartsOptions {
+  readonly records?: RecordStore
+  readonly blobs?: BlobStore
+  readonly cache?: MetadataCache
+  readonly clock?: StillClock
+  readonly signatures?: 'required' | 'whenListed'
+  readonly freshness?: Partial<Freshness>
+  readonly hasher?: Hasher
+  /** Default: nothing is unsafe, although no archive of a test is a zip. */
+  readonly findUnsafety?: FindUnsafety
+  /** Default: verified. */
+  readonly delivery?: Delivery
+  readonly upstream?: ScriptedUpstream
+  /** Default: `upstream` for every host. Undefined: sealed. */
+  readonly upstreamFor?: (hostname: string) => ProviderUpstream | undefined
+}
+
+/** The use cases over memory and one scripted upstream. */
+export interface TestParts {
+  readonly upstream: ScriptedUpstream
+  readonly clock: StillClock
+  readonly records: RecordStore
+  readonly blobs: BlobStore
+  readonly inventory: Inventory
+  readonly catalogue: ProviderCatalogue
+  readonly providerLists: ProviderLists
+  readonly releases: Releases
+  readonly replacement: ReleaseReplacement
+  readonly archives: Archives
+  readonly hashes: PackageHashes
+  readonly providers: Providers
+  readonly shutdown: AbortController
+  readonly log: Log
+  readonly lines: Record<string, unknown>[]
+  /** `judged RULE`, `changed`, `downloading 1`. */
+  readonly observed: string[]
+  /** Names of what was served. */
+  readonly used: string[]
+}
+
+/** No archive of a test is a zip: a hash that tells which file it is of. */
+export function fakeHasher(): Hasher {
+  return {
+    hash: async () => ({ hashes: [], reason: 'not a zip' }),
+    [Symbol.asyncDispose]: async () => undefined,
+  }
+}
+
+export function createParts(options: PartsOptions = {}): TestParts {
+  const { signatures = 'whenListed', clock = new StillClock(), upstream = new ScriptedUpstream() } = options
+  const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
+  const { cache = new MemoryMetadataCache(), delivery = 'verified', findUnsafety = async () => undefined } = options
+  const upstreamFor = options.upstreamFor ?? (() => upstream)
+  const times = { ...freshness, ...options.freshness }
+  const { log, lines } = recordingLog()
+  const { now } = clock
+  const controller = new AbortController()
+  const observed: string[] = []
+  const used: string[] = []
+  const observer: MirrorObserver = {
+    judged: (verdict) => observed.push(`judged ${verdict}`),
+    releaseChanged: () => observed.push('changed'),
+    downloading: (change) => observed.push(`downloading ${change}`),
+  }
+  const inventory = new Inventory({ log })
+  const { pending } = inventory
+  const catalogue = new ProviderCatalogue(records, inventory, log)
+  const common = { catalogue, upstreamFor, pending, blobs, observer, shutdown: controller.signal, now, log }
+  const providerLists = new ProviderLists({ ...common, cache, freshness: () => times })
+  const removal = new ItemRemoval({ itemRecords: [new PackageItems(catalogue)], inventory, blobs })
+  const replacement = new ReleaseReplacement({ catalogue, records, removal, log })
+  const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
+  const releases = new Releases({ ...common, lists: providerLists, rulesFor, replacement, freshness: () => times })
+  const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
+  const leases = new BlobLeases()
+  const archives = new Archives({ ...common, releases, hashes, leases, delivery, findUnsafety })
+  const downloads = new DownloadDocuments({ catalogue, releases, hashes, upstreamFor, log })
+  const details = new VersionDetails({ ...common, cache, freshness: () => times, lists: providerLists })
+  const usage = { touch: (name: string): void => void used.push(name) }
+  const entry = { catalogue, lists: providerLists, releases, archives, hashes, downloads, details, usage, upstreamFor }
+  const providers = new Providers(entry)
+  return {
+    ...{ upstream, clock, records, blobs, inventory, catalogue, providerLists, releases, archives, hashes, providers },
+    ...{ replacement, shutdown: controller, log, lines, observed, used },
+  }
+}
+
+/** Fails unless `work` fails with an error of ours; gives the error. */
+export async function failureOf(work: Promise<unknown>): Promise<Error & { code?: string; fields?: object }> {
+  const outcome = await work.then(
+    () => undefined,
+    (error: unknown) => error,
+  )
+  if (outcome instanceof Error) return outcome
+  throw new Error('expected a failure')
+}
+
+/** Lets everything run that is only waiting for its turn. */
+export async function settle(): Promise<void> {
+  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve))
+}

@@ -1,0 +1,111 @@
+import { describe, expect, it } from 'vitest'
+import {
+  isEmpty,
+  knownRelease,
+  problemsOf,
+  releaseWithGaps,
+} from '../../../../src/server/mirror/providers/known-release.ts'
+import type { Release } from '../../../../src/server/mirror/providers/release-record.ts'
+import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import type { AuthenticatedRelease } from '../../../../src/terraform/verify/authenticate-release.ts'
+import { v1, widgetV1 } from '../parts-fixture.ts'
+import { outage, sha256 } from '../scripted-upstream.ts'
+
+const digest = sha256(Buffer.from('a'))
+const at = '2026-11-30T12:00:00.000Z'
+const platform = {
+  filename: 'widget.zip',
+  digest,
+  archiveUrl: 'https://files.example.test/widget.zip',
+  protocols: [],
+  statedHashes: [],
+  authentication: { rule: 'stated-checksum' as const, digest },
+  document: {},
+  documentUrl: 'https://registry.example.test/',
+}
+
+function release(...platforms: string[]): Release {
+  return {
+    format: 1,
+    address: 'registry.example.test/acme/widget',
+    version: v1,
+    spelling: '1.0.0',
+    generation: 1,
+    firstSeenAt: at,
+    recordedAt: at,
+    complete: false,
+    files: [],
+    platforms: Object.fromEntries(platforms.map((name) => [name, platform])),
+  }
+}
+
+function answer(fields: Partial<AuthenticatedRelease>): AuthenticatedRelease {
+  const lists = { packages: [], refused: [], absent: [], unanswered: [], notes: [] }
+  return { ...lists, filenames: new Map(), evidence: new Map(), signed: false, mayBeMixed: false, ...fields }
+}
+
+const down = outage()
+const inferred = { filename: 'widget_darwin.zip', digest, authentication: { rule: 'stated-checksum' as const, digest } }
+const gaps = answer({
+  refused: [{ platform: parsePlatform('windows_386'), error: down }],
+  absent: [
+    { platform: parsePlatform('linux_arm'), upstreamUrl: 'https://registry.example.test/x', detail: 'never built' },
+    { platform: parsePlatform('linux_386'), upstreamUrl: 'https://registry.example.test/y' },
+  ],
+  unanswered: [
+    { platform: parsePlatform('darwin_arm64'), error: down, inferred },
+    { platform: parsePlatform('freebsd_arm'), error: down },
+  ],
+})
+
+describe('the reason why a platform is missing', () => {
+  const problems = problemsOf(gaps, widgetV1)
+
+  it('is known for every platform that was requested and not accepted', () => {
+    const names = ['windows_386', 'darwin_arm64', 'freebsd_arm', 'linux_arm', 'linux_386']
+    expect([...problems.keys()]).toEqual(names)
+    expect(problems.get('windows_386')).toBe(down)
+  })
+
+  it('includes what the origin says with a 404', () => {
+    expect(problems.get('linux_arm')).toMatchObject({
+      code: 'PLATFORM_NOT_FOUND',
+      message: expect.stringContaining('the origin says: never built'),
+      fields: { platform: 'linux_arm', upstreamUrl: 'https://registry.example.test/x', upstreamStatus: 404 },
+    })
+    expect(problems.get('linux_386')?.message).toMatch(/ is not published for linux_386$/)
+  })
+
+  it('is not kept for a platform that is already recorded', () => {
+    const known = releaseWithGaps(release('windows_386'), gaps, problems)
+    expect([...known.problems.keys()]).not.toContain('windows_386')
+  })
+})
+
+describe('platforms without an answer', () => {
+  it('are inferred if SHA256SUMS names them, else unanswered', () => {
+    const known = releaseWithGaps(release('linux_amd64'), gaps, new Map())
+    expect(known.inferred).toEqual(new Map([['darwin_arm64', inferred]]))
+    expect(known.unanswered).toBe(down)
+  })
+
+  it('do not matter if they are already recorded', () => {
+    const known = releaseWithGaps(release('darwin_arm64', 'freebsd_arm'), gaps, new Map())
+    expect([known.inferred.size, known.unanswered]).toEqual([0, undefined])
+  })
+
+  it('stay open in a newer record, unless it has them', () => {
+    const before = releaseWithGaps(release('linux_amd64'), gaps, problemsOf(gaps, widgetV1))
+    const now = knownRelease(release('linux_amd64', 'darwin_arm64', 'linux_arm'), before)
+    expect(now.inferred.size).toBe(0)
+    expect([...now.problems.keys()]).toEqual(['windows_386', 'freebsd_arm', 'linux_386'])
+    expect(now.unanswered).toBe(down)
+    expect(knownRelease(release('linux_amd64'))).toMatchObject({ inferred: new Map(), problems: new Map() })
+  })
+})
+
+it('a release without a platform, known or inferred, is empty', () => {
+  expect(isEmpty(knownRelease(release()))).toBe(true)
+  expect(isEmpty(knownRelease(release('linux_amd64')))).toBe(false)
+  expect(isEmpty(releaseWithGaps(release(), gaps, new Map()))).toBe(false)
+})

@@ -1,0 +1,72 @@
+import { expect, it } from 'vitest'
+import { silentLog } from '../../../../src/base/log.ts'
+import { RepositorySpace } from '../../../../src/server/mirror/repositories/repository-space.ts'
+import type { RepositoryCopies, StoredCopy } from '../../../../src/server/upstream/repository-copies.ts'
+import {
+  parseRepositoryAddress,
+  type RepositoryAddress,
+} from '../../../../src/terraform/protocol/repository-address.ts'
+
+const DAY = 24 * 3_600_000
+const address = (name: string): RepositoryAddress => parseRepositoryAddress('git.example.test', `acme/${name}`)
+
+/** Copies by name: their bytes, and when they were last used. */
+function createSpace(stored: Record<string, [bytes: number, usedAt: number]>) {
+  const all = new Map(
+    Object.entries(stored).map(([name, [bytes, usedAt]]): [string, StoredCopy] => [
+      `acme/${name}`,
+      { address: address(name), bytes, usedAt, changedAt: 0 },
+    ]),
+  )
+  const copies: Pick<RepositoryCopies, 'list' | 'touch' | 'delete'> = {
+    async *list() {
+      yield* all.values()
+    },
+    touch: async ({ path }) => all.get(path),
+    delete: async ({ path }) => void all.delete(path),
+  }
+  const sums: number[] = []
+  const space = new RepositorySpace({
+    copies,
+    pins: { isPinned: (name) => name.endsWith('/pinned') },
+    usage: { forget: () => undefined },
+    observer: { evicted: () => undefined },
+    log: silentLog(),
+    onChange: (bytes) => sums.push(bytes),
+    now: () => 10 * DAY,
+  })
+  return { space, all, sums }
+}
+
+it('evicts the repository that was not used for the longest time, and tells what all of them take', async () => {
+  const { space, all, sums } = createSpace({ new: [100, 9 * DAY], old: [20, DAY], older: [3, 0] })
+  await space.load()
+  expect(await space.evict(7 * DAY)).toBe(3)
+  expect(await space.evict(7 * DAY)).toBe(20)
+  expect(await space.evict(7 * DAY)).toBe(0)
+  expect([...all.keys()]).toEqual(['acme/new'])
+  expect(await space.evict(0)).toBe(100)
+  expect(sums).toEqual([123, 120, 100, 0])
+})
+
+it('never evicts a repository that is in use, and counts a use as one', async () => {
+  const { space } = createSpace({ one: [5, 0] })
+  await space.load()
+  await space.use(address('one'), async () => expect(await space.evict(0)).toBe(0))
+  space.touch(address('one'))
+  expect(await space.evict(DAY)).toBe(0)
+  expect(await space.evict(0)).toBe(5)
+})
+
+it('never evicts a pinned repository', async () => {
+  const { space } = createSpace({ pinned: [5, 0], other: [7, DAY] })
+  await space.load()
+  expect([await space.evict(0), await space.evict(0)]).toEqual([7, 0])
+})
+
+it('evicts one repository for two calls at the same time', async () => {
+  const { space, all } = createSpace({ one: [5, 0], two: [7, DAY] })
+  await space.load()
+  await Promise.all([space.evict(0), space.evict(0)])
+  expect([...all.keys()]).toEqual(['acme/two'])
+})

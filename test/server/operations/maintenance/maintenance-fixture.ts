@@ -1,0 +1,54 @@
+import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
+import type { ReleaseId } from '../../../../src/server/cache/item-name.ts'
+import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import { ModuleItems } from '../../../../src/server/mirror/modules/module-items.ts'
+import { PackageItems } from '../../../../src/server/mirror/providers/package-items.ts'
+import type { Kinds } from '../../../../src/server/operations/kinds/kind.ts'
+import { createModuleKind } from '../../../../src/server/operations/kinds/module/module-kind.ts'
+import { createProviderKind } from '../../../../src/server/operations/kinds/provider/provider-kind.ts'
+import { Purge } from '../../../../src/server/operations/maintenance/purge.ts'
+import { Refresh } from '../../../../src/server/operations/maintenance/refresh.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
+import { createParts, everything, type PartsOptions, type TestParts } from '../../mirror/parts-fixture.ts'
+import { createModuleParts } from '../../mirror/scripted-module-upstream.ts'
+import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+
+export const defaultHost = parseHostname('registry.example.test')
+
+/** The use cases of operators, over the use cases of providers and modules, which share their stores. */
+export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
+  const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
+  const { records, blobs, inventory, catalogue, hashes, shutdown, log, clock } = parts
+  const module = createModuleParts({ records, blobs, inventory, isSealed })
+  const { catalogue: moduleCatalogue, lists: moduleLists, archives: moduleArchives } = module
+  const itemRecords = [new PackageItems(catalogue), new ModuleItems(moduleCatalogue)]
+  await inventory.start(itemRecords, shutdown.signal)
+  const forget = (digest: string): Promise<void> => hashes.forget(assertSha256(digest))
+  const removal = new ItemRemoval({ itemRecords, inventory, blobs, forget })
+  const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
+  const checked = { checkedAt: () => clock.nowMs - 60_000 }
+  const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
+  const kinds: Kinds = {
+    provider: createProviderKind({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
+    module: createModuleKind({
+      ...{ ...common, moduleCatalogue, moduleLists, moduleArchives, moduleRecorder: module.recorder },
+      calls: { read: async () => null },
+      openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
+    }),
+  }
+  const refresh = new Refresh({ kinds, sources, view: everything, defaultHost })
+  const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
+  const purge = new Purge({ kinds, pins, removal })
+  return { ...parts, module, moduleCatalogue, itemRecords, removal, refresh, pins, purge, kinds, sources }
+}
+
+/** What a client of the network mirror would be told and given of a version, by platform: the digests. */
+export async function servedBy({ catalogue, blobs }: Pick<TestParts, 'catalogue' | 'blobs'>, id: ReleaseId) {
+  const { release, archives } = await catalogue.find(id)
+  const told = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
+  const given = await Promise.all(
+    [...archives].map(async ([name, { digest }]) => [name, (await blobs.stat(digest))?.digest ?? 'lost'] as const),
+  )
+  return { told: Object.fromEntries(told), given: Object.fromEntries(given) }
+}

@@ -1,0 +1,178 @@
+import { beforeAll, describe, expect, it } from 'vitest'
+import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { everything, failureOf, gadget, newCall, v1, widget, widgetV1 } from '../../mirror/parts-fixture.ts'
+import { moduleId } from '../../mirror/scripted-module-upstream.ts'
+import { KEY_MADE_AT } from '../../mirror/scripted-upstream.ts'
+import { createMaintenance } from './maintenance-fixture.ts'
+
+const linux = parsePlatform('linux_amd64')
+const arm = parsePlatform('linux_arm64')
+const v2 = assertVersion('2.0.0')
+const WIDGET = 'registry.example.test/acme/widget'
+const net = moduleId('net')
+
+let key: OriginKey
+beforeAll(async () => {
+  key = await createOriginKey({ createdAt: KEY_MADE_AT })
+})
+
+type Maintenance = Awaited<ReturnType<typeof createMaintenance>>
+
+async function download({ archives }: Maintenance, address = widget, version = v1, platform = linux): Promise<string> {
+  const { value } = await archives.open({ address, version, platform }, newCall())
+  await using blob = value
+  return blob.digest
+}
+
+/** Two platforms of 1.0.0 and one of 2.0.0, signed. */
+async function filled() {
+  const maintenance = await createMaintenance()
+  await maintenance.upstream.publish('1.0.0', { key })
+  await maintenance.upstream.publish('2.0.0', { key })
+  const digests = [
+    await download(maintenance),
+    await download(maintenance, widget, v1, arm),
+    await download(maintenance, widget, v2),
+  ]
+  return { ...maintenance, digests }
+}
+
+const names = [`${WIDGET} 1.0.0 linux_amd64`, `${WIDGET} 1.0.0 linux_arm64`, `${WIDGET} 2.0.0 linux_amd64`]
+
+describe('purging', () => {
+  it.each([
+    ['one package', { version: v1, platform: arm }, [1]],
+    ['a version', { version: v1 }, [0, 1]],
+    ['a provider', {}, [0, 1, 2]],
+  ])('%s removes that and nothing else, with its files', async (_, scope, gone) => {
+    const maintenance = await filled()
+    const sizes = await Promise.all(
+      maintenance.digests.map(async (digest) => (await maintenance.blobs.stat(digest))?.size ?? 0),
+    )
+    const result = await maintenance.purge.purge({ kind: 'provider', address: widget, ...scope }, { forget: false })
+    expect(result).toMatchObject({ removed: gone.map((index) => names[index]), pinned: [] })
+    expect(result.bytes).toBe(gone.reduce((sum, index) => sum + (sizes[index] ?? 0), 0))
+    const kept = names.filter((_, index) => !gone.includes(index))
+    expect(maintenance.inventory.all().map(({ name }) => name)).toEqual(kept)
+    for (const [index, digest] of maintenance.digests.entries())
+      expect((await maintenance.blobs.stat(digest)) === undefined).toBe(gone.includes(index))
+  })
+
+  it('leaves the version frozen', async () => {
+    const maintenance = await filled()
+    await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: false })
+    expect(await download(maintenance)).toBe(maintenance.digests[0])
+    await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: false })
+    await maintenance.upstream.publish('1.0.0', { key, generation: 2 })
+    expect(await failureOf(download(maintenance))).toMatchObject({ code: 'CHECKSUM_MISMATCH' })
+  })
+
+  it('with forget accepts whatever the origin has now, in this process too', async () => {
+    const maintenance = await filled()
+    await maintenance.upstream.publish('1.0.0', { key, generation: 2 })
+    await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: true })
+    expect(await maintenance.catalogue.find(widgetV1)).toMatchObject({ release: undefined, frozen: undefined })
+    expect(await download(maintenance)).toBe(maintenance.upstream.digest('1.0.0', 'linux_amd64'))
+    expect((await maintenance.catalogue.find(widgetV1)).release?.generation).toBe(1)
+  })
+
+  it('with forget for one version still requires signatures', async () => {
+    const maintenance = await filled()
+    await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: true })
+    await maintenance.upstream.publish('1.0.0')
+    expect(await failureOf(download(maintenance))).toMatchObject({ code: 'SIGNATURE_REQUIRED' })
+    await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
+    expect(await maintenance.catalogue.findTrust(widget)).toBeUndefined()
+    await download(maintenance)
+  })
+
+  it('keeps pinned items, names them, and does not forget their evidence', async () => {
+    const maintenance = await filled()
+    await maintenance.pins.put('ci', [names[0] ?? ''])
+    const result = await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
+    expect(result).toMatchObject({ pinned: [names[0]], removed: [names[1], names[2]] })
+    const { release, frozen, archives } = await maintenance.catalogue.find(widgetV1)
+    expect([release?.version, frozen?.generation, [...archives.keys()]]).toEqual(['1.0.0', 1, ['linux_amd64']])
+    expect(await maintenance.catalogue.findTrust(widget)).toBeDefined()
+    expect((await maintenance.catalogue.find({ address: widget, version: v2 })).release).toBeUndefined()
+    expect(await maintenance.blobs.stat(maintenance.digests[0] ?? '')).toBeDefined()
+  })
+
+  it('keeps a file that another provider needs', async () => {
+    const maintenance = await filled()
+    await download(maintenance, gadget)
+    const result = await maintenance.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: false })
+    expect(result.removed).toHaveLength(2)
+    expect(await maintenance.blobs.stat(maintenance.digests[0] ?? '')).toBeDefined()
+    expect(await maintenance.blobs.stat(maintenance.digests[1] ?? '')).toBeUndefined()
+  })
+
+  it('deletes the hashes of deleted files', async () => {
+    const maintenance = await filled()
+    await expect.poll(() => maintenance.records.get(['hashes', maintenance.digests[2] ?? ''])).toBeDefined()
+    await maintenance.purge.purge({ kind: 'provider', address: widget, version: v2 }, { forget: false })
+    expect(await maintenance.records.get(['hashes', maintenance.digests[2] ?? ''])).toBeUndefined()
+  })
+
+  it('removes unreadable records too', async () => {
+    const maintenance = await filled()
+    const record = ['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0', 'archives', 'linux_amd64']
+    await maintenance.records.put(record, { format: 9 })
+    const again = await createMaintenance(maintenance)
+    await again.purge.purge({ kind: 'provider', address: widget, version: v1 }, { forget: false })
+    expect(await maintenance.records.get(record)).toBeUndefined()
+  })
+
+  it.each([
+    ['a provider', { kind: 'provider', address: gadget }],
+    ['a version', { kind: 'provider', address: widget, version: assertVersion('9.0.0') }],
+    ['a module', { kind: 'module', ...net }],
+  ] as const)('%s that is not cached is an error', async (_, scope) => {
+    const maintenance = await filled()
+    for (const forget of [false, true])
+      expect(await failureOf(maintenance.purge.purge(scope, { forget }))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
+  })
+
+  it('forgets evidence without an archive, and refuses to forget that of one platform', async () => {
+    const maintenance = await createMaintenance()
+    await maintenance.upstream.publish('1.0.0')
+    await maintenance.releases.get(widgetV1, newCall())
+    const scope = { kind: 'provider', address: widget, version: v1 } as const
+    const platform = maintenance.purge.purge({ ...scope, platform: linux }, { forget: true })
+    expect(await failureOf(platform)).toMatchObject({ code: 'REQUEST_INVALID' })
+    expect(await maintenance.purge.purge(scope, { forget: true })).toEqual({ removed: [], pinned: [], bytes: 0 })
+    expect((await maintenance.catalogue.find(widgetV1)).release).toBeUndefined()
+  })
+
+  it('a module removes all versions that are not pinned', async () => {
+    const maintenance = await createMaintenance()
+    const other = moduleId('net', '2.0.0')
+    const { value } = await maintenance.module.modules.get(everything, net, newCall())
+    maintenance.module.upstream.text = '# two\n'
+    await maintenance.module.modules.get(everything, other, newCall())
+    await maintenance.pins.put('ci', ['registry.example.test/acme/net/aws 2.0.0'])
+    const result = await maintenance.purge.purge({ kind: 'module', address: net.address }, { forget: false })
+    expect(result).toEqual({
+      removed: ['registry.example.test/acme/net/aws 1.0.0'],
+      pinned: ['registry.example.test/acme/net/aws 2.0.0'],
+      bytes: value.size,
+    })
+    expect(await maintenance.blobs.stat(value.digest)).toBeUndefined()
+  })
+  it('a module version must come back unchanged, until it is forgotten', async () => {
+    const maintenance = await createMaintenance()
+    const { modules, upstream } = maintenance.module
+    const { value } = await modules.get(everything, net, newCall())
+    const scope = { kind: 'module' as const, address: net.address }
+    await maintenance.purge.purge(scope, { forget: false })
+    upstream.text = '# other files\n'
+    expect(await failureOf(modules.get(everything, net, newCall()))).toMatchObject({ code: 'RELEASE_CHANGED' })
+    await maintenance.purge.purge(scope, { forget: true })
+    maintenance.module.clock.advance(60_000)
+    expect((await modules.get(everything, net, newCall())).value.digest).not.toBe(value.digest)
+    await maintenance.purge.purge(scope, { forget: true })
+    expect(await failureOf(maintenance.purge.purge(scope, { forget: true }))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
+  })
+})

@@ -1,0 +1,384 @@
+import { beforeAll, describe, expect, it } from 'vitest'
+import { isMirrorError } from '../../../../src/base/errors.ts'
+import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
+import {
+  everything,
+  failureOf,
+  freshness,
+  gadget,
+  newCall,
+  type TestParts,
+  v1,
+  widget,
+  widgetV1,
+} from '../../mirror/parts-fixture.ts'
+import { moduleId } from '../../mirror/scripted-module-upstream.ts'
+import { KEY_MADE_AT, outage } from '../../mirror/scripted-upstream.ts'
+import { createMaintenance, servedBy } from './maintenance-fixture.ts'
+
+const linux = parsePlatform('linux_amd64')
+const arm = parsePlatform('linux_arm64')
+const id = { address: widget, version: v1 }
+const request = { address: 'acme/widget', version: '1.0.0' }
+
+let key: OriginKey
+beforeAll(async () => {
+  key = await createOriginKey({ createdAt: KEY_MADE_AT })
+})
+
+async function download({ archives }: TestParts, platform = linux): Promise<string> {
+  const { value } = await archives.open({ ...id, platform }, newCall())
+  await using blob = value
+  return blob.digest
+}
+
+/** A version with an archive that is held, which its origin has then released anew. */
+async function released(options: Parameters<typeof createMaintenance>[0] = {}, publication = {}) {
+  const parts = await createMaintenance(options)
+  await parts.upstream.publish('1.0.0', publication)
+  const held = await download(parts)
+  const files = (name: string) => parts.upstream.digest('1.0.0', name)
+  const before = Object.fromEntries(['linux_amd64', 'linux_arm64', 'darwin_arm64'].map((name) => [name, files(name)]))
+  await parts.upstream.publish('1.0.0', { ...publication, generation: 2 })
+  const after = Object.fromEntries(Object.keys(before).map((name) => [name, files(name)]))
+  return { ...parts, held, before, after }
+}
+
+describe('refreshing a list', () => {
+  it('asks the origin even if the list is fresh, and returns the new versions', async () => {
+    const { upstream, refresh, providerLists } = await createMaintenance()
+    await upstream.publish('1.0.0')
+    await providerLists.list(widget, newCall())
+    await upstream.publish('1.10.0')
+    await upstream.publish('1.9.0')
+    const result = { address: 'registry.example.test/acme/widget', version: null, changes: [] }
+    expect(await refresh.refresh({ address: 'acme/widget' }, { accept: false })).toEqual({
+      ...{ ...result, outcome: 'grown', added: ['1.9.0', '1.10.0'] },
+    })
+    expect((await providerLists.list(widget, newCall())).value).toContain('1.9.0')
+    expect(await refresh.refresh({ address: 'registry.example.test/acme/widget' }, { accept: true })).toEqual({
+      ...{ ...result, outcome: 'unchanged', added: [] },
+    })
+    expect(upstream.count('versions')).toBe(3)
+  })
+
+  it('fails during an outage, even if the list is cached', async () => {
+    const { upstream, refresh, providerLists } = await createMaintenance()
+    await upstream.publish('1.0.0')
+    await providerLists.list(widget, newCall())
+    upstream.beforeVersions = () => Promise.reject(outage())
+    for (let turn = 0; turn < 2; turn++)
+      expect(await failureOf(refresh.refresh({ address: 'acme/widget' }, { accept: false }))).toMatchObject({
+        code: 'UPSTREAM_UNREACHABLE',
+      })
+    upstream.beforeVersions = () => undefined
+    expect(await refresh.refresh({ address: 'acme/widget' }, { accept: false })).toMatchObject({ outcome: 'unchanged' })
+  })
+
+  it('lets the refused archives of all versions of the provider be downloaded again, and no others', async () => {
+    const parts = await createMaintenance()
+    const ids = [
+      { address: widget, version: v1, platform: linux },
+      { address: widget, version: assertVersion('2.0.0'), platform: linux },
+      { address: gadget, version: v1, platform: linux },
+    ]
+    const outcomes = () =>
+      Promise.all(
+        ids.map(async (each) => {
+          try {
+            await using _blob = (await parts.archives.open(each, newCall())).value
+            return 'served'
+          } catch (error) {
+            return isMirrorError(error) ? error.code : error
+          }
+        }),
+      )
+    await parts.upstream.publish('1.0.0')
+    await parts.upstream.publish('2.0.0')
+    parts.upstream.pieces = () => [{ kind: 'bytes', bytes: Buffer.from('something else') }]
+    expect(await outcomes()).toEqual(['CHECKSUM_MISMATCH', 'CHECKSUM_MISMATCH', 'CHECKSUM_MISMATCH'])
+    parts.upstream.pieces = (bytes) => [{ kind: 'bytes', bytes }]
+    await parts.refresh.refresh({ address: 'acme/widget' }, { accept: false })
+    expect(await outcomes()).toEqual(['served', 'served', 'CHECKSUM_MISMATCH'])
+  })
+
+  it('of a module returns the new versions', async () => {
+    const { refresh, module } = await createMaintenance()
+    await module.modules.get(everything, moduleId('net'), newCall())
+    expect(await refresh.refresh({ address: 'acme/net/aws' }, { accept: false })).toMatchObject({
+      ...{ address: 'registry.example.test/acme/net/aws', outcome: 'unchanged', added: [] },
+    })
+  })
+
+  it.each([
+    ['acme', 'INVALID_ADDRESS'],
+    ['a/b/c/d/e', 'INVALID_ADDRESS'],
+    ['acme/wid\0get', 'HOSTILE_INPUT'],
+    ['', 'INVALID_ADDRESS'],
+  ])('of %j is refused', async (address, code) => {
+    const { refresh } = await createMaintenance()
+    expect(await failureOf(refresh.refresh({ address }, { accept: false }))).toMatchObject({ code })
+  })
+
+  it('is refused by a sealed mirror', async () => {
+    const { refresh, upstream } = await createMaintenance({}, { isSealed: true })
+    expect(await failureOf(refresh.refresh(request, { accept: true }))).toMatchObject({ code: 'REQUEST_INVALID' })
+    expect(upstream.asked).toEqual([])
+  })
+})
+
+describe('refreshing a version', () => {
+  it('fetches all documents, even if the version is fresh and complete', async () => {
+    const parts = await createMaintenance()
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
+    await download(parts)
+    parts.upstream.asked.length = 0
+    expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'unchanged', added: [] })
+    expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64'])
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
+    expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({
+      ...{ version: '1.0.0', outcome: 'grown', added: ['linux_arm64'], changes: [] },
+    })
+  })
+
+  it('fails while the origin cannot confirm it', async () => {
+    const { refresh, upstream } = await released()
+    upstream.beforeRelease = () => Promise.reject(outage())
+    for (const accept of [false, true])
+      expect(await failureOf(refresh.refresh(request, { accept }))).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+  })
+
+  it('that was released again lists every changed file with both digests, and changes nothing', async () => {
+    const parts = await released()
+    const failure = await failureOf(parts.refresh.refresh(request, { accept: false }))
+    const changes = Object.keys(parts.before).map((name) => ({
+      ...{ filename: `widget_1.0.0_${name}.zip`, held: parts.before[name], offered: parts.after[name] },
+    }))
+    expect(failure).toMatchObject({ code: 'ACCEPT_REQUIRED', fields: { version: '1.0.0', changes } })
+    expect(failure.message).toContain(parts.before.linux_amd64)
+    expect(failure.message).toContain(parts.after.linux_amd64)
+    expect(failure.message).toContain('2 more files')
+    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+    expect(await download(parts)).toBe(parts.held)
+  })
+
+  it('with accept replaces the files for all clients, and deletes the old ones', async () => {
+    const parts = await released()
+    const epoch = parts.catalogue.epochs.of('registry.example.test/acme/widget')
+    expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({
+      ...{ outcome: 'replaced', added: [], changes: expect.arrayContaining([expect.anything()]) },
+    })
+    expect(epoch.isCurrent).toBe(false)
+    expect(await servedBy(parts, id)).toEqual({ told: parts.after, given: {} })
+    expect(await parts.blobs.stat(parts.held)).toBeUndefined()
+    expect(await download(parts)).toBe(parts.after.linux_amd64)
+    const packages = await parts.providers.listPackages(everything, widgetV1, newCall())
+    expect(packages.value.map(({ hashes: [zh] }) => zh)).toEqual(Object.values(parts.after).map((each) => `zh:${each}`))
+    const { release, frozen, archives } = await parts.catalogue.find(widgetV1)
+    expect([release?.generation, frozen?.generation, archives.get('linux_amd64')?.generation]).toEqual([2, 2, 2])
+  })
+
+  it('freezes what was accepted: the next change must be accepted again', async () => {
+    const parts = await released()
+    await parts.refresh.refresh(request, { accept: true })
+    await parts.upstream.publish('1.0.0', { generation: 3 })
+    expect(await failureOf(parts.refresh.refresh(request, { accept: false }))).toMatchObject({
+      code: 'ACCEPT_REQUIRED',
+    })
+    parts.clock.advance(freshness.freshForMs)
+    const { value } = await parts.releases.get(widgetV1, newCall())
+    expect(value.release.generation).toBe(2)
+  })
+
+  it('keeps archives whose bytes did not change', async () => {
+    const bytes = (platform: string) => Buffer.from(platform === 'linux_arm64' ? 'same' : platform)
+    const parts = await released({}, { bytes, key })
+    const same = await download(parts, arm)
+    await parts.upstream.publish('1.0.0', {
+      bytes: (name: string) => Buffer.from(`${bytes(name)}${name === 'linux_arm64' ? '' : 2}`),
+      key,
+    })
+    expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({ outcome: 'replaced' })
+    const { release, archives } = await parts.catalogue.find(widgetV1)
+    expect([...archives.keys()]).toEqual(['linux_arm64'])
+    expect(archives.get('linux_arm64')).toMatchObject({
+      ...{ digest: same, generation: 2, authentication: release?.platforms.linux_arm64?.authentication },
+    })
+  })
+
+  it('names files that are not published any more', async () => {
+    const parts = await createMaintenance()
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
+    await download(parts)
+    await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
+    const held = parts.catalogue
+    expect(await failureOf(parts.refresh.refresh(request, { accept: false }))).toMatchObject({
+      fields: { changes: [{ filename: 'widget_1.0.0_linux_arm64.zip', offered: null }] },
+    })
+    await parts.refresh.refresh(request, { accept: true })
+    expect(Object.keys((await held.find(widgetV1)).release?.platforms ?? {})).toEqual(['linux_amd64'])
+  })
+
+  it('does not replace a signed release by an unsigned one', async () => {
+    const parts = await released({}, { key })
+    await parts.upstream.publish('1.0.0', { generation: 3 })
+    expect(await failureOf(parts.refresh.refresh(request, { accept: true }))).toMatchObject({
+      code: 'SIGNATURE_REQUIRED',
+    })
+    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+    const other = await createOriginKey({ createdAt: KEY_MADE_AT })
+    await parts.upstream.publish('1.0.0', { generation: 3, key })
+    parts.upstream.claim = (claim) => ({
+      ...claim,
+      platforms: claim.platforms.map((each) =>
+        each.kind === 'published' ? { ...each, signingKeys: [{ asciiArmor: other.asciiArmor, document: {} }] } : each,
+      ),
+    })
+    expect(await failureOf(parts.refresh.refresh(request, { accept: true }))).toMatchObject({
+      code: 'SIGNATURE_INVALID',
+    })
+    expect(await download(parts)).toBe(parts.held)
+  })
+
+  it('does not replace a release while a platform does not answer, which may still exist', async () => {
+    const parts = await released()
+    parts.upstream.platformFaults.set('darwin_arm64', outage())
+    expect(await failureOf(parts.refresh.refresh(request, { accept: true }))).toMatchObject({
+      code: 'UPSTREAM_UNREACHABLE',
+    })
+    expect(await servedBy(parts, id)).toEqual({ told: parts.before, given: { linux_amd64: parts.held } })
+  })
+
+  it('that was never installed needs no accept, and is reported as replaced', async () => {
+    const parts = await createMaintenance()
+    await parts.upstream.publish('1.0.0')
+    await parts.releases.get(widgetV1, newCall())
+    await parts.upstream.publish('1.0.0', { generation: 2 })
+    expect(await parts.refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'replaced' })
+  })
+
+  it('without its release record must be accepted too, and gets a new generation', async () => {
+    const parts = await released()
+    await parts.records.delete(['providers', widget.hostname, 'acme', 'widget', 'versions', '1.0.0', 'release'])
+    const again = await createMaintenance(parts)
+    expect(await failureOf(again.refresh.refresh(request, { accept: false }))).toMatchObject({
+      ...{ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: parts.held, offered: parts.after.linux_amd64 }] } },
+    })
+    await again.refresh.refresh(request, { accept: true })
+    expect((await again.catalogue.find(widgetV1)).release?.generation).toBe(2)
+    expect(await download(again)).toBe(parts.after.linux_amd64)
+  })
+
+  it('does not touch a provider of the same name at another host', async () => {
+    const parts = await createMaintenance()
+    await parts.upstream.publish('1.0.0')
+    const other = { address: gadget, version: v1, platform: linux }
+    await (await parts.archives.open(other, newCall())).value[Symbol.asyncDispose]()
+    await download(parts)
+    const before = await servedBy(parts, other)
+    await parts.upstream.publish('1.0.0', { generation: 2 })
+    await parts.refresh.refresh(request, { accept: true })
+    expect((await servedBy(parts, other)).told).toEqual(before.told)
+  })
+
+  it('during a download records no bytes of the old generation', async () => {
+    const parts = await released()
+    const gate = Promise.withResolvers<void>()
+    await parts.upstream.publish('1.0.0')
+    parts.upstream.beforeArchive = () => gate.promise
+    const running = parts.archives.open({ ...id, platform: arm }, newCall())
+    await expect.poll(() => parts.upstream.count('archive')).toBe(2)
+    await parts.upstream.publish('1.0.0', { generation: 2 })
+    await parts.refresh.refresh(request, { accept: true })
+    gate.resolve()
+    const { value } = await running
+    await value[Symbol.asyncDispose]()
+    expect(value.digest).toBe(parts.after.linux_arm64)
+    expect((await servedBy(parts, id)).given).toEqual({ linux_arm64: parts.after.linux_arm64 })
+  })
+})
+
+describe('refreshing a module version', () => {
+  const net = moduleId('net')
+  const request = { address: 'acme/net/aws', version: '1.0.0' }
+  const commit = 'abcdef1234'.repeat(4)
+  const moved = '1'.repeat(40)
+
+  async function held(module: object = {}) {
+    const parts = await createMaintenance()
+    Object.assign(parts.module.upstream, module)
+    const { value } = await parts.module.modules.get(everything, net, newCall())
+    return { ...parts, ...parts.module, value }
+  }
+
+  it('that is unchanged says so', async () => {
+    const { refresh, value, modules } = await held()
+    expect(await refresh.refresh(request, { accept: true })).toMatchObject({ outcome: 'unchanged', changes: [] })
+    expect((await modules.get(everything, net, newCall())).value.digest).toBe(value.digest)
+  })
+
+  it.each([
+    ['an archive with other files', { text: '# two\n' }, {}],
+    [
+      'a tag that was moved',
+      { text: '# two\n', commit: moved, current: moved },
+      { commit, current: commit, location: 'git::https://git.example.test/net.git//sub?ref=v1' },
+    ],
+  ])('(%s) must be accepted, and names both digests', async (_, change, before) => {
+    const { refresh, value, modules, upstream, blobs } = await held(before)
+    Object.assign(upstream, change)
+    const failure = await failureOf(refresh.refresh(request, { accept: false }))
+    expect(failure).toMatchObject({ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: value.digest }] } })
+    expect((await modules.get(everything, net, newCall())).value.digest).toBe(value.digest)
+    const stored = []
+    for await (const { digest } of blobs.list()) stored.push(digest)
+    expect(stored).toEqual([value.digest])
+
+    const result = await refresh.refresh(request, { accept: true })
+    const { value: now } = await modules.get(everything, net, newCall())
+    expect(result).toMatchObject({ outcome: 'replaced', changes: [{ held: value.digest, offered: now.digest }] })
+    expect(failure).toMatchObject({ fields: { changes: [{ offered: now.digest }] } })
+    expect(now.digest).not.toBe(value.digest)
+    expect(await blobs.stat(value.digest)).toBeUndefined()
+    const old = modules.openArchive(everything, net, value.digest, newCall())
+    expect(await failureOf(old)).toMatchObject({ code: 'VERSION_NOT_FOUND' })
+  })
+
+  it('of a branch needs no accept, and keeps the archives that clients know', async () => {
+    const branch = {
+      commit,
+      current: commit,
+      moving: true,
+      location: 'git::https://git.example.test/net.git//sub?ref=main',
+    }
+    const { refresh, value, upstream, blobs } = await held(branch)
+    Object.assign(upstream, { text: '# two\n', commit: moved, current: moved })
+    expect(await refresh.refresh(request, { accept: false })).toMatchObject({ outcome: 'replaced' })
+    expect(await blobs.stat(value.digest)).toBeDefined()
+  })
+
+  it('that is not cached is an error', async () => {
+    const { refresh } = await createMaintenance()
+    expect(await failureOf(refresh.refresh(request, { accept: true }))).toMatchObject({ code: 'ITEM_NOT_FOUND' })
+  })
+
+  it('is not undone by a running fetch of its lost archive', async () => {
+    const { refresh, value, modules, upstream, blobs } = await held()
+    await blobs.delete(value.digest)
+    const gate = Promise.withResolvers<void>()
+    upstream.beforeOpen = () => gate.promise
+    const running = modules.get(everything, net, newCall())
+    await expect.poll(() => upstream.opened).toBe(2)
+    upstream.beforeOpen = async () => undefined
+    const before = upstream.text
+    upstream.text = '# two\n'
+    await refresh.refresh(request, { accept: true })
+    upstream.text = before
+    gate.resolve()
+    await running
+    const { value: now } = await modules.get(everything, net, newCall())
+    expect(now.digest).not.toBe(value.digest)
+  })
+})

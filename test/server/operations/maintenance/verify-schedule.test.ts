@@ -1,0 +1,89 @@
+import { expect, it } from 'vitest'
+import { silentLog } from '../../../../src/base/log.ts'
+import { VerifySchedule } from '../../../../src/server/operations/maintenance/verify-schedule.ts'
+import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+
+const HOUR = 3_600_000
+const DAY = 24 * HOUR
+
+/** One process after the other over the same records; `turn` asks a process that starts now whether it is time. */
+function scheduled(records = new MemoryRecordStore()) {
+  const begun: number[] = []
+  const run = async (nowMs: readonly number[]): Promise<void> => {
+    const stop = new AbortController()
+    const times = [...nowMs]
+    let last = times[0] ?? 0
+    const now = (): number => last
+    const begin = async (): Promise<void> => void begun.push(last)
+    const schedule = new VerifySchedule({
+      records,
+      every: 7 * DAY,
+      begin,
+      shutdown: stop.signal,
+      now,
+      log: silentLog(),
+    })
+    const running = schedule.run()
+    await new Promise((resolve) => setTimeout(resolve, 30))
+    last = times.at(-1) ?? last
+    stop.abort()
+    await running
+  }
+  return { begun, run, records }
+}
+
+it('does not begin at the first start, nor at frequent starts', async () => {
+  const { begun, run } = scheduled()
+  for (const day of [0, 1, 2, 3]) await run([day * DAY])
+  expect(begun).toEqual([])
+})
+
+it('does not begin right after a start, even if it is overdue', async () => {
+  const { begun, run, records } = scheduled()
+  await run([0])
+  expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-01T00:00:00.000Z' })
+  await run([8 * DAY])
+  expect(begun).toEqual([])
+  expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-01T00:00:00.000Z' })
+})
+
+it('begins when it is time, once', async () => {
+  const { begun, records } = scheduled()
+  await records.put(['verify-schedule'], { format: 1, lastAt: new Date(0).toISOString() })
+  const stop = new AbortController()
+  let calls = 0
+  // The first look is the start; ten minutes and a week are over at every one after it.
+  const now = (): number => (calls++ === 0 ? 7 * DAY : 7 * DAY + HOUR)
+  const begin = async (): Promise<void> => void begun.push(now())
+  const schedule = new VerifySchedule({ records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() })
+  const running = schedule.run()
+  await expect.poll(() => begun.length).toBe(1)
+  await new Promise((resolve) => setTimeout(resolve, 30))
+  stop.abort()
+  await running
+  expect(begun).toEqual([7 * DAY + HOUR])
+  expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: new Date(7 * DAY + HOUR).toISOString() })
+})
+
+it('starts a new interval when the clock was set back', async () => {
+  const { begun, run, records } = scheduled()
+  await records.put(['verify-schedule'], { format: 1, lastAt: new Date(900 * DAY).toISOString() })
+  await run([DAY])
+  expect(begun).toEqual([])
+  expect(await records.get(['verify-schedule'])).toEqual({ format: 1, lastAt: '1970-01-02T00:00:00.000Z' })
+})
+
+it('is not delayed when the clock is set back while it waits', async () => {
+  const { begun, records } = scheduled()
+  await records.put(['verify-schedule'], { format: 1, lastAt: new Date(0).toISOString() })
+  const stop = new AbortController()
+  // Set back by years after the start; then a day goes by.
+  const times = [800 * DAY, 20 * DAY]
+  const now = (): number => times.shift() ?? 21 * DAY
+  const begin = async (): Promise<void> => void begun.push(now())
+  const schedule = new VerifySchedule({ records, every: 7 * DAY, begin, shutdown: stop.signal, now, log: silentLog() })
+  const running = schedule.run()
+  await expect.poll(() => begun).toEqual([21 * DAY])
+  stop.abort()
+  await running
+})

@@ -1,0 +1,45 @@
+import { setImmediate } from 'node:timers/promises'
+import { expect, it } from 'vitest'
+import { SyntaxBudget } from '../../../../src/server/operations/warm/syntax-budget.ts'
+import { filesInMemory, SourceTree } from '../../../../src/terraform/hcl/source-tree.ts'
+import { request } from './warm-fixture.ts'
+
+const LARGE = request({ configuration: { 'a.tf': ' '.repeat(3_000_000) } })
+const { signal } = new AbortController()
+
+/** Starts work that lasts until `end` is called. */
+function start(budget: SyntaxBudget, wanted = LARGE) {
+  const { promise, resolve: end } = Promise.withResolvers<void>()
+  const state: { onParsed?: () => void } = {}
+  const done = budget.run(wanted, signal, async (onParsed) => {
+    state.onParsed = onParsed
+    await promise
+  })
+  return { state, end, done }
+}
+
+it('a large request waits until another one has ended or has turned out small, and a small one does not wait', async () => {
+  const budget = new SyntaxBudget()
+  const all = [start(budget), start(budget), start(budget), start(budget, request({}))]
+  const listStarted = () => setImmediate().then(() => all.map(({ state }) => state.onParsed !== undefined))
+  expect(await listStarted()).toEqual([true, false, false, true])
+  all[0]?.end()
+  expect(await listStarted()).toEqual([true, true, false, true])
+  all[1]?.state.onParsed?.()
+  expect(await listStarted()).toEqual([true, true, true, true])
+  for (const { end } of all) end()
+})
+
+it('the modules that a small request opens count too', async () => {
+  const budget = new SyntaxBudget()
+  const open = () =>
+    budget.run(request({}), signal, async () => {
+      await setImmediate()
+      new SourceTree(filesInMemory(new Map())).keep(Array(600_000).fill({}))
+    })
+  const large = start(budget)
+  await expect(open()).rejects.toMatchObject({ code: 'OVERLOADED' })
+  large.end()
+  await large.done
+  await open()
+})

@@ -1,0 +1,233 @@
+import { createHash } from 'node:crypto'
+import { MirrorError } from '../../../../src/base/errors.ts'
+import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
+import { ModuleArchives } from '../../../../src/server/mirror/modules/module-archives.ts'
+import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
+import { ModuleCatalogue } from '../../../../src/server/mirror/modules/module-catalogue.ts'
+import { ModuleFetches } from '../../../../src/server/mirror/modules/module-fetch.ts'
+import { ModuleLists } from '../../../../src/server/mirror/modules/module-lists.ts'
+import { ModuleRecorder } from '../../../../src/server/mirror/modules/module-recorder.ts'
+import { Modules } from '../../../../src/server/mirror/modules/modules.ts'
+import type { View } from '../../../../src/server/mirror/view.ts'
+import type { Job, JobItem } from '../../../../src/server/operations/jobs/job.ts'
+import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
+import { Warm } from '../../../../src/server/operations/warm/warm.ts'
+import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import type { ModuleTree, ModuleUpstream } from '../../../../src/server/upstream/module-upstream.ts'
+import type {
+  ProviderUpstream,
+  ReleaseQuery,
+  UpstreamRequest,
+} from '../../../../src/server/upstream/provider-upstream.ts'
+import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
+import { formatModuleAddress, type ModuleAddress } from '../../../../src/terraform/protocol/module-address.ts'
+import type { ModuleLocation } from '../../../../src/terraform/protocol/module-location.ts'
+import { parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { createParts, freshness, type PartsOptions } from '../../mirror/parts-fixture.ts'
+import { type Publication, providerNotFound, ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
+import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'
+import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
+import { ended } from '../jobs/jobs-fixture.ts'
+
+const HOST = 'registry.example.test'
+
+/** Many providers without a network. */
+export class ManyProviders implements ProviderUpstream {
+  readonly #providers = new Map<string, ScriptedUpstream>()
+
+  /** `acme/widget` at the usual host, or a whole address. */
+  async publish(provider: string, version: string, publication: Publication = {}): Promise<ScriptedUpstream> {
+    const name = provider.split('/').length === 2 ? `${HOST}/${provider}` : provider
+    const upstream = this.#providers.get(name) ?? new ScriptedUpstream()
+    this.#providers.set(name, upstream)
+    const bytes = (platform: string): Buffer => Buffer.from(`${name} ${version} ${platform}`)
+    await upstream.publish(version, { bytes, ...publication, link: `?of=${name}` })
+    return upstream
+  }
+
+  /** Everything that was asked, of every provider. */
+  get asked(): string[] {
+    return [...this.#providers.values()].flatMap(({ asked }) => asked)
+  }
+
+  get archivesAsked(): number {
+    return this.asked.filter((each) => each.startsWith('archive')).length
+  }
+
+  async versions(address: ProviderAddress, request: UpstreamRequest) {
+    return await this.#of(address).versions(address, request)
+  }
+
+  async details(address: ProviderAddress, spelling: string) {
+    return await this.#of(address).details(address, spelling)
+  }
+
+  async release(query: ReleaseQuery, request: UpstreamRequest) {
+    return await this.#of(query.address).release(query, request)
+  }
+
+  async openArchive(published: { readonly archiveUrl: string }, request: UpstreamRequest) {
+    const upstream = this.#providers.get(new URL(published.archiveUrl).searchParams.get('of') ?? '')
+    if (upstream === undefined) throw new Error(`nobody has ${published.archiveUrl}`)
+    return await upstream.openArchive(published, request)
+  }
+
+  #of(address: ProviderAddress): ScriptedUpstream {
+    const upstream = this.#providers.get(formatProviderAddress(address))
+    if (upstream === undefined) throw providerNotFound(address)
+    return upstream
+  }
+}
+
+/** Many modules without a network: files by path, for each version. */
+export class ManyModules implements ModuleUpstream {
+  readonly asked: string[] = []
+  readonly #modules = new Map<string, Map<string, Record<string, string>>>()
+
+  /** `acme/net/aws` at the usual host. */
+  publish(module: string, version: string, files: Record<string, string>): void {
+    const name = `${HOST}/${module}`
+    const versions = this.#modules.get(name) ?? new Map()
+    this.#modules.set(name, versions.set(version, files))
+  }
+
+  async versions(address: ModuleAddress) {
+    const name = formatModuleAddress(address)
+    this.asked.push(`versions ${name}`)
+    const versions = this.#modules.get(name)
+    if (versions === undefined) throw new MirrorError('MODULE_NOT_FOUND', `${name}: 404`, { address: name })
+    const listed = Array.from(versions.keys(), (spelling) => ({ version: assertVersion(spelling), spelling }))
+    return { versions: listed, problems: [] }
+  }
+
+  async locate(address: ModuleAddress, spelling: string): Promise<ModuleLocation> {
+    const source = parseRemoteSource(`https://files.example.test/${formatModuleAddress(address)}/${spelling}.zip`)
+    return { source, withOriginToken: false, isArchive: true }
+  }
+
+  async open({ source }: ModuleLocation): Promise<ModuleTree> {
+    const [, ...parts] = source.url.pathname.replace(/\.zip$/, '').split('/')
+    const version = parts.pop() ?? ''
+    this.asked.push(`files ${parts.join('/')} ${version}`)
+    const files = this.#modules.get(parts.join('/'))?.get(version) ?? {}
+    const entries = Object.entries(files).sort(([a], [b]) => (a < b ? -1 : 1))
+    return {
+      revision: { kind: 'archive', digest: createHash('sha256').update(JSON.stringify(entries)).digest('hex') },
+      files: new Map(entries.map(([path, text]) => [path, moduleFile(text)])),
+      notes: [],
+      [Symbol.asyncDispose]: async () => undefined,
+    }
+  }
+
+  async details() {
+    return {}
+  }
+
+  async currentCommit() {
+    return undefined
+  }
+}
+
+function moduleFile(text: string) {
+  const bytes = Buffer.from(text)
+  const read = async function* () {
+    yield bytes
+  }
+  return { size: bytes.length, executable: false, read }
+}
+
+/** What a test wants otherwise than usual. */
+export interface WarmOptions extends Pick<PartsOptions, 'hasher' | 'records' | 'blobs'> {
+  readonly sealed?: boolean
+  readonly planLimitMs?: number
+  readonly view?: View
+  /** What was evicted since it came. */
+  readonly isGone?: (name: string) => boolean
+  readonly store?: MemoryStateStore
+}
+
+/** Warming over memory, with providers and modules to publish. */
+export function createWarm(options: WarmOptions = {}) {
+  const providersUpstream = new ManyProviders()
+  const modulesUpstream = new ManyModules()
+  const { sealed = false, view = { id: 'test', allowsOrigin: (host) => host === HOST } } = options
+  const parts = createParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
+  const { records, blobs, inventory, providers, log, lines, clock, shutdown } = parts
+  const { now } = clock
+  const catalogue = new ModuleCatalogue(records, inventory, log)
+  const upstreamFor = () => (sealed ? undefined : modulesUpstream)
+  const cache = new MemoryMetadataCache()
+  const lists = new ModuleLists({
+    catalogue,
+    upstreamFor,
+    cache,
+    freshness: () => freshness,
+    shutdown: shutdown.signal,
+    now,
+    log,
+  })
+  const observer = { judged: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
+  const common = { catalogue, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
+  const recorder = new ModuleRecorder({ ...common, pending: inventory.pending })
+  const fetches = new ModuleFetches({ ...common, recorder })
+  const archives = new ModuleArchives({ ...common, fetches, freshness: () => freshness })
+  const modules = new Modules({ lists, archives, usage: { touch: () => undefined } })
+  const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
+  const warm = new Warm({
+    sources: { isSealed: () => sealed, canFetch: () => !sealed },
+    ...{ providers, modules, view, log },
+    ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
+    inventory: {
+      has: (name) => options.isGone?.(name) !== true,
+      whenReconciled: async () => undefined,
+    },
+    calls,
+    defaultOrigin: parseHostname(HOST),
+  })
+  const store = options.store ?? new MemoryStateStore()
+  const jobs = new Jobs({ store, clientWork: new ClientWork(), now, log })
+  jobs.register(warm.kind)
+  return {
+    providersUpstream,
+    modulesUpstream,
+    warm,
+    jobs,
+    providers,
+    modules,
+    view,
+    store,
+    records,
+    blobs,
+    lines,
+    clock,
+  }
+}
+
+export type WarmParts = ReturnType<typeof createWarm>
+
+/** A request, as the admin API hands it over, with the defaults filled in. */
+export function request(parts: Partial<WarmRequest>): WarmRequest {
+  return {
+    ...{ providers: [], modules: [], lockFiles: [], configuration: {}, platforms: [], followModules: true },
+    ...parts,
+  }
+}
+
+/** What became of each item of a job with this request. */
+export async function warmed(
+  { jobs, warm }: WarmParts,
+  parts: Partial<WarmRequest>,
+): Promise<{ job: Job; items: readonly JobItem[]; outcomes: Record<string, string> }> {
+  const { id } = await jobs.start(warm.kind, request(parts))
+  const job = await ended(jobs, id)
+  const { items } = await jobs.items(id, { limit: 100_000 })
+  return { job, items, outcomes: Object.fromEntries(items.map(({ item, outcome }) => [item, String(outcome)])) }
+}
+
+/** The outcome of each item of a dry run. */
+export async function planned({ warm }: WarmParts, parts: Partial<WarmRequest>) {
+  const plan = await warm.plan(request(parts), AbortSignal.timeout(20_000))
+  return { plan, outcomes: Object.fromEntries(plan.items.map(({ item, outcome }) => [item, outcome])) }
+}

@@ -1,0 +1,652 @@
+import { describe, expect, it } from 'vitest'
+import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
+import { failureOf } from '../../mirror/parts-fixture.ts'
+import { hang, outage, PLATFORMS } from '../../mirror/scripted-upstream.ts'
+import { ended } from '../jobs/jobs-fixture.ts'
+import { createWarm, planned, request, type WarmParts, warmed } from './warm-fixture.ts'
+
+const HOST = 'registry.example.test'
+const linux = 'linux_amd64'
+
+/** Item names are long: those of the usual host without it. */
+function short(outcomes: Record<string, string>): Record<string, string> {
+  return Object.fromEntries(Object.entries(outcomes).map(([item, outcome]) => [item.replace(`${HOST}/`, ''), outcome]))
+}
+
+async function withWidgets(...versions: string[]): Promise<WarmParts> {
+  const parts = createWarm()
+  for (const version of versions) await parts.providersUpstream.publish('acme/widget', version)
+  return parts
+}
+
+/** Terraform code that needs providers. */
+function requires(providers: Record<string, string | undefined>): string {
+  const lines = Object.entries(providers).map(
+    ([source, version], n) =>
+      `p${n} = { source = "${HOST}/${source}"${version === undefined ? '' : `, version = "${version}"`} }`,
+  )
+  return `terraform {\n  required_providers {\n${lines.join('\n')}\n  }\n}\n`
+}
+
+/** Terraform code that calls modules. */
+function calls(modules: Record<string, string | undefined>): string {
+  return Object.entries(modules)
+    .map(
+      ([source, version], n) =>
+        `module "m${n}" {\n  source = "${source}"\n${version === undefined ? '' : `  version = "${version}"\n`}}\n`,
+    )
+    .join('')
+}
+
+describe('providers', () => {
+  it.each([
+    ['latest', '2.1.0'],
+    ['~> 1.0', '1.5.0'],
+    ['>= 1.0, != 1.5.0, < 2', '1.2.0'],
+    ['1.2.0', '1.2.0'],
+    ['3.0.0-rc.1', '3.0.0-rc.1'],
+  ])('%s is the version that Terraform would choose: %s', async (version, chosen) => {
+    const parts = await withWidgets('1.2.0', '1.5.0', '2.1.0', '3.0.0-rc.1')
+    const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
+    expect(short(outcomes)).toEqual({ [`acme/widget ${chosen} ${linux}`]: 'done' })
+  })
+
+  it('are fetched for the platforms of the item, else of the request; * means all published ones', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
+    const { outcomes } = await warmed(parts, {
+      providers: [
+        { source: 'acme/widget', version: '1.0.0' },
+        { source: `${HOST}/acme/widget`, version: '2.0.0', platforms: ['darwin_arm64'] },
+        { source: 'acme/widget', version: '3.0.0', platforms: ['*'] },
+      ],
+      platforms: ['linux_arm64'],
+    })
+    expect(short(outcomes)).toEqual({
+      'acme/widget 1.0.0 linux_arm64': 'done',
+      'acme/widget 2.0.0 darwin_arm64': 'done',
+      ...Object.fromEntries(PLATFORMS.map((platform) => [`acme/widget 3.0.0 ${platform}`, 'done'])),
+    })
+  })
+
+  it('are fetched once, even if several items name them, and are cached the next time', async () => {
+    const parts = await withWidgets('1.0.0')
+    const wanted = { source: 'acme/widget', version: 'latest' }
+    const providers = [wanted, wanted, { ...wanted, version: '1.0.0' }, { ...wanted, version: '~> 1.0' }]
+    const first = await warmed(parts, { providers })
+    expect(first.job.progress).toMatchObject({ done: 1, total: 1, bytes: first.items[0]?.bytes })
+    expect(first.items[0]?.bytes).toBeGreaterThan(10)
+    const { outcomes, job } = await warmed(parts, { providers })
+    expect(short(outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'held' })
+    expect(job.progress).toMatchObject({ bytes: 0, totalBytes: null })
+    expect(parts.providersUpstream.archivesAsked).toBe(1)
+  })
+
+  it('fail if they are evicted before the job ends, with the limit in the reason, also after a restart', async () => {
+    const first = `${HOST}/acme/widget 1.0.0 ${linux}`
+    const parts = createWarm({ isGone: (name) => name === first })
+    for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
+    const providers = ['1.0.0', '2.0.0'].map((version) => ({ source: 'acme/widget', version }))
+    const { outcomes, job } = await warmed(parts, { providers })
+    expect(short(outcomes)).toEqual({
+      [`acme/widget 1.0.0 ${linux}`]: 'failed',
+      [`acme/widget 2.0.0 ${linux}`]: 'done',
+    })
+    expect(job.outcomes).toMatchObject({ done: 1, failed: 1 })
+    const { items } = await parts.jobs.items(job.id, { limit: 10, outcome: 'failed' })
+    expect(items[0]?.reason).toContain('archives.maxSize')
+    expect(await parts.jobs.itemsOf(job.id)).toEqual([`${HOST}/acme/widget 2.0.0 ${linux}`])
+  })
+
+  it('that do not exist are reported as not published, with the newest version that exists', async () => {
+    const parts = await withWidgets('1.0.0')
+    const { items } = await warmed(parts, {
+      providers: [
+        { source: 'acme/widget', version: '~> 9.0' },
+        { source: 'acme/nothing', version: 'latest' },
+        { source: 'acme/widget', version: '1.0.0', platforms: ['plan9_amd64'] },
+      ],
+    })
+    expect(items).toEqual([
+      expect.objectContaining({
+        item: `${HOST}/acme/widget ~> 9.0`,
+        outcome: 'notPublished',
+        reason: expect.stringContaining('the newest is 1.0.0'),
+        code: 'VERSION_NOT_FOUND',
+      }),
+      expect.objectContaining({
+        item: `${HOST}/acme/nothing latest`,
+        outcome: 'notPublished',
+        code: 'PROVIDER_NOT_FOUND',
+      }),
+      expect.objectContaining({ outcome: 'notPublished', code: 'PLATFORM_NOT_FOUND' }),
+    ])
+  })
+
+  it('that are unreachable fail with the reason, and the others are fetched', async () => {
+    const parts = await withWidgets('1.0.0')
+    const broken = await parts.providersUpstream.publish('acme/broken', '1.0.0')
+    broken.beforeArchive = () => Promise.reject(outage())
+    const { job, outcomes, items } = await warmed(parts, {
+      providers: ['acme/broken', 'acme/widget'].map((source) => ({ source, version: 'latest' })),
+    })
+    expect(job.state).toBe('done')
+    expect(short(outcomes)).toEqual({
+      [`acme/broken 1.0.0 ${linux}`]: 'failed',
+      [`acme/widget 1.0.0 ${linux}`]: 'done',
+    })
+    expect(items[0]).toMatchObject({ code: 'UPSTREAM_UNREACHABLE', reason: 'no route' })
+  })
+
+  it('of hidden hosts are refused, without a request to them', async () => {
+    const parts = createWarm()
+    await parts.providersUpstream.publish('hidden.example.test/acme/widget', '1.0.0')
+    const wanted = {
+      providers: [{ source: 'hidden.example.test/acme/widget', version: 'latest' }],
+      modules: [{ source: 'hidden.example.test/acme/net/aws', version: '1.0.0' }],
+      lockFiles: ['provider "hidden.example.test/acme/widget" {\n  version = "1.0.0"\n}\n'],
+    }
+    const names = {
+      'hidden.example.test/acme/widget latest': 'refused',
+      'hidden.example.test/acme/net/aws 1.0.0': 'refused',
+      [`hidden.example.test/acme/widget 1.0.0 ${linux}`]: 'refused',
+    }
+    const { outcomes, items } = await warmed(parts, wanted)
+    expect(outcomes).toEqual(names)
+    expect(items[0]).toMatchObject({ code: 'ORIGIN_NOT_ALLOWED' })
+    expect((await planned(parts, wanted)).outcomes).toEqual(names)
+    expect([...parts.providersUpstream.asked, ...parts.modulesUpstream.asked]).toEqual([])
+  })
+
+  it('that a sealed mirror has not cached are refused, and the cached ones are found', async () => {
+    const online = await withWidgets('1.0.0', '2.0.0')
+    await warmed(online, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
+    const { records, blobs } = online
+    const sealed = createWarm({ sealed: true, records, blobs })
+    const wanted = {
+      providers: ['1.0.0', '2.0.0', 'latest'].map((version) => ({ source: 'acme/widget', version })),
+      modules: [{ source: 'acme/net/aws', version: 'latest' }],
+      lockFiles: [`provider "${HOST}/acme/widget" {\n  version = "2.0.0"\n}\n`],
+    }
+    const expected = {
+      'acme/net/aws latest': 'refused',
+      'acme/widget 2.0.0': 'refused',
+      [`acme/widget 2.0.0 ${linux}`]: 'refused',
+      [`acme/widget 1.0.0 ${linux}`]: 'held',
+    }
+    const { outcomes, items } = await warmed(sealed, wanted)
+    expect(short(outcomes)).toEqual(expected)
+    expect(items.map(({ code }) => code).filter((code) => code !== undefined)).toEqual(Array(3).fill('NOT_CACHED'))
+    expect(short((await planned(sealed, wanted)).outcomes)).toEqual(expected)
+  })
+})
+
+describe('modules', () => {
+  it('are fetched with what they call, at the versions that their files require; circular calls end', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0')
+    await parts.providersUpstream.publish('acme/gadget', '1.0.0')
+    const { modulesUpstream } = parts
+    modulesUpstream.publish('acme/a/aws', '1.0.0', { 'main.tf': calls({ [`${HOST}/acme/b/aws`]: '~> 1.0' }) })
+    modulesUpstream.publish('acme/b/aws', '1.0.0', { 'main.tf': '' })
+    modulesUpstream.publish('acme/b/aws', '1.1.0', {
+      'main.tf':
+        calls({ [`${HOST}/acme/a/aws`]: '1.0.0' }) + requires({ 'acme/widget': '~> 1.0', 'acme/gadget': undefined }),
+    })
+    modulesUpstream.publish('acme/b/aws', '2.0.0', { 'main.tf': '' })
+    const wanted = { modules: [{ source: 'acme/a/aws', version: 'latest' }] }
+    const { outcomes } = await warmed(parts, wanted)
+    const all = {
+      'acme/a/aws 1.0.0': 'done',
+      'acme/b/aws 1.1.0': 'done',
+      [`acme/widget 1.0.0 ${linux}`]: 'done',
+      [`acme/gadget 1.0.0 ${linux}`]: 'done',
+    }
+    expect(short(outcomes)).toEqual(all)
+    const alone = await warmed(parts, { ...wanted, followModules: false })
+    expect(short(alone.outcomes)).toEqual({ 'acme/a/aws 1.0.0': 'held' })
+  })
+
+  it('are followed from the called folder only; a requested module from its root and all submodules', async () => {
+    const parts = await withWidgets('1.0.0')
+    await parts.providersUpstream.publish('acme/gadget', '1.0.0')
+    await parts.providersUpstream.publish('acme/unused', '1.0.0')
+    const { modulesUpstream } = parts
+    modulesUpstream.publish('acme/net/aws', '1.0.0', {
+      'main.tf': requires({ 'acme/widget': undefined }),
+      'modules/sub/main.tf': requires({ 'acme/gadget': undefined }),
+      'examples/all/main.tf': requires({ 'acme/unused': undefined }),
+    })
+    const called = await warmed(parts, { modules: [{ source: 'acme/net/aws//modules/sub', version: '1.0.0' }] })
+    expect(short(called.outcomes)).toEqual({ 'acme/net/aws 1.0.0': 'done', [`acme/gadget 1.0.0 ${linux}`]: 'done' })
+    const whole = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    expect(short(whole.outcomes)).toEqual({
+      'acme/net/aws 1.0.0': 'held',
+      [`acme/gadget 1.0.0 ${linux}`]: 'held',
+      [`acme/widget 1.0.0 ${linux}`]: 'done',
+    })
+  })
+
+  it('share one version of a provider if one satisfies all of them; else each gets its own', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
+    const { modulesUpstream } = parts
+    modulesUpstream.publish('acme/net/aws', '1.0.0', {
+      'main.tf': requires({ 'acme/widget': '>= 1.0' }) + calls({ [`${HOST}/acme/low/aws`]: undefined }),
+    })
+    modulesUpstream.publish('acme/low/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '< 3' }) })
+    const agreed = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    expect(short(agreed.outcomes)).toMatchObject({ [`acme/widget 2.0.0 ${linux}`]: 'done' })
+    modulesUpstream.publish('acme/apart/aws', '1.0.0', {
+      'main.tf': requires({ 'acme/widget': '>= 3' }) + calls({ [`${HOST}/acme/low/aws`]: undefined }),
+    })
+    const apart = await warmed(parts, { modules: [{ source: 'acme/apart/aws', version: '1.0.0' }] })
+    expect(short(apart.outcomes)).toMatchObject({
+      [`acme/widget 3.0.0 ${linux}`]: 'done',
+      [`acme/widget 2.0.0 ${linux}`]: 'held',
+    })
+  })
+
+  it('in git or at a URL are reported as not mirrored', async () => {
+    const parts = createWarm()
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
+      'main.tf': calls({
+        'git::https://user:secret@git.example.test/a.git?ref=v1': undefined,
+        'github.com/acme/b': undefined,
+      }),
+    })
+    const { items } = await warmed(parts, { modules: [{ source: 'acme/net/aws', version: '1.0.0' }] })
+    const refused = items.filter(({ outcome }) => outcome === 'refused')
+    expect(refused.map(({ item }) => item).sort()).toEqual(['git::https://git.example.test/a.git', 'github.com/acme/b'])
+    for (const { reason } of refused) expect(reason).toMatch(/^not mirrored: /)
+    expect(JSON.stringify(items)).not.toContain('secret')
+  })
+
+  it('are followed at most ten levels deep', async () => {
+    const parts = createWarm()
+    for (let n = 1; n <= 12; n++) {
+      parts.modulesUpstream.publish(`acme/deep${n}/aws`, '1.0.0', {
+        'main.tf': calls({ [`${HOST}/acme/deep${n + 1}/aws`]: '1.0.0' }),
+      })
+    }
+    const { outcomes, job } = await warmed(parts, { modules: [{ source: 'acme/deep1/aws', version: '1.0.0' }] })
+    expect(job.outcomes).toMatchObject({ done: 10, refused: 1 })
+    expect(short(outcomes)['acme/deep11/aws 1.0.0']).toBe('refused')
+  })
+
+  it('are cached even if the called folder does not exist, but cannot be followed', async () => {
+    const parts = createWarm()
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': '' })
+    const { outcomes } = await warmed(parts, { modules: [{ source: 'acme/net/aws//modules/none', version: '1.0.0' }] })
+    expect(short(outcomes)).toEqual({ 'acme/net/aws 1.0.0': 'done', 'acme/net/aws 1.0.0 //modules/none': 'failed' })
+  })
+})
+
+describe('a configuration', () => {
+  it('gets providers that satisfy all its folders: local modules, registry modules and what those call', async () => {
+    const parts = await withWidgets('1.0.0', '1.5.0', '2.0.0')
+    await parts.providersUpstream.publish('acme/gadget', '1.0.0')
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '!= 1.5.0' }) })
+    const { outcomes } = await warmed(parts, {
+      configuration: {
+        'main.tf':
+          requires({ 'acme/widget': '>= 1.0' }) + calls({ './modules/near': undefined, './modules/far': undefined }),
+        'modules/near/main.tf': requires({ 'acme/widget': '< 2' }) + calls({ '../far': undefined }),
+        'modules/far/main.tf.json': JSON.stringify({
+          module: { net: { source: `${HOST}/acme/net/aws`, version: '~> 1.0' }, loop: { source: '../near' } },
+          terraform: { required_providers: { gadget: { source: `${HOST}/acme/gadget` } } },
+        }),
+        'unrelated/main.tf': requires({ 'acme/nothing': undefined }),
+      },
+    })
+    expect(short(outcomes)).toEqual({
+      'acme/net/aws 1.0.0': 'done',
+      [`acme/widget 1.0.0 ${linux}`]: 'done',
+      [`acme/gadget 1.0.0 ${linux}`]: 'done',
+    })
+  })
+
+  it('may call local modules outside of its root, which may call others there', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0')
+    const { outcomes } = await warmed(parts, {
+      configuration: {
+        'main.tf': calls({ '../../modules/near': undefined }),
+        '../../modules/near/main.tf': calls({ '../far': undefined }),
+        '../../modules/far/main.tf': requires({ 'acme/widget': '< 2' }),
+      },
+    })
+    expect(short(outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'done' })
+  })
+
+  it('whose constraints contradict each other fails as in Terraform, and shows the constraints', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0')
+    const { items } = await warmed(parts, {
+      configuration: {
+        'main.tf': requires({ 'acme/widget': '~> 1.0' }) + calls({ './sub': undefined }),
+        'sub/main.tf': requires({ 'acme/widget': '~> 2.0' }),
+      },
+    })
+    expect(items).toMatchObject([{ item: `${HOST}/acme/widget ~> 1.0, ~> 2.0`, outcome: 'notPublished' }])
+  })
+
+  it('uses the versions of its lock file if they satisfy its constraints', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0')
+    const lockFiles = [`provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`]
+    const kept = await warmed(parts, {
+      configuration: { 'main.tf': requires({ 'acme/widget': undefined }) },
+      lockFiles,
+    })
+    expect(short(kept.outcomes)).toEqual({ [`acme/widget 1.0.0 ${linux}`]: 'done' })
+    const moved = await warmed(parts, { configuration: { 'main.tf': requires({ 'acme/widget': '> 1' }) }, lockFiles })
+    expect(short(moved.outcomes)).toEqual({
+      [`acme/widget 1.0.0 ${linux}`]: 'held',
+      [`acme/widget 2.0.0 ${linux}`]: 'done',
+    })
+  })
+
+  it('uses the default registry of its client for addresses without a host, never the default origin', async () => {
+    const files = {
+      terraform: { required_providers: { widget: { source: 'acme/widget' } } },
+      module: { net: { source: 'acme/net/aws' } },
+    }
+    const { items } = await warmed(await withWidgets('1.0.0'), {
+      configuration: { 'main.tf.json': JSON.stringify(files) },
+    })
+    expect(items.map(({ item, code }) => [item, code]).toSorted()).toEqual([
+      [expect.stringContaining('registry.terraform.io/acme/net/aws'), 'ORIGIN_NOT_ALLOWED'],
+      [expect.stringContaining('registry.terraform.io/acme/widget'), 'ORIGIN_NOT_ALLOWED'],
+    ])
+  })
+
+  it.each<[string, Partial<WarmRequest>]>([
+    ['the request says so', { client: 'tofu' }],
+    ['it has a .tofu file', { configuration: { 'extra.tofu': '' } }],
+    ['a local module of it has one', { configuration: { 'sub/more.tofu': '' } }],
+    [
+      'OpenTofu wrote its lock file',
+      { lockFiles: ['provider "registry.opentofu.org/acme/other" {\n  version = "1.0.0"\n}\n'] },
+    ],
+  ])('gets the packages of OpenTofu if %s, also for the modules that it calls', async (_, sign) => {
+    const tofu = 'registry.opentofu.org'
+    const parts = createWarm({ view: { id: 'tofu', allowsOrigin: () => true } })
+    for (const type of ['widget', 'gadget', 'other']) {
+      for (const host of [tofu, 'registry.terraform.io'])
+        await parts.providersUpstream.publish(`${host}/acme/${type}`, '1.0.0')
+    }
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', {
+      'main.tf': 'terraform {\n  required_providers {\n    gadget = { source = "acme/gadget" }\n  }\n}\n',
+    })
+    const main = 'terraform {\n  required_providers {\n    widget = { source = "acme/widget" }\n  }\n}\n'
+    const configuration = {
+      'main.tf': main + calls({ [`${HOST}/acme/net/aws`]: undefined, './sub': undefined }),
+      'sub/main.tf': '',
+      ...sign.configuration,
+    }
+    const { outcomes } = await warmed(parts, { ...sign, configuration })
+    expect(outcomes).toMatchObject({
+      [`${tofu}/acme/widget 1.0.0 ${linux}`]: 'done',
+      [`${tofu}/acme/gadget 1.0.0 ${linux}`]: 'done',
+    })
+    expect(Object.keys(outcomes).filter((item) => item.startsWith('registry.terraform.io'))).toEqual([])
+    // The same modules, called by Terraform.
+    const { outcomes: others } = await warmed(parts, { client: 'terraform', configuration })
+    expect(others).toMatchObject({
+      [`registry.terraform.io/acme/widget 1.0.0 ${linux}`]: 'done',
+      [`registry.terraform.io/acme/gadget 1.0.0 ${linux}`]: 'done',
+    })
+  })
+
+  it('that is one of several keeps to its own lock file, and an invalid one does not stop the others', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
+    const lock = `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n`
+    const { items, outcomes } = await warmed(parts, {
+      configuration: {
+        'prod/main.tf': calls({ '../shared': undefined }),
+        'prod/.terraform.lock.hcl': lock,
+        'test/main.tf': calls({ '../shared': undefined }) + requires({ 'acme/widget': '< 3' }),
+        'bad/main.tf': 'module "x" {\n  source = 1 +\n}\n',
+        'shared/main.tf': requires({ 'acme/widget': undefined }),
+      },
+      configurationRoots: ['prod', 'test', 'bad'],
+    })
+    expect(short(outcomes)).toEqual({
+      [`acme/widget 1.0.0 ${linux}`]: 'done',
+      [`acme/widget 2.0.0 ${linux}`]: 'done',
+      './bad': 'failed',
+    })
+    expect(items.find(({ item }) => item === './bad')?.reason).toContain('bad/main.tf:2: ')
+  })
+
+  it('reports local modules whose files are missing in the request, and of git sources', async () => {
+    const parts = createWarm()
+    const { items } = await warmed(parts, {
+      configuration: { 'main.tf': calls({ '../shared': undefined, 'git@git.example.test:acme/net.git': undefined }) },
+    })
+    expect(items.toSorted((a, b) => b.item.localeCompare(a.item))).toMatchObject([
+      {
+        item: 'git@git.example.test:acme/net.git',
+        outcome: 'refused',
+        reason: expect.stringMatching(/^not mirrored: /),
+      },
+      { item: '../shared', outcome: 'failed', reason: expect.stringMatching(/^main.tf:2: .* does not exist/) },
+    ])
+  })
+})
+
+it('a provider without a host comes from the registry of the client that is named', async () => {
+  const parts = createWarm({ view: { id: 'tofu', allowsOrigin: () => true } })
+  await parts.providersUpstream.publish('registry.opentofu.org/acme/widget', '1.0.0')
+  const { outcomes } = await warmed(parts, {
+    providers: [{ source: 'acme/widget', version: 'latest' }],
+    client: 'tofu',
+  })
+  expect(outcomes).toEqual({ [`registry.opentofu.org/acme/widget 1.0.0 ${linux}`]: 'done' })
+})
+
+it('a dry run ends at its time limit, and says what it has not looked up', async () => {
+  const parts = createWarm({ planLimitMs: 0 })
+  const { plan } = await planned(parts, { providers: [{ source: 'acme/widget', version: '1.0.0' }] })
+  const item = `${HOST}/acme/widget 1.0.0`
+  expect(plan.items).toEqual([{ item, outcome: 'failed', reason: expect.stringContaining('time limit') }])
+  expect(parts.providersUpstream.asked).toEqual([])
+})
+
+describe('a lock file', () => {
+  const lock = (version: string, ...hashes: string[]): string =>
+    `provider "${HOST}/acme/widget" {\n  version = "${version}"\n  hashes = [${hashes.map((hash) => `"${hash}"`).join(', ')}]\n}\n`
+  const h1 = `h1:${'A'.repeat(43)}=`
+  const hasher = {
+    hash: async () => ({ hashes: [h1 as never] }),
+    [Symbol.asyncDispose]: async () => undefined,
+  }
+
+  it('gets exactly its versions, and accepts archives by their digest or by h1:', async () => {
+    const parts = createWarm({ hasher })
+    const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    await parts.providersUpstream.publish('acme/widget', '2.0.0')
+    const zip = `zh:${widget.digest('1.0.0', linux)}`
+    for (const hashes of [[zip], [`zh:${'0'.repeat(64)}`, zip], [h1]]) {
+      const { outcomes } = await warmed(parts, { lockFiles: [lock('1.0.0', ...hashes)] })
+      expect(Object.values(outcomes)).toEqual([hashes[0] === zip && hashes.length === 1 ? 'done' : 'held'])
+    }
+  })
+
+  it('with other hashes than those of the archive fails the item, and the reason shows both', async () => {
+    const parts = createWarm({ hasher })
+    const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    const [zip, other] = [`zh:${widget.digest('1.0.0', linux)}`, `h1:${'B'.repeat(43)}=`]
+    const { items } = await warmed(parts, {
+      lockFiles: [lock('1.0.0', zip), lock('1.0.0', other, `zh:${'0'.repeat(64)}`)],
+    })
+    expect(items).toMatchObject([
+      { item: `${HOST}/acme/widget 1.0.0 ${linux}`, outcome: 'failed', code: 'CHECKSUM_MISMATCH' },
+    ])
+    for (const hash of [zip, h1, other]) expect(items[0]?.reason).toContain(hash)
+  })
+
+  it('that only lacks a platform is no mismatch: the archive is cached, and the report has the command that adds it', async () => {
+    const parts = createWarm({ hasher })
+    const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    const [other, darwin] = [`h1:${'B'.repeat(43)}=`, `zh:${widget.digest('1.0.0', 'darwin_arm64')}`]
+    // As Terraform and OpenTofu write it through a network mirror.
+    for (const hashes of [[other], [other, darwin]]) {
+      const lockFiles = [lock('1.0.0', ...hashes)]
+      const { job } = await warmed(parts, { lockFiles })
+      const gap = {
+        file: '.terraform.lock.hcl',
+        line: 1,
+        remedy: expect.stringContaining(`providers lock -platform=${linux}`),
+      }
+      expect(job).toMatchObject({ outcomes: { failed: 0 }, coverage: { notCovered: [gap] } })
+      expect((await planned(parts, { lockFiles })).plan).toMatchObject({
+        items: [{ outcome: 'held' }],
+        coverage: job.coverage,
+      })
+    }
+  })
+
+  it('is a mismatch if one of its hashes cannot be that of any published file', async () => {
+    const parts = createWarm({ hasher })
+    const widget = await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    const replaced = lock('1.0.0', `zh:${widget.digest('1.0.0', 'darwin_arm64')}`, `zh:${'0'.repeat(64)}`)
+    expect((await warmed(parts, { lockFiles: [replaced] })).items).toMatchObject([{ code: 'CHECKSUM_MISMATCH' }])
+    const { items } = await warmed(parts, { lockFiles: [lock('1.0.0', `h1:${'B'.repeat(43)}=`)], platforms: ['*'] })
+    expect(items.map(({ code }) => code)).toEqual(PLATFORMS.map(() => 'CHECKSUM_MISMATCH'))
+  })
+
+  it('that Terraform would refuse is refused before a job is created, with file, line and reason', async () => {
+    const { jobs, warm } = createWarm()
+    const started = jobs.start(
+      warm.kind,
+      request({ lockFiles: [lock('1.0.0', 'x:'), 'provider "a" {\n  version = 1\n}'] }),
+    )
+    expect(await failureOf(started)).toMatchObject({
+      code: 'CONFIGURATION_FILE_INVALID',
+      fields: { file: 'lock file 2', line: expect.any(Number), reason: expect.any(String) },
+    })
+    expect(jobs.list({ limit: 1 }).items).toEqual([])
+  })
+})
+
+describe('an invalid request', () => {
+  it('is refused as a whole, and names every invalid address, constraint and platform', async () => {
+    const { warm } = createWarm()
+    const plan = warm.plan(
+      request({
+        providers: [
+          { source: 'acme', version: 'latest' },
+          { source: 'acme/widget', version: 'newest' },
+          { source: 'acme/net/aws', version: 'latest' },
+        ],
+        modules: [{ source: 'git::ftp://git.example.test/a.git', version: 'latest' }],
+        platforms: ['linux'],
+      }),
+      AbortSignal.timeout(20_000),
+    )
+    const failure = await failureOf(plan)
+    expect(failure).toMatchObject({ code: 'REQUEST_INVALID' })
+    const { problems } = failure.fields as { problems: string[] }
+    expect(problems.map((problem) => problem.split(':')[0])).toEqual([
+      'platforms',
+      'providers.0',
+      'providers.1',
+      'providers.2',
+      'modules.0',
+    ])
+  })
+
+  it.each([
+    [{ 'main.tf': 'resource {' }, 'CONFIGURATION_FILE_INVALID'],
+    [{ 'sub/main.tf': '' }, 'CONFIGURATION_FILE_INVALID'],
+    [{ '../main.tf': '' }, 'CONFIGURATION_FILE_INVALID'],
+    [{ '../..': '' }, 'REQUEST_INVALID'],
+    [{ '/etc/main.tf': '' }, 'REQUEST_INVALID'],
+  ])('as the configuration %j, is refused with %s', async (configuration, code) => {
+    const { warm } = createWarm()
+    expect(await failureOf(warm.plan(request({ configuration }), AbortSignal.timeout(20_000)))).toMatchObject({ code })
+  })
+})
+
+describe('a dry run', () => {
+  it('shows what would be fetched, what is cached with its size, and what is unavailable, without fetching archives', async () => {
+    const parts = await withWidgets('1.0.0', '2.0.0')
+    parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': '2.0.0' }) })
+    parts.modulesUpstream.publish('acme/new/aws', '1.0.0', { 'main.tf': '' })
+    const first = await warmed(parts, {
+      providers: [{ source: 'acme/widget', version: '1.0.0' }],
+      modules: [{ source: 'acme/net/aws', version: '1.0.0' }],
+      followModules: false,
+    })
+    const asked = parts.providersUpstream.archivesAsked
+    const { plan } = await planned(parts, {
+      providers: [
+        { source: 'acme/widget', version: '1.0.0' },
+        { source: 'acme/widget', version: '~> 9.0' },
+        { source: 'acme/widget', version: '1.0.0', platforms: ['plan9_amd64'] },
+      ],
+      modules: ['acme/net/aws', 'acme/new/aws'].map((source) => ({ source, version: 'latest' })),
+    })
+    const sizes = Object.fromEntries(first.items.map(({ item, bytes }) => [item, bytes]))
+    const [net, widget] = [`${HOST}/acme/net/aws 1.0.0`, `${HOST}/acme/widget 1.0.0 ${linux}`]
+    expect(plan).toEqual({
+      items: [
+        { item: net, outcome: 'held', size: sizes[net] },
+        {
+          item: `${HOST}/acme/new/aws 1.0.0`,
+          outcome: 'fetch',
+          reason: 'its dependencies are unknown until it is cached',
+        },
+        expect.objectContaining({ item: `${HOST}/acme/widget ~> 9.0`, outcome: 'notPublished' }),
+        { item: widget, outcome: 'held', size: sizes[widget] },
+        expect.objectContaining({ item: `${HOST}/acme/widget 1.0.0 plan9_amd64`, outcome: 'notPublished' }),
+        { item: `${HOST}/acme/widget 2.0.0 ${linux}`, outcome: 'fetch' },
+      ],
+      bytes: 0,
+      unknownSizes: 2,
+      coverage: expect.objectContaining({ notCovered: [] }),
+    })
+    expect(parts.providersUpstream.archivesAsked).toBe(asked)
+    expect(parts.modulesUpstream.asked.filter((each) => each.startsWith('files'))).toHaveLength(1)
+  })
+
+  it('reports an archive that the lock file does not accept, if its digest alone shows that', async () => {
+    const parts = await withWidgets('1.0.0')
+    const lock = (hash: string): string =>
+      `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n  hashes = ["${hash}"]\n}\n`
+    const wrong = await planned(parts, { lockFiles: [lock(`zh:${'0'.repeat(64)}`)] })
+    expect(wrong.plan.items).toMatchObject([
+      { outcome: 'failed', reason: expect.stringContaining(`zh:${'0'.repeat(64)}`) },
+    ])
+    const open = await planned(parts, { lockFiles: [lock(`h1:${'A'.repeat(43)}=`)] })
+    expect(open.plan.items).toMatchObject([{ outcome: 'fetch' }])
+    expect(parts.providersUpstream.archivesAsked).toBe(0)
+  })
+})
+
+it('items with an outcome from before a restart are not fetched again, but their calls are followed', async () => {
+  const first = await withWidgets()
+  const publish = async ({ providersUpstream, modulesUpstream }: WarmParts) => {
+    modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': requires({ 'acme/widget': undefined }) })
+    return [
+      await providersUpstream.publish('acme/widget', '1.0.0'),
+      await providersUpstream.publish('acme/broken', '1.0.0'),
+    ] as const
+  }
+  const [widget, broken] = await publish(first)
+  broken.beforeArchive = () => Promise.reject(outage())
+  widget.beforeArchive = (_, signal) => hang(signal)
+  const wanted = request({
+    modules: [{ source: 'acme/net/aws', version: 'latest' }],
+    providers: [{ source: 'acme/broken', version: 'latest' }],
+  })
+  const { id } = await first.jobs.start(first.warm.kind, wanted)
+  await expect.poll(() => first.providersUpstream.archivesAsked).toBe(2)
+  await expect.poll(() => first.jobs.get(id).outcomes.failed).toBe(1)
+  await first.jobs.close()
+  expect(first.jobs.get(id)).toMatchObject({ state: 'running', outcomes: { done: 1, failed: 1 } })
+
+  const { store, records, blobs } = first
+  const second = createWarm({ store, records, blobs })
+  await publish(second)
+  await second.jobs.resumeAll()
+  expect(await ended(second.jobs, id)).toMatchObject({ state: 'done', outcomes: { done: 2, failed: 1 } })
+  expect(second.providersUpstream.archivesAsked).toBe(1)
+  expect(second.modulesUpstream.asked.filter((each) => each.startsWith('files'))).toEqual([])
+})

@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { policyRules } from '../../../src/config/policy-schema.ts'
+import { minimumAgeOf } from '../../../src/server/policy/policy.ts'
+import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+
+const DAY = 86_400_000
+const AWS = 'registry.terraform.io/hashicorp/aws'
+
+test.each([
+  ['no entry', {}, 3],
+  ['a pattern for another item', { 'acme/*': '0s', '*/*/*/*': '0s' }, 3],
+  ['a longer age', { 'hashicorp/*': '7d' }, 7],
+  ['the narrower pattern', { 'hashicorp/aws': '1d', '*/hashicorp/*': '7d' }, 1],
+  ['the longer of two equally narrow ones', { 'hashicorp/*': '1d', '*/hashicorp/aws': '2d' }, 2],
+  ['its version', { 'hashicorp/aws': '7d', '*/hashicorp/* v5.90.1': '0s' }, 0],
+  ['another version', { 'hashicorp/aws 5.90.0': '0s' }, 3],
+])('the minimum age with %s', (_, minimumAgeFor, days) => {
+  const policy = { name: 'policy', ...policyRules().parse({ minimumAge: '3d', minimumAgeFor }) }
+  expect(minimumAgeOf(policy, AWS, assertVersion('5.90.1'))).toBe(days * DAY)
+})
+
+test.each(['hashicorp/aws >= 5.90.1', 'hashicorp/aws 5.90', 'aws 5.90.1'])('the key "%s" is rejected', (key) => {
+  expect(() => policyRules().parse({ minimumAgeFor: { [key]: '0s' } })).toThrow('optionally with one version')
+})

@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest'
+import { startMirror } from '../../fixtures/mirror-fixture.ts'
+import { NO_ORIGIN } from '../in-house/in-house-fixture.ts'
+
+test.each([
+  [
+    'git.example.com',
+    '**',
+    { include: ['git.example.com/scm/red/*'] },
+    ['scm/', 'scm/red/'],
+    ['scm/blue/', 'scm/red/net/'],
+  ],
+  ['git.example.com', 'scm/**', { exclude: ['git.example.com/scm/blue/**'] }, ['scm/red/a/'], ['scm/Blue/', 'other/']],
+  ['dev.azure.com', '*/**', { include: ['dev.azure.com/red/**'] }, ['v3/', 'v3/red/'], ['v3/blue/']],
+])(
+  'at %s with %s and the policy %j, a caller sees only the aliases that it can use',
+  async (host, pattern, git, shown, hidden) => {
+    const aliases = [undefined, ...shown, ...hidden].map((path, index) => ({
+      prefix: `git@alias${index}.example:`,
+      path,
+    }))
+    const config = {
+      mode: 'sealed',
+      origins: { 'a.example': {} },
+      git: { [host]: { include: [pattern], aliases } },
+      policy: { git },
+    }
+    await using mirror = await startMirror({ origin: NO_ORIGIN, config })
+    expect((await mirror.ask('/v1/client')).json().git[host].aliases).toEqual(aliases.slice(0, 1 + shown.length))
+  },
+)

@@ -1,0 +1,39 @@
+import { syncBuiltinESMExports } from 'node:module'
+import { HttpResponse, http } from 'msw'
+import { setupServer } from 'msw/node'
+import { afterAll, afterEach, beforeAll, expect, test } from 'vitest'
+import { loadConfig } from '../../../src/config/load.ts'
+import { findHealthProblem } from '../../../src/server/startup/health-check.ts'
+
+/** Nothing real listens there. */
+const HEALTH = 'http://127.0.0.1:1/healthz'
+const mirror = setupServer()
+
+beforeAll(() => {
+  mirror.listen({ onUnhandledFrame: 'error' })
+  // Else `import { request } from 'node:http'` stays the real one.
+  syncBuiltinESMExports()
+})
+afterEach(() => mirror.resetHandlers())
+afterAll(() => {
+  mirror.close()
+  syncBuiltinESMExports()
+})
+
+async function check(): Promise<string | undefined> {
+  return findHealthProblem(
+    await loadConfig({ set: ['listen.tls=off', 'listen.host=0.0.0.0', 'listen.port=1'], cwd: '/', env: {} }),
+  )
+}
+
+test('a mirror that answers on this machine is healthy, whatever address it listens on', async () => {
+  mirror.use(http.get(HEALTH, () => HttpResponse.text('ok')))
+  expect(await check()).toBeUndefined()
+})
+
+test('a mirror that answers with an error or not at all is not, and the reason names its port', async () => {
+  mirror.use(http.get(HEALTH, () => new HttpResponse(null, { status: 503 })))
+  expect(await check()).toBe('127.0.0.1 port 1 returned status 503')
+  mirror.use(http.get(HEALTH, () => HttpResponse.error()))
+  expect(await check()).toMatch(/^127\.0\.0\.1 port 1 does not respond/)
+})

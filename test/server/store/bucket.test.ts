@@ -1,0 +1,52 @@
+import fc from 'fast-check'
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { createLog } from '../../../src/base/log.ts'
+import { BucketWaits } from '../../../src/server/store/bucket/bucket-waits.ts'
+import { FleetKeys } from '../../../src/server/store/bucket/fleet-keys.ts'
+
+test('a signed record is valid only unchanged, under its name, and with its key', () => {
+  const keys = new FleetKeys(['first'])
+  const property = fc.property(
+    fc.string({ unit: 'binary' }),
+    fc.nat(),
+    fc.string({ maxLength: 2 }),
+    (content, place, inserted) => {
+      const text = keys.sign('a.json', { generation: 7, content })
+      const altered = text.slice(0, place % text.length) + inserted + text.slice((place % text.length) + 1)
+      expect(new FleetKeys(['second', 'first']).verify('a.json', text)).toEqual({ generation: 7, content })
+      expect(keys.verify('a.json', altered) !== undefined).toBe(altered === text)
+      expect(keys.verify('b.json', text) ?? new FleetKeys(['second']).verify('a.json', text)).toBeUndefined()
+    },
+  )
+  fc.assert(property, { seed: 1, numRuns: 500 })
+})
+
+test('after one document has waited for a silent bucket, the next ones do not ask it', async () => {
+  const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
+  const bucket = { name: 'b', silentForMs: () => 0 }
+  const waits = new BucketWaits({ bucket, outageTimeoutMs: 1, shutdown: new AbortController().signal, log })
+  expect(await waits.briefly(async () => 'asked')).toEqual({ value: 'asked' })
+  expect(await waits.briefly(() => new Promise(() => undefined))).toBeUndefined()
+  expect(await waits.briefly(async () => 'asked')).toBeUndefined()
+  expect(await waits.patiently(async () => 'asked')).toBe('asked')
+})
+
+test('work that is queued behind a silent bucket fails at the outage timeout, and its late lease is given back', async () => {
+  vi.useFakeTimers()
+  onTestFinished(() => void vi.useRealTimers())
+  const log = createLog({ level: 'silent', format: 'json' }, { write() {} })
+  let silentSince = Number.POSITIVE_INFINITY
+  const bucket = { name: 'b', silentForMs: () => Math.max(0, performance.now() - silentSince) }
+  const waits = new BucketWaits({ bucket, outageTimeoutMs: 5_000, shutdown: new AbortController().signal, log })
+  const [work, failed, dispose] = [Promise.withResolvers<Disposable>(), vi.fn(), vi.fn()]
+  waits.patiently(() => work.promise).catch(failed)
+  await vi.advanceTimersByTimeAsync(61_000)
+  silentSince = performance.now()
+  await vi.advanceTimersByTimeAsync(4_999)
+  expect(failed).not.toHaveBeenCalled()
+  await vi.advanceTimersByTimeAsync(2)
+  expect(failed).toHaveBeenCalledWith(expect.objectContaining({ code: 'BUCKET_UNAVAILABLE' }))
+  work.resolve({ [Symbol.dispose]: dispose })
+  await waits.idle()
+  expect(dispose).toHaveBeenCalledOnce()
+})

@@ -1,0 +1,165 @@
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { fetchModule } from '../../fixtures/module-client.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
+import { as, HOST, twoTeams } from '../access/two-teams.ts'
+import { MARKUP, visit } from './visit.ts'
+
+const PUBLIC = 'registry.terraform.io'
+const LINUX = 'linux_amd64'
+const WIDGET = `/browse/providers/${HOST}/acme/widget`
+const ALL = { page: { catalog: 'all' } }
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let mirror: LocalMirror
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin({ hosts: [HOST, PUBLIC] }))
+  const key = await createOriginKey({ userId: `Acme ${MARKUP}` })
+  for (const version of ['1.0.0', '1.1.0', '2.0.0'])
+    await origin.publish({ provider: 'acme/widget', version, key, platforms: [LINUX, 'darwin_arm64'] })
+  for (const provider of ['red/secret', `${PUBLIC}/acme/open`])
+    await origin.publish({ provider, version: '1.0.0', platforms: [LINUX] })
+  const readme = `# Network\n\n${MARKUP}\n\n[click](javascript:alert(1))`
+  publishFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '# net', 'README.md': readme, 'sub/README.md': 'wrong' })
+  mirror = opened.use(await startMirror({ origin, config: ALL }))
+  for (const version of ['1.0.0', '1.1.0']) await mirror.archive('acme/widget', version, LINUX)
+  for (const provider of ['red/secret', `${PUBLIC}/acme/open`]) await mirror.archive(provider, '1.0.0', LINUX)
+  await fetchModule(mirror, 'acme/net/aws', '1.0.0')
+}, 120_000)
+afterAll(() => opened.disposeAsync())
+
+describe('the catalog', () => {
+  test('lists the last used provider first, and contacts no origin', async () => {
+    origin.reset()
+    expect((await visit(mirror, '/browse/providers')).text).toMatch(
+      /acme\/open.*red\/secret.*acme\/widget .* 1.1.0 2 versions linux_amd64 Acme/,
+    )
+    await visit(mirror, WIDGET)
+    expect(origin.requests).toEqual([])
+  })
+
+  test.each([
+    ['WIDGET 1.1 linux', 'acme/widget'],
+    ['widget darwin', 'No cached provider matches'],
+    ['terraform', 'No cached provider matches'],
+    ['acme/wigdet', 'Did you mean acme/widget'],
+  ])('a search for "%s" shows "%s"', async (q, expected) => {
+    const { text } = await visit(mirror, `/browse/providers?${new URLSearchParams({ q })}`)
+    expect(text).toContain(expected)
+    expect(text).not.toContain('red/secret')
+  })
+
+  test('shows which platforms of a version are cached, available, or neither', async () => {
+    const { text } = await visit(mirror, WIDGET)
+    expect(text).toContain('2 of 3 versions')
+    expect(text).toContain('version = &quot;~&gt; 1.1&quot;')
+    expect(text).toMatch(/1\.1\.0 \w+ \d+, \d+ \d+ bytes Cached Not available Available Not available/)
+    expect(text).not.toContain('2.0.0')
+    expect((await visit(mirror, `${WIDGET}?all=1`)).text).toContain('2.0.0')
+    expect((await visit(mirror, `${WIDGET}?version=1.0.0`)).text).toContain('version = &quot;1.0.0&quot;')
+  })
+
+  test.each([
+    ['/providers/', 'browse/providers'],
+    [`/providers/${HOST}/acme/widget/`, WIDGET.slice(1)],
+  ])('is where %s leads a browser, but no client', async (path, target) => {
+    expect((await visit(mirror, path)).headers.location).toBe(mirror.url + target)
+    expect((await mirror.ask(path)).json().code).toBe('ROUTE_NOT_FOUND')
+  })
+
+  test.each([
+    '/browse/providers',
+    `/browse/providers?${new URLSearchParams({ q: `">${MARKUP}`, origin: MARKUP })}`,
+    WIDGET,
+    `/browse/modules/${HOST}/acme/net/aws`,
+  ])('shows planted markup as text at %s', async (path) => {
+    const { html } = await visit(mirror, path)
+    expect(html).toContain('&lt;script&gt;alert(1)')
+    expect(html).not.toMatch(/<img|<script>alert|href="javascript/)
+  })
+
+  test.each([
+    '/browse/x',
+    '/browse/providers/a',
+    `/browse/modules/${HOST}/acme/widget`,
+    '/browse/repositories/a/b',
+    '/browse/providers/a/b/%C3',
+  ])('has nothing at %s', async (path) => expect((await visit(mirror, path)).status).toBeOneOf([400, 404]))
+})
+
+describe('the manual', () => {
+  test('has no link to a page or heading that does not exist', async () => {
+    const pages = new Map<string, string>()
+    const links = new Set(['/docs/'])
+    for (const link of links) {
+      const [path = '', id] = link.split('#')
+      if (!pages.has(path)) {
+        const { status, html } = await visit(mirror, path)
+        expect(status, link).toBeOneOf([200, 302])
+        pages.set(path, html)
+        for (const [, href = ''] of html.matchAll(/(?:href|src)="(?!https?:|data:|mailto:|[./]*browse)([^"]+)"/g))
+          links.add(new URL(href, `https://mirror${path}`).href.slice('https://mirror'.length))
+      }
+      if (id !== undefined) expect.soft(pages.get(path)?.includes(`id="${id}"`), link).toBe(true)
+    }
+    expect([...pages.keys()]).toEqual(
+      expect.arrayContaining(['/README.md', '/docs/fleet.md', '/docs/images/page-desktop.png']),
+    )
+  }, 120_000)
+
+  test('leads a browser from a former page to the current one', async () => {
+    expect((await visit(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
+    const { location } = (await visit(mirror, '/docs/git-sandbox.md')).headers
+    expect(location).toBe(`${mirror.url}docs/security.md#git-sandbox`)
+  })
+})
+
+describe('who sees what', () => {
+  test('a policy hides names and versions from lists, searches, suggestions and pages', async () => {
+    await mirror.reload({ ...ALL, ...twoTeams(), policy: { versions: { '*/acme/widget': '< 1.1' } } })
+    const seen = async (path: string, team = 'blue') => (await visit(mirror, path, as(team))).text
+    expect(await seen('/browse/providers', 'red')).toContain('red/secret')
+    for (const path of ['/browse/providers', '/browse/providers?q=secrte', `${WIDGET}?all=1&version=1.1.0`])
+      expect(await seen(path)).not.toMatch(/secret|acme\/open|1\.1\.0|2\.0\.0|2 versions/)
+    expect(await seen('/browse/providers?q=1.1.0')).toContain('No cached provider matches')
+    expect(await seen(`/browse/providers/${HOST}/red/secret`)).toBe(await seen(`/browse/providers/${HOST}/blue/none`))
+  })
+
+  test('a browser without a token is told how to sign in', async () => {
+    await mirror.reload({ ...ALL, ...twoTeams() })
+    const { status, headers, text } = await visit(mirror, WIDGET)
+    expect([status, headers['www-authenticate']]).toEqual([401, expect.stringContaining('Basic')])
+    expect(text).toContain('your token as the password')
+    expect((await visit(mirror, '/', as('expired'))).text).toContain('TOKEN_EXPIRED')
+    expect((await mirror.ask(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
+  })
+
+  test('a version that waits for its minimum age is shown with its day', async () => {
+    await mirror.reload({ ...ALL, policy: { minimumAge: '3d' } })
+    for (const [version, days] of [
+      ['1.0.0', 30],
+      ['1.1.0', 30],
+      ['2.0.0', 0],
+    ] as const)
+      origin.page(
+        HOST,
+        `/v1/providers/acme/widget/${version}`,
+        jsonReply(200, { published_at: new Date(Date.now() - days * 86_400_000) }),
+      )
+    await mirror.index('acme/widget')
+    await expect.poll(async () => (await visit(mirror, WIDGET)).text).toMatch(/2\.0\.0 Available on/)
+  })
+
+  test('an open mirror lists only the public registries by default', async () => {
+    await mirror.reload({})
+    await mirror.restart()
+    const { text } = await visit(mirror, '/browse/providers')
+    expect(text).toContain('acme/open')
+    expect(text).not.toMatch(new RegExp(`widget|secret|${HOST}`))
+    expect((await visit(mirror, WIDGET)).status).toBe(404)
+  })
+})

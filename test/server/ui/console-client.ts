@@ -1,0 +1,32 @@
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { mainText } from './visit.ts'
+
+/** Sends a form to the console, as a browser on its own pages does. */
+export function postForm(
+  mirror: TestMirror,
+  page: string,
+  fields: Record<string, string>,
+  headers: Record<string, string> = {},
+) {
+  const own = {
+    host: 'console.example',
+    origin: 'http://console.example',
+    'content-type': 'application/x-www-form-urlencoded',
+  }
+  const body = String(new URLSearchParams(fields))
+  return askAdmin(mirror, `//console/${page}`, { method: 'POST', token: null, body, headers: { ...own, ...headers } })
+}
+
+/** Signs in to the console, and returns what a browser without JavaScript can do there. */
+export async function signIn(mirror: TestMirror, token: string) {
+  const [cookie = ''] = (await postForm(mirror, 'sign-in', { token })).headers['set-cookie']?.[0]?.split(';') ?? []
+  async function open(page: string, at = mirror) {
+    const { status, text: html } = await askAdmin(at, `//console/${page}`, { token: null, headers: { cookie } })
+    return { status, html, text: mainText(html) }
+  }
+  const [, csrf = ''] = /name="csrf" value="([^"]+)"/.exec((await open('jobs')).html) ?? []
+  const post = (page: string, fields: Record<string, string>, headers: Record<string, string> = {}) =>
+    postForm(mirror, page, { csrf, ...fields }, { cookie, ...headers })
+  return { cookie, open, post }
+}

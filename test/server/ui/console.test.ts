@@ -1,0 +1,284 @@
+import { appendFile, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { fetchModule } from '../../fixtures/module-client.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
+import { publishFiles } from '../../fixtures/origin/sample-modules.ts'
+import { TestClock } from '../../fixtures/test-clock.ts'
+import { IssuerKey, identityEntry } from '../access/issuer.ts'
+import { as, HOST, operate, tokenEntry, tokenOf, twoTeams } from '../access/two-teams.ts'
+import { postForm, signIn } from './console-client.ts'
+import { MARKUP, mainText } from './visit.ts'
+
+const LINUX = 'linux_amd64'
+const opened = new AsyncDisposableStack()
+const [issuer, clock] = [new IssuerKey(), new TestClock()]
+let origin: TestOrigin
+let mirror: LocalMirror
+let writer: Awaited<ReturnType<typeof signIn>>
+
+function configWith(more: object = {}, roles: object = { oncall: 'write', auditor: 'read', scraper: 'metrics' }) {
+  const tokens = Object.fromEntries(Object.entries(roles).map(([name, role]) => [name, tokenEntry(name, { role })]))
+  const identities = [identityEntry(origin, { name: 'ci', claims: { ref: 'refs/heads/main' } })]
+  return {
+    ...twoTeams({ anonymous: 'public', identities }),
+    defaultOrigin: HOST,
+    admin: { listen: { port: 0 }, tokens },
+    ...more,
+  }
+}
+
+const job = (repository: string) => ({ headers: { authorization: `Bearer ${issuer.jwt({ repository })}` } })
+const readState = (name: string) => readFile(join(mirror.dataDir, 'state/journals', `${name}.ndjson`), 'utf8')
+const lastAudit = async () => JSON.parse((await readState('audit')).trim().split('\n').at(-1) ?? '')
+const usage = async (query: string) =>
+  (await askAdmin(mirror, `/usage?${query}`)).json.items
+    .map(({ item, caller, project }: Record<string, string>) => `${item?.split(' ')[1]} ${project ?? caller}`)
+    .sort()
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  issuer.publishAt(origin)
+  const key = await createOriginKey({ userId: MARKUP })
+  for (const version of ['4.1.0', '5.0.0', '6.0.0'])
+    await origin.publish({ provider: 'acme/widget', version, key, platforms: [LINUX] })
+  await origin.publish({ provider: 'acme/forged', version: '1.0.0', key, listedKeys: [origin.key], platforms: [LINUX] })
+  publishFiles(origin, 'acme/net/aws', '1.0.0', { 'main.tf': '# net' })
+  mirror = opened.use(await startMirror({ origin, config: configWith(), now: clock.now }))
+  await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))
+  await mirror.archive('acme/widget', '5.0.0', LINUX)
+  await fetchModule(mirror, 'acme/net/aws', '1.0.0')
+  for (const project of ['acme/shop', MARKUP]) await mirror.version('acme/widget', '4.1.0', job(project))
+  await mirror.version('acme/forged', '1.0.0', job(MARKUP))
+  await mirror.index('red/widget', as('blue'))
+  writer = await signIn(mirror, tokenOf('oncall'))
+}, 120_000)
+afterAll(() => opened.disposeAsync())
+
+describe('access', () => {
+  test.each(['', 'items', 'usage', 'jobs', 'item?q=acme/widget', 'purge?q=acme/widget'])(
+    'without a session, "%s" is the sign-in form',
+    async (page) => {
+      const { status, text } = await askAdmin(mirror, `//console/${page}`, { token: null })
+      expect([status, mainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
+    },
+  )
+
+  test.each([
+    ['items/', '../items'],
+    ['item/?q=acme%2Fwidget', '../item?q=acme%2Fwidget'],
+    ['sign-in/', '../sign-in'],
+  ])('"%s" redirects to the path without the trailing slash, with or without a session', async (page, location) => {
+    for (const headers of [{}, { cookie: writer.cookie }]) {
+      const response = await askAdmin(mirror, `//console/${page}`, { token: null, headers })
+      expect([response.status, response.headers.location]).toEqual([308, location])
+    }
+  })
+
+  test.each([
+    ['scraper', 403],
+    ['red', 401],
+  ])('the token %s gets no session', async (name, expected) => {
+    const { status, headers } = await postForm(mirror, 'sign-in', { token: tokenOf(name) })
+    expect([status, headers['set-cookie']]).toEqual([expected, undefined])
+  })
+
+  test.each([
+    ['item?q=a%2Fb', './item?q=a%2Fb'],
+    ['//elsewhere.example', './'],
+    ['https://elsewhere.example', './'],
+  ])('after signing in, %s leads to %s', async (next, location) => {
+    const { headers } = await postForm(mirror, 'sign-in', { token: tokenOf('oncall'), next })
+    expect([headers.location, headers['set-cookie']?.[0]]).toEqual([
+      location,
+      expect.stringContaining('HttpOnly; SameSite=Lax'),
+    ])
+  })
+
+  test('after a form without a session, signing in leads to the overview', async () => {
+    const { status, text } = await postForm(mirror, 'cancel', { id: 'x' })
+    expect([status, text]).toEqual([401, expect.stringContaining('name="next" value=""')])
+  })
+
+  test('a session opens neither the API nor the metrics', async () => {
+    for (const path of ['/stats', '//metrics', '//console/../metrics'])
+      expect((await askAdmin(mirror, path, { token: null, headers: { cookie: writer.cookie } })).status).toBe(401)
+  })
+
+  test.each([
+    [{ csrf: '' }, {}],
+    [{}, { origin: 'http://elsewhere.example' }],
+    [{}, { origin: 'null' }],
+    [{}, { 'sec-fetch-site': 'same-site' }],
+  ])('a form with %j and the headers %j changes nothing', async (fields, headers) => {
+    expect((await writer.post('purge', { q: 'acme/widget', ...fields }, headers)).status).toBe(400)
+    expect(await lastAudit()).toMatchObject({ who: 'oncall', action: 'purge', result: 'refused' })
+    expect((await askAdmin(mirror, '/packages')).json.items).toHaveLength(2)
+  })
+
+  test('a read-only operator sees no action, and can send none', async () => {
+    const reader = await signIn(mirror, tokenOf('auditor'))
+    for (const page of ['jobs', 'item?q=acme/widget']) {
+      const { html, text } = await reader.open(page)
+      expect(html.match(/method="post" action="[^"]*"/g)).toEqual(['method="post" action="sign-out"'])
+      expect(text).not.toMatch(/Purge|Refresh|Warm the cache/)
+    }
+    for (const action of ['purge', 'pin', 'unpin', 'refresh', 'verify', 'warm', 'warm-preview', 'cancel'])
+      expect((await reader.post(action, { q: 'acme/widget', text: 'acme/widget' })).status, action).toBe(403)
+  })
+
+  test('a session ends with its token, and by signing out', async () => {
+    const [reader, other] = [await signIn(mirror, tokenOf('auditor')), await signIn(mirror, tokenOf('oncall'))]
+    await mirror.reload(configWith({}, { oncall: 'write' }))
+    await other.post('sign-out', {})
+    expect([(await reader.open('')).status, (await other.open('')).status, (await writer.open('')).status]).toEqual([
+      401, 401, 200,
+    ])
+  })
+})
+
+describe('the overview', () => {
+  test('names caller, cause and remedy of rejections, and the rule that hides an item', async () => {
+    const { text } = await writer.open('')
+    expect(text).toMatch(/1 thing needs attention.*acme\/forged 1\.0\.0 failed verification/)
+    expect(text).toMatch(/red\/widget for blue .* hidden by policies\.blue\.providers.* change the policy/)
+    expect(text).toMatch(/SIGNATURE_INVALID Ask the publisher which key is right/)
+  })
+
+  test.each([
+    '',
+    'usage',
+    'item?q=acme/widget+4.1.0',
+    'item?q=acme/forged+1.0.0',
+    `items?q=${encodeURIComponent(MARKUP)}`,
+    `usage?version=${encodeURIComponent(MARKUP)}`,
+  ])('shows planted markup as text at "%s"', async (page) => {
+    const { html } = await writer.open(page)
+    expect(html).toContain('&lt;img src=x')
+    expect(html).not.toMatch(/<img|<script>alert/)
+  })
+})
+
+describe('who uses what', () => {
+  test('tells tokens, addresses and the projects of one identity apart', async () => {
+    const onFour = [`4.1.0 ${MARKUP}`, '4.1.0 acme/shop', '4.1.0 red']
+    expect(await usage('address=acme/widget&version=4.x')).toEqual(onFour)
+    expect(await usage('address=widget&version=%3C+5')).toEqual(onFour)
+    expect(await usage('caller=127.0')).toEqual(['1.0.0 127.0.0.1', '5.0.0 127.0.0.1'])
+    expect(await usage('address=acme/forged')).toEqual([])
+    expect(await operate(mirror, 'usage', 'acme/widget', '4.1.0', '--caller', 'shop')).toMatch(
+      /LAST FETCHED BY.*\n.*4\.1\.0 +ci +acme\/shop/,
+    )
+  })
+
+  test('notices a job whose request is answered from memory', async () => {
+    const ask = job('acme/nightly')
+    for (let round = 0; round < 3; round++) await mirror.version('acme/widget', '5.0.0', ask)
+    await usage('')
+    clock.advance(60_000)
+    await mirror.version('acme/widget', '5.0.0', ask)
+    const [{ firstFetchedAt, lastFetchedAt }] = (await askAdmin(mirror, '/usage?caller=nightly')).json.items
+    expect(Date.parse(lastFetchedAt) - Date.parse(firstFetchedAt)).toBeGreaterThanOrEqual(60_000)
+  })
+})
+
+describe('actions', () => {
+  test('a purge first counts what it deletes and what a pin keeps, and is audited', async () => {
+    await writer.post('pin', { q: 'acme/widget 5.0.0', set: 'keep' })
+    await writer.post('pin', { q: 'acme/net/aws', set: 'keep' })
+    expect((await writer.open('purge?q=acme/widget')).text).toMatch(/Deletes 1 archive .* Keeps 1 pinned archive/)
+    expect(mainText((await writer.post('purge', { q: 'acme/widget' })).text)).toMatch(
+      /Deleted 1 archive .* Kept 1 pinned/,
+    )
+    expect(await lastAudit()).toMatchObject({
+      who: 'oncall',
+      action: 'purge',
+      target: `${HOST}/acme/widget`,
+      result: 'done',
+    })
+    await writer.post('unpin', { q: 'acme/net/aws' })
+    expect((await askAdmin(mirror, '/pins/keep')).json.items).toEqual([`${HOST}/acme/widget 5.0.0`])
+  })
+
+  test.each(['acme/widget', 'acme/widget 5.0.0', 'acme/net/aws 1.0.0'])(
+    'verifying %s ends with a result',
+    async (q) => {
+      const { location = '' } = (await writer.post('verify', { q })).headers
+      await expect.poll(async () => (await writer.open(location)).text).toMatch(/Result Done .* All [1-9]/)
+    },
+  )
+
+  test('a changed release needs attention, and is replaced only if the operator says so', async () => {
+    await origin.publish({ provider: 'acme/widget', version: '5.0.0', platforms: [LINUX] })
+    expect((await writer.post('refresh', { q: 'acme/widget 5.0.0' })).status).toBe(409)
+    expect((await writer.open('')).text).toContain('acme/widget 5.0.0 was republished')
+    expect((await writer.post('refresh', { q: 'acme/widget 5.0.0', accept: 'on' })).text).toContain('were replaced')
+    expect((await writer.open('')).text).not.toContain('acme/widget 5.0.0 was republished')
+  })
+
+  test.each([
+    ['acme/widget 6.0.0\r\n# a comment\r\n', 'Fetch 1 item?'],
+    [`provider "${HOST}/acme/widget" {\r\n  version = "6.0.0"\r\n}`, 'Fetch 1 item?'],
+    ['acme/forged', 'cannot be fetched'],
+    ['widget', 'REQUEST_INVALID'],
+  ])('warming %j first shows "%s"', async (text, expected) => {
+    expect(mainText((await writer.post('warm-preview', { text, platform: LINUX })).text)).toContain(expected)
+  })
+
+  test.each([
+    ['carriage returns', `${'\r'.repeat(900_000)}widget`],
+    ['line separators', `${'\u2028'.repeat(900_000)}widget`],
+    ['spaces in a version', `acme/widget x${' '.repeat(900_000)}x`],
+    ['comment signs', `widget${' #'.repeat(450_000)}\u2028x`],
+    ['spaces before a module', `module${' '.repeat(450_000)}${'x'.repeat(450_000)}\u2028x`],
+  ])('pasting a megabyte of %s does not stall the mirror', async (_, text) => {
+    expect((await writer.post('warm-preview', { text })).status).toBe(400)
+  })
+
+  test('a job shows what it did not cover', async () => {
+    const { location = '' } = (
+      await writer.post('warm', { text: 'module "a" {\n  source = "s3::https://bucket.example/a.zip"\n}\n' })
+    ).headers
+    await expect.poll(async () => (await writer.open(location)).text).toMatch(/Not covered .* main\.tf:\d/)
+  })
+
+  test('a running job can be cancelled', async () => {
+    using _ = origin.fault({ kind: 'archive' }, { hang: true })
+    const { location = '' } = (await writer.post('warm', { text: 'acme/widget 6.0.0' })).headers
+    await writer.post('cancel', { id: location.slice('job?id='.length) })
+    await expect.poll(async () => (await writer.open(location)).text).toContain('Result Cancelled')
+  })
+})
+
+describe('the history', () => {
+  test('survives a restart', async () => {
+    await mirror.archive('acme/widget', '4.1.0', LINUX, as('blue'))
+    await mirror.restart()
+    expect(await usage('caller=blue')).toEqual(['4.1.0 blue'])
+    expect((await (await signIn(mirror, tokenOf('oncall'))).open('')).text).toMatch(
+      /SIGNATURE_INVALID.*\d+% of requests served from the cache in 30 days/,
+    )
+  })
+
+  test('skips and reports damaged lines, and keeps the others', async () => {
+    const entry = { item: `${HOST}/acme/widget 4.1.0`, caller: 'x', project: '', firstAt: 1, lastAt: 1e16, count: 1 }
+    const record = { hours: [], fetches: [entry], rejections: [{ ...entry, code: 'X', message: '', requestId: '' }] }
+    await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), `${JSON.stringify(record)}\n\0\n{"ho`)
+    await mirror.restart()
+    expect(await usage('')).toContain('4.1.0 blue')
+    expect((await (await signIn(mirror, tokenOf('oncall'))).open('')).status).toBe(200)
+    expect(mirror.logText).toContain('skipped damaged lines in the history')
+  })
+
+  test('forgets all callers when it is turned off', async () => {
+    await mirror.reload(configWith({ history: { callers: false } }))
+    await mirror.restart()
+    await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))
+    await mirror.index('red/widget', as('blue'))
+    expect((await askAdmin(mirror, '/usage')).json).toEqual({ items: [], next: null, recording: false })
+    expect(await readState('activity')).not.toMatch(/"caller":"[^"]|acme\/shop/)
+  })
+})

@@ -1,0 +1,126 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import axe from 'axe-core'
+import type { Browser, BrowserContextOptions } from 'playwright-core'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { openShowcase, type Showcase } from '../../../demo/showcase.ts'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { createWorkspace, networkMirrorConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
+import { chromiumAvailable, launchBrowser, openPage } from './browser.ts'
+
+describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeout: 240_000 }, () => {
+  let showcase: Showcase
+  let browser: Browser
+
+  beforeAll(async () => {
+    ;[showcase, browser] = await Promise.all([openShowcase({ days: 1, archiveBytes: 10_000 }), launchBrowser()])
+  }, 240_000)
+  afterAll(async () => {
+    await browser?.close()
+    await showcase?.[Symbol.asyncDispose]()
+  })
+
+  async function openConsole(path: string, options?: BrowserContextOptions) {
+    const opened = await openPage(browser, `${showcase.mirror.adminUrl}${path}`, options)
+    await opened.page.getByLabel('Admin token').fill(showcase.tokens.write)
+    await opened.page.keyboard.press('Enter')
+    await opened.page.getByText('Signed in as').waitFor()
+    return opened
+  }
+
+  test.runIf(terraformAvailable())('a user finds a provider, copies its snippet, and installs it', async () => {
+    const { mirror } = showcase
+    await using opened = await openPage(browser, mirror.baseUrl, { permissions: ['clipboard-read', 'clipboard-write'] })
+    const { page, problems } = opened
+    await page.getByRole('searchbox').fill('random')
+    await page.keyboard.press('Enter')
+    await page.waitForURL(/q=random/)
+    await page.getByRole('link', { name: 'random' }).click()
+    await page.getByRole('button', { name: 'Copy' }).click()
+    await page.getByText('Copied to the clipboard.').waitFor()
+    await using workspace = await createWorkspace({
+      providers: {},
+      cliConfig: networkMirrorConfig(mirror.baseUrl),
+      caPem: mirror.caPem,
+    })
+    await writeFile(join(workspace.dir, 'main.tf'), await page.evaluate<string>('navigator.clipboard.readText()'))
+    const { code, output } = await workspace.run(['init'])
+    expect(code, output).toBe(0)
+    expect([await workspace.installed(), problems]).toEqual([[expect.stringContaining('acme/random/3.8.1/')], []])
+  })
+
+  test('an operator starts a warm job, and watches it finish without reloading', async () => {
+    await using opened = await openConsole('console/jobs')
+    const { page, problems } = opened
+    await page.getByLabel('Paste a lock file').fill('acme/dns 1.4.0')
+    await page.getByRole('button', { name: 'See what it would fetch' }).click()
+    // Under the origin's rate limit, the job waits and tries again.
+    const limit = showcase.origin.fault(
+      { kind: 'archive', provider: 'acme/dns' },
+      { status: 429, headers: { 'retry-after': '1' } },
+    )
+    await page.getByRole('button', { name: 'Fetch 1 item' }).click()
+    await page.getByText('0 of 1 item').waitFor()
+    limit.clear()
+    await page.getByRole('status').getByText('The job has ended.').waitFor()
+    expect(await page.locator('main').textContent()).toMatch(/Done.*acme\/dns 1\.4\.0 linux_amd64.*Fetched/s)
+    expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
+  })
+
+  test('an operator follows a rejection to its explanation', async () => {
+    await using opened = await openConsole('')
+    const { page } = opened
+    await page.getByRole('region', { name: 'Rejected requests' }).getByRole('link', { name: 'beacon' }).click()
+    expect(await page.getByRole('region', { name: 'Why' }).textContent()).toMatch(
+      /Was it verified\?.*SIGNATURE_INVALID/s,
+    )
+    expect(await page.getByRole('region', { name: 'Rejected requests' }).textContent()).toContain('acme/payments')
+  })
+
+  test('an operator purges a version after confirming it, without JavaScript', async () => {
+    const cached = async () => (await askAdmin(showcase.mirror, '/packages?version=4.67.0')).json.items.length
+    await using opened = await openConsole('console/item?q=acme/cloud+4.67.0', { javaScriptEnabled: false })
+    const { page } = opened
+    await page.getByRole('link', { name: 'Purge' }).click()
+    await page.getByRole('heading', { name: 'Purge acme/cloud 4.67.0?' }).waitFor()
+    expect(await cached()).toBeGreaterThan(0)
+    await page.getByRole('button', { name: /^Purge \d/ }).click()
+    await page.getByRole('heading', { name: 'Purged' }).waitFor()
+    expect(await cached()).toBe(0)
+  })
+
+  test.each([
+    { colorScheme: 'light', viewport: { width: 320, height: 700 } },
+    { colorScheme: 'dark', viewport: { width: 1440, height: 900 } },
+  ] as const)('every kind of page fits and passes axe: $colorScheme, $viewport.width pixels', async (setting) => {
+    const { url, adminUrl } = showcase.mirror
+    const [{ id }] = (await askAdmin(showcase.mirror, '/jobs')).json.items
+    const catalog = [
+      'providers',
+      'providers/registry.example.test/acme/cloud',
+      'modules/registry.example.test/acme/vpc/cloud',
+    ]
+    const operators = [
+      '',
+      'items',
+      'usage',
+      'jobs',
+      `job?id=${id}`,
+      'item?q=brightwharf/dockyard+2.4.1',
+      `purge?q=${'a'.repeat(64)}/${'b'.repeat(64)}`,
+    ]
+    const pages = [url, `${url}docs/`, `${url}docs/exec.md`, ...catalog.map((path) => `${url}browse/${path}`)]
+    await using opened = await openConsole('', setting)
+    const { page, problems } = opened
+    for (const address of [...pages, ...operators.map((path) => `${adminUrl}console/${path}`)]) {
+      await page.goto(address)
+      const found = await page.evaluate(
+        `${axe.source};axe.run({ preload: false, resultTypes: ['violations'] }).then((result) => result.violations.map(({ id, nodes }) => id + nodes[0].html))`,
+      )
+      expect
+        .soft([found, await page.evaluate('document.documentElement.scrollWidth')], address)
+        .toEqual([[], setting.viewport.width])
+    }
+    expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
+  })
+})

@@ -1,0 +1,63 @@
+import { expect, test } from 'vitest'
+import {
+  Catalog,
+  type CatalogPage,
+  type CatalogParts,
+  OPERATOR,
+  type Viewer,
+} from '../../../src/server/operations/catalog/catalog.ts'
+
+/** 100,000 packages of 5,000 providers. Many were last used at the same time. */
+function createLargeCatalog(now = Date.now): Catalog {
+  const names = Array.from(
+    { length: 100_000 },
+    (_, n) => `a.example/ns/p${n % 5_000} 1.${Math.floor(n / 5_000)}.0 linux_amd64`,
+  )
+  const items = names.sort().map((name) => ({ name, kind: 'provider', size: 1, cachedAt: 1 }))
+  const uses = new Map(names.map((name, n) => [name, { lastUsedAt: Math.floor(n / 700), hits: 1 }]))
+  return new Catalog({
+    contents: async () => ({ items, copies: [] }),
+    listPublished: async () => ({ items: [], warnings: [] }),
+    now,
+    useOf: (name: string) => uses.get(name),
+  } as unknown as CatalogParts)
+}
+
+const catalog = createLargeCatalog()
+const list = async (q: string, cursor = '') =>
+  (await catalog.list(OPERATOR, { kind: 'provider', order: 'used', origin: '', q, cursor })) as CatalogPage
+
+test('Next visits every provider once, and Previous leads back', async () => {
+  const pages = [await list('p12')]
+  for (let next = pages[0]?.next; next !== undefined; next = pages.at(-1)?.next) pages.push(await list('p12', next))
+  const addresses = pages.flatMap(({ rows }) => rows.map(({ address }) => address))
+  expect([addresses.length, new Set(addresses).size, pages.length]).toEqual([111, 111, 3])
+  expect(await list('p12', pages[2]?.previous)).toEqual(pages[1])
+  expect(await list('p12', pages[1]?.previous)).toEqual(pages[0])
+})
+
+test('a page of 100,000 packages takes under 100 ms of CPU time', async () => {
+  const before = process.threadCpuUsage()
+  for (const q of ['', 'p49', '1.19.0', 'nothing-like-it']) await list(q)
+  const { user, system } = process.threadCpuUsage(before)
+  expect((user + system) / 4_000).toBeLessThan(100)
+})
+
+test('a policy judges each address once, until one of its versions is old enough', async () => {
+  let [now, judged] = [0, 0]
+  const judgeVersions = async (_: unknown, versions: string[]) => {
+    judged += 1
+    return new Map(versions.map((version) => [version, now < 1_000 ? [{ enforced: true, until: 1_000 }] : []]))
+  }
+  const viewer = {
+    ...OPERATOR,
+    filter: { isEnforced: true, judgeAddress: () => [], judgeVersions },
+  } as unknown as Viewer
+  const timed = createLargeCatalog(() => now)
+  const rows = async () =>
+    ((await timed.list(viewer, { kind: 'provider', order: 'used', origin: '', q: 'p12', cursor: '' })) as CatalogPage)
+      .rows
+  expect([await rows(), await rows(), judged]).toEqual([[], [], 111])
+  now = 1_000
+  expect(await rows()).toHaveLength(50)
+})

@@ -1,0 +1,54 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { renderMarkdown } from '../../../src/server/ui/markdown.ts'
+
+const render = (text: string) =>
+  String(renderMarkdown(text, { isServed: (url) => url === 'ok.md', topLevel: 3, idPrefix: 'readme-' }).content)
+
+test('no combination of Markdown and HTML yields a script, a handler, an image or an unsafe link', () => {
+  const pieces = fc.constantFrom(
+    ...[
+      '<script>',
+      '<img src=x onerror=a>',
+      '<a name="',
+      '"></a>',
+      '<!--',
+      '-->',
+      '<pre>',
+      '<br>',
+      '<scr',
+      'ipt>',
+      '"',
+    ],
+    ...['[a](', '![a](', 'javascript:a', 'JaVa&#115;cript:a', 'data:image/png;a', '//evil.example', ')', '<', '>'],
+    ...['\n', '\n\n', '```', '# ', '|a|\n|:-:|\n', '[a]: ', '[a]', ' onclick=', '`', '*'],
+  )
+  const safe =
+    /^<\/?(?:p|h[3-6]|em|strong|code|pre|br|hr|ul|li|blockquote|div|table|thead|tbody|tr|th|td)(?: (?:id|class|tabindex)="[^"]*")*>$/
+  const isSafe = (parts: string[]) =>
+    (render(parts.join('')).match(/<[^>]*>/g) ?? []).every(
+      (tag) => safe.test(tag) || /^<(?:\/a|a href="#[^"]*")>$/.test(tag),
+    )
+  fc.assert(fc.property(fc.array(pieces, { maxLength: 12 }), isSafe), { seed: 1, numRuns: 1_000 })
+})
+
+test('the tables of terraform-docs are readable, and their anchors work', () => {
+  const html = render(
+    '<!-- BEGIN_TF_DOCS -->\n\n| Name | Default |\n|--|:-:|\n| <a name="input_tags"></a> [tags](#input\\_tags) | <pre>{<br/>}</pre> |',
+  )
+  expect(html).toContain('<td id="readme-input_tags"> <a href="#readme-input_tags">tags</a></td>')
+  expect(html).toContain('<td>{<br>}</td>')
+  expect(html).not.toMatch(/BEGIN_TF_DOCS|style=/)
+})
+
+test('a link stays a link only if it leads somewhere, and a badge becomes its text', () => {
+  expect(render('[a](ok.md) [b](examples/x) [![CI](https://x.example/b.svg)](https://x.example/)')).toBe(
+    '<p><a href="ok.md">a</a> b <a href="https://x.example/">CI</a></p>\n',
+  )
+})
+
+test('headings skip no level, and equal ones get different ids', () => {
+  expect(render('### Use it\n\n# Use it')).toBe(
+    '<h3 id="readme-use-it">Use it</h3>\n<h3 id="readme-use-it-1">Use it</h3>\n',
+  )
+})

@@ -1,0 +1,43 @@
+import { expect, test } from 'vitest'
+import { hedge } from '../../../src/server/upstream/hedge.ts'
+
+const never = new AbortController().signal
+
+/** An attempt that ends only when it is aborted. */
+function hang(signal: AbortSignal): Promise<never> {
+  return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason), { once: true }))
+}
+
+test('an attempt that hangs is repeated beside it, and aborted when the second one succeeds', async () => {
+  const signals: AbortSignal[] = []
+  const attempt = (signal: AbortSignal) => (signals.push(signal) === 1 ? hang(signal) : Promise.resolve('answer'))
+  expect(await hedge(attempt, { afterMs: 5, signal: never })).toBe('answer')
+  expect(signals.map(({ aborted }) => aborted)).toEqual([true, true])
+})
+
+test('an attempt that ends in time is not repeated, whether it succeeds or fails', async () => {
+  let attempts = 0
+  const options = { afterMs: 60_000, signal: never }
+  expect(await hedge(async () => ++attempts, options)).toBe(1)
+  const failing = hedge(() => Promise.reject(new Error(`failure ${++attempts}`)), options)
+  await expect(failing).rejects.toThrow('failure 2')
+})
+
+test('a slow first attempt still counts if the second one fails', async () => {
+  const gate = Promise.withResolvers<string>()
+  let attempts = 0
+  const attempt = async (): Promise<string> => {
+    attempts += 1
+    if (attempts === 1) return await gate.promise
+    gate.resolve('late answer')
+    throw new Error('refused')
+  }
+  expect(await hedge(attempt, { afterMs: 5, signal: never })).toBe('late answer')
+})
+
+test('the signal ends all attempts', async () => {
+  const leaving = new AbortController()
+  const waiting = hedge(hang, { afterMs: 60_000, signal: leaving.signal })
+  leaving.abort(new Error('gone'))
+  await expect(waiting).rejects.toThrow('gone')
+})

@@ -1,0 +1,127 @@
+import { once } from 'node:events'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { Duplex } from 'node:stream'
+import { createServer as createTlsServer } from 'node:tls'
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import { withLenientResponses } from '../../../src/server/upstream/lenient-responses.ts'
+import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
+import {
+  archiveRequest,
+  documentRequest,
+  failureOf,
+  origin,
+  readArchive,
+  startClient,
+  startServer,
+  testAuthority,
+} from './origin-fixture.ts'
+
+/*
+ * What Go's HTTP client accepts from servers, the mirror accepts too.
+ */
+
+const url = `https://${origin}/doc`
+const OK = 'HTTP/1.1 200 OK\r\n'
+const CHUNKS = 'Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n'
+
+describe('a response', () => {
+  test.each([
+    ['both a length and chunks', `${OK}Content-Length: 99\r\n${CHUNKS}`, 2],
+    ['the same length twice', `${OK}Content-Length: 2\r\ncontent-length:2\r\n\r\n{}`, 1],
+    ['bare LF', 'HTTP/1.1 200 OK\nContent-Length: 2\n\n{}', 1],
+    ['a folded header', `${OK}X-A: one\r\n two\r\n${CHUNKS}`, 1],
+    ['a space in a header name', `${OK}Content-Length : 99\r\nX Y: z\r\n${CHUNKS}`, 1],
+    ['an interim response', `HTTP/1.1 103 Early Hints\r\n\r\n${OK}Content-Length: 2\r\n${CHUNKS}`, 2],
+    ['an unknown content encoding', `${OK}Content-Encoding: aws-chunked\r\n${CHUNKS}`, 1],
+  ])('with %s is read', async (_, response, connections) => {
+    let opened = 0
+    await using server = createTlsServer(await (await testAuthority()).issue([origin]), (socket) => {
+      opened++
+      socket.on('error', () => undefined).on('data', () => socket.write(response))
+    })
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
+    await using client = await startClient(undefined, { address, concurrency: 1, retries: 0 })
+    for (const _ of [1, 2]) expect((await client.fetchDocument(documentRequest(url))).body.toString()).toBe('{}')
+    expect(opened).toBe(connections)
+  })
+
+  test.each([`${OK}Content-Length: 2\r\nContent-Length: 3\r\n\r\n{}`, 'SSH-2.0-OpenSSH\r\n'])(
+    'that is ambiguous or not HTTP stays an error: %j',
+    async (response) => {
+      await using server = await startServer(({ socket }) => socket.write(response))
+      await using client = await startClient(server, { retries: 0 })
+      expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_UNREACHABLE')
+    },
+  )
+
+  test('keeps its body, even one that looks like a head, wherever the packets end', () => {
+    const response = `${OK}X-A: é\r\nContent-Length: 20\r\n\r\nHTTP/1.1 200\n a\n\nÿ\r\n`
+    const cuts = fc.uniqueArray(fc.nat(response.length)).map((all) => [0, ...all.sort((a, b) => a - b)])
+    fc.assert(
+      fc.property(cuts, (starts) => {
+        const socket = new Duplex({ read() {}, write() {} }) as Socket
+        const target = { hostname: origin, protocol: 'https:', port: '443' }
+        withLenientResponses((_, callback) => callback(null, socket))(target, () => socket.write('GET'))
+        const pieces = starts.map((start, index) => {
+          socket.push(Buffer.from(response.slice(start, starts[index + 1]), 'latin1'))
+          return socket.read()?.toString('latin1') ?? ''
+        })
+        expect(pieces.join('')).toBe(response)
+      }),
+      { seed: 1 },
+    )
+  })
+})
+
+describe('the token of the origin', () => {
+  const XML = { 'content-type': 'application/xml' }
+  test.each([
+    ['is left out of a presigned URL', '?X-Amz-Signature=0', false, 400, XML, [false]],
+    ['is left out of an Azure SAS URL', '?sv=1&sig=0', false, 403, XML, [false]],
+    ['is added if a server wants it beside a signature', '?signature=0', true, 401, {}, [false, true]],
+    ['is dropped if an object store rejects it', '', false, 401, XML, [true, false]],
+    ['is sent for other archives', '?a=1', true, 401, {}, [true]],
+  ])('%s', async (_, query, wantsToken, status, headers, sent) => {
+    await using server = await startServer((request, response) => {
+      if ('authorization' in request.headers === wantsToken) response.end('archive')
+      else response.writeHead(status, headers).end()
+    })
+    await using client = await startClient(server, { token: 'secret' })
+    const { bytes } = await readArchive(await client.openArchive(archiveRequest(url + query)))
+    expect([bytes.toString(), server.requests.map((each) => 'authorization' in each.headers)]).toEqual([
+      'archive',
+      sent,
+    ])
+  })
+})
+
+describe('TLS', () => {
+  test('a certificate that is not a root is a trust anchor, but only for itself', async () => {
+    const authority = await createTestAuthority()
+    const [issued, sibling] = [await authority.issue([origin]), await authority.issue([origin])]
+    const pinned = { ...authority, issue: async () => issued }
+    await using server = await startServer((_, response) => response.end('{}'), { authority: pinned })
+    await using client = await startClient(server, { ca: [issued.cert] })
+    expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+    await using stranger = await startClient(server, { ca: [sibling.cert] })
+    expect((await failureOf(stranger.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_TLS')
+  })
+
+  test('a server without secure renegotiation gets past its hello only with the setting that the error names', async () => {
+    // A TLS 1.2 ServerHello without extensions, followed by the alert "access denied".
+    const hello = Buffer.from(`160303002a020000260303${'11'.repeat(32)}00c02f0015030300020231`, 'hex')
+    await using server = createServer((socket) =>
+      socket.on('error', () => undefined).once('data', () => socket.end(hello)),
+    )
+    await once(server.listen(0, '127.0.0.1'), 'listening')
+    const address = { host: '127.0.0.1', port: (server.address() as AddressInfo).port }
+    const failureWith = async (allowLegacyTls: boolean) => {
+      await using client = await startClient(undefined, { address, allowLegacyTls, retries: 0 })
+      return (await failureOf(client.fetchDocument(documentRequest(url)))).message
+    }
+    expect(await failureWith(false)).toMatch(/RFC 5746.*upstream\.allowLegacyTls/)
+    expect(await failureWith(true)).toContain('access denied')
+  })
+})

@@ -1,0 +1,100 @@
+import { once } from 'node:events'
+import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { createProxySelector } from '../../../../src/base/net/proxy.ts'
+import { AddressRefused } from '../../../../src/server/upstream/address-guard.ts'
+import { createDial, type DialOptions } from '../../../../src/server/upstream/git/dial.ts'
+import { createTrustedRoots } from '../../../../src/server/upstream/trusted-roots.ts'
+import { startProxy, startSocksProxy, type TestProxy } from '../../../fixtures/proxy-fixture.ts'
+import { testAuthority } from '../origin-fixture.ts'
+
+/** Speaks first, as ssh servers do, and then echoes. */
+const server = createServer((socket) => {
+  socket.on('error', () => undefined)
+  socket.write('hello ')
+  socket.pipe(socket)
+})
+beforeAll(async () => {
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+})
+afterAll(() => void server.close())
+
+const TARGET = new URL('https://git.example.test:2222/a.git')
+
+async function dial(proxyUrl: string, options: Partial<DialOptions> = {}, url = TARGET): Promise<Socket> {
+  const connect = createDial({
+    hostname: 'registry.example.test',
+    address: undefined,
+    allowPrivateAddresses: false,
+    proxies: createProxySelector({ httpsProxy: proxyUrl, noProxy: '' }),
+    roots: createTrustedRoots([(await testAuthority()).caPem], new Map()),
+    connectTimeoutMs: 5_000,
+    ...options,
+  })
+  return await connect(url)
+}
+
+async function expectEcho(socket: Socket): Promise<void> {
+  socket.write('world')
+  let text = ''
+  for await (const bytes of socket) {
+    text += String(bytes)
+    if (text.length >= 'hello world'.length) break
+  }
+  expect(text).toBe('hello world')
+}
+
+const startTestProxy = (options: { tls?: boolean } = {}): Promise<TestProxy> =>
+  startProxy((server.address() as AddressInfo).port, options)
+
+describe('createDial', () => {
+  it.each([
+    ['http', false],
+    ['https', true],
+  ])('opens a tunnel through an %s proxy, with its credentials, and loses no byte', async (scheme, tls) => {
+    await using proxy = await startTestProxy({ tls })
+    await expectEcho(await dial(`${scheme}://user:p%40ss@localhost:${proxy.port}`))
+    expect(proxy.asked).toEqual(['CONNECT git.example.test:2222'])
+    expect(proxy.authorizations).toEqual([`Basic ${btoa('user:p@ss')}`])
+  })
+
+  it('connects through a socks5 proxy, with its credentials, and loses no byte', async () => {
+    await using proxy = await startSocksProxy((server.address() as AddressInfo).port)
+    await expectEcho(await dial(`socks5://user:p%40ss@localhost:${proxy.port}`))
+    await expectEcho(await dial(`socks5h://localhost:${proxy.port}`))
+    expect(proxy.asked).toEqual(['user:p@ss@git.example.test:2222', 'git.example.test:2222'])
+  })
+
+  it('trusts only proxies with a certificate for their name from a known authority', async () => {
+    await using proxy = await startTestProxy({ tls: true })
+    const roots = createTrustedRoots([], new Map())
+    await expect(dial(`https://localhost:${proxy.port}`, { roots })).rejects.toMatchObject({
+      code: expect.stringMatching(/^(UNABLE_TO_|SELF_SIGNED_)/),
+    })
+    await expect(dial(`https://127.0.0.1:${proxy.port}`)).rejects.toMatchObject({
+      code: 'ERR_TLS_CERT_ALTNAME_INVALID',
+    })
+    expect(proxy.asked).toEqual([])
+  })
+
+  it.each([407, 503])('reports status %i of the proxy', async (status) => {
+    await using proxy = await startTestProxy()
+    proxy.status = status
+    await expect(dial(`http://localhost:${proxy.port}`)).rejects.toThrow(`Proxy response (${status})`)
+  })
+
+  it('does not wait forever for a proxy that never answers', async () => {
+    await using proxy = await startTestProxy()
+    proxy.status = 0
+    const dialing = dial(`http://localhost:${proxy.port}`, { connectTimeoutMs: 100 })
+    await expect(dialing).rejects.toMatchObject({ code: 'UND_ERR_HEADERS_TIMEOUT' })
+  })
+
+  it('connects directly to hosts without a proxy, under the address rules of the origin', async () => {
+    const { port } = server.address() as AddressInfo
+    const options = { proxies: createProxySelector(undefined), roots: createTrustedRoots([], new Map()) }
+    const url = new URL(`https://127.0.0.1:${port}/a.git`)
+    await expectEcho(await dial('', { ...options, allowPrivateAddresses: true }, url))
+    await expect(dial('', options, url)).rejects.toThrow(AddressRefused)
+  })
+})

@@ -1,0 +1,17 @@
+import { expect, test } from 'vitest'
+import { GitFailed } from '../../../../src/server/upstream/git/git-command.ts'
+import { firstComplaint, gitError } from '../../../../src/server/upstream/git/git-failure.ts'
+
+const REASON = 'server certificate verification failed'
+const STDERR = `fatal: unable to access 'https://git.test/a/b/?secret': ${REASON}. CAfile: /tmp/work/ca.pem CRLfile: none`
+
+test('an untrusted git host is reported with the key that applies, and without temporary paths', () => {
+  expect(gitError(new GitFailed(STDERR), new URL('https://git.test/a/b'), undefined)).toMatchObject({
+    code: 'UPSTREAM_TLS',
+    message: expect.stringMatching(`trusted: ${REASON} \\(https://git.test/a/b\\).* hosts.git.test.caFile`),
+  })
+})
+
+test('a URL is removed from between its quotes', () => {
+  expect(firstComplaint(STDERR)).toContain("access '(URL)': server")
+})

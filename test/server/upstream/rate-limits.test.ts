@@ -1,0 +1,167 @@
+import { Readable } from 'node:stream'
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import type { OriginAnswer } from '../../../src/server/upstream/answer.ts'
+import { parseRetryAfter } from '../../../src/server/upstream/backoff.ts'
+import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
+import { RateLimits } from '../../../src/server/upstream/rate-limits.ts'
+import { cpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
+import {
+  archiveRequest,
+  documentRequest,
+  failureOf,
+  origin,
+  readArchive,
+  startClient,
+  startServer,
+} from './origin-fixture.ts'
+
+const url = `https://${origin}/doc`
+
+function answer(status: number, headers = {}): OriginAnswer {
+  return { url: new URL(url), status, headers, body: Readable.from([]) as OriginAnswer['body'] }
+}
+
+/** The limit that is thrown. */
+function limitOf(check: () => void): AttemptFailed {
+  try {
+    check()
+  } catch (error) {
+    if (error instanceof AttemptFailed) return error
+    throw error
+  }
+  throw new Error('there is no limit')
+}
+
+test('after a 429, no path of the host is requested before Retry-After has passed', async () => {
+  let nowMs = 1_000_000
+  await using server = await startServer((_request, response) => {
+    if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '30' }).end()
+    else response.end('{}')
+  })
+  await using client = await startClient(server, { now: () => nowMs })
+  const first = await failureOf(client.fetchDocument(documentRequest(url)))
+  expect(first.is('UPSTREAM_RATE_LIMITED') && first.fields).toEqual({
+    host: origin,
+    upstreamUrl: url,
+    upstreamStatus: 429,
+    retryAfterMs: 30_000,
+  })
+  expect(first.message).toContain('upstream 429')
+  nowMs += 29_000
+  const second = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/other`)))
+  expect(second.is('UPSTREAM_RATE_LIMITED') && second.fields.retryAfterMs).toBe(1_000)
+  expect(server.requests.length).toBe(1)
+  nowMs += 1_000
+  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+})
+
+test('a short Retry-After is waited for', async () => {
+  await using server = await startServer((_request, response) => {
+    if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '1' }).end()
+    else response.end('{}')
+  })
+  await using client = await startClient(server)
+  const started = performance.now()
+  expect((await client.fetchDocument(documentRequest(url))).status).toBe(200)
+  expect(performance.now() - started).toBeGreaterThan(900)
+  expect(client.observed.retried).toEqual(['rate-limit'])
+})
+
+test('a 503 that asks for a long pause fails at once, and blocks nobody', async () => {
+  await using server = await startServer((_request, response) => response.writeHead(503, { 'retry-after': '60' }).end())
+  await using client = await startClient(server)
+  expect((await failureOf(client.fetchDocument(documentRequest(url)))).code).toBe('UPSTREAM_STATUS')
+  expect(server.requests.length).toBe(1)
+  await failureOf(client.fetchDocument(documentRequest(url)))
+  expect(server.requests.length).toBe(2)
+})
+
+test.each([
+  [429, {}, 1_000],
+  [429, { 'retry-after': '100000' }, 300_000],
+  [429, { 'x-ratelimit-reset': '20' }, 20_000],
+  [429, { 'x-ratelimit-reset': '0.5' }, 500],
+  [403, { 'x-ratelimit-remaining': '0' }, 1_000],
+  [403, { 'x-ratelimit-remaining': '0', 'x-ratelimit-reset': '1800000020' }, 20_000],
+  [403, { 'retry-after': '30' }, 30_000],
+])('a %i with %j is a rate limit of %i ms', (status, headers, retryAfterMs) => {
+  const limits = new RateLimits(() => 1_800_000_000_000)
+  const failed = limitOf(() => limits.assertNotLimited(answer(status, headers)))
+  expect(failed.failure.is('UPSTREAM_RATE_LIMITED') && failed.failure.fields).toMatchObject({
+    upstreamStatus: status,
+    retryAfterMs,
+  })
+})
+
+test('without a hint, each pause is twice as long as the one before, until the host answers', () => {
+  let now = 1_800_000_000_000
+  const limits = new RateLimits(() => now)
+  const pauses = Array.from({ length: 8 }, () => {
+    const { retryAfterMs = 0 } = limitOf(() => limits.assertNotLimited(answer(429)))
+    // Requests that were sent together are limited together.
+    expect(limitOf(() => limits.assertNotLimited(answer(429))).retryAfterMs).toBe(retryAfterMs)
+    now += retryAfterMs
+    return retryAfterMs / 1_000
+  })
+  expect(pauses).toEqual([1, 2, 4, 8, 16, 32, 60, 60])
+  limits.assertNotLimited(answer(200))
+  expect(limitOf(() => limits.assertNotLimited(answer(429))).retryAfterMs).toBe(1_000)
+})
+
+test('an archive waits through a rate limit that a document cannot wait for', async () => {
+  await using server = await startServer((_request, response) => {
+    if (server.requests.length === 1) response.writeHead(429, { 'retry-after': '9' }).end()
+    else response.end('zip')
+  })
+  await using client = await startClient(server)
+  expect((await readArchive(await client.openArchive(archiveRequest(url)))).bytes.toString()).toBe('zip')
+  expect(server.requests.length).toBe(2)
+}, 30_000)
+
+test('a plain 403 is an answer', async () => {
+  await using server = await startServer((_request, response) =>
+    response.writeHead(403, { 'x-ratelimit-remaining': '7' }).end(),
+  )
+  await using client = await startClient(server)
+  expect((await client.fetchDocument(documentRequest(url))).status).toBe(403)
+})
+
+test('the limit of one host does not affect another', async () => {
+  await using other = await startServer((_request, response) => response.end('{}'))
+  await using server = await startServer((_request, response) => response.writeHead(429, { 'retry-after': '30' }).end())
+  await using client = await startClient(server, { allowPrivateAddresses: true })
+  await failureOf(client.fetchDocument(documentRequest(url)))
+  expect((await client.fetchDocument(documentRequest(`https://localhost:${other.port}/`))).status).toBe(200)
+})
+
+test('Retry-After is read as seconds and in all three date formats of HTTP', () => {
+  const now = Date.UTC(1994, 10, 6, 8, 49, 7)
+  expect(parseRetryAfter('120', now)).toBe(120_000)
+  expect(parseRetryAfter('Sun, 06 Nov 1994 08:49:37 GMT', now)).toBe(30_000)
+  expect(parseRetryAfter('Sunday, 06-Nov-94 08:49:37 GMT', now)).toBe(30_000)
+  expect(parseRetryAfter('Sun Nov  6 08:49:37 1994', now)).toBe(30_000)
+  expect(parseRetryAfter('Sun, 06 Nov 1994 08:00:00 GMT', now)).toBe(0)
+  for (const text of [undefined, '', '-1', '1.5', 'soon']) expect(parseRetryAfter(text, now)).toBeUndefined()
+})
+
+test('Retry-After is read back as printed; any other text is ignored', () => {
+  const now = Date.UTC(2026, 0, 1)
+  const second = fc.integer({ min: 0, max: 4_000_000_000 })
+  fc.assert(
+    fc.property(second, fc.string(), (seconds, text) => {
+      expect(parseRetryAfter(String(seconds), now)).toBe(seconds * 1_000)
+      const date = new Date(seconds * 1_000).toUTCString()
+      expect(parseRetryAfter(date, now)).toBe(Math.max(0, seconds * 1_000 - now))
+      expect(parseRetryAfter(`Sun, ${text}`, now) ?? 0).toBeGreaterThanOrEqual(0)
+    }),
+  )
+  for (const long of [
+    '1'.repeat(1e6),
+    `Sun, ${'1'.repeat(1e6)}`,
+    `Sun, ${'('.repeat(1e6)}`,
+    `Sun, ${'a '.repeat(5e5)}`,
+  ]) {
+    expect(cpuMs(() => parseRetryAfter(long, now))).toBeLessThan(2_000)
+  }
+})

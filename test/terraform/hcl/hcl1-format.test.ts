@@ -1,0 +1,34 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { readClientSettings } from '../../../src/terraform/hcl/client-settings.ts'
+import { createArgument, createBlock, formatHcl1 } from '../../../src/terraform/hcl/hcl1-format.ts'
+import { parseHcl1 } from '../../../src/terraform/hcl/hcl1-syntax.ts'
+
+test('any string is read back as it was written', () => {
+  const text = fc.string({
+    unit: fc.oneof(
+      fc.constantFrom('$', '{', '}', '"', '\\', '\n', '\r', '\t'),
+      fc.string({ unit: 'grapheme', minLength: 1, maxLength: 1 }),
+    ),
+  })
+  const property = fc.property(text, text, (label, token) => {
+    const written = formatHcl1([createBlock(['credentials', label], [createArgument('token', token)])])
+    expect(readClientSettings(written, 'terraform').credentials).toMatchObject([{ label, token }])
+  })
+  fc.assert(property, { seed: 1 })
+})
+
+test('a configuration in JSON keeps its meaning as HCL', () => {
+  const json = JSON.stringify({
+    plugin_cache_dir: 'C:\\plugins',
+    disable_checkpoint: true,
+    credentials: { 'a.example': { token: 'one' }, 'b.example': { token: 'two' } },
+    host: { 'a.example': { services: { 'tfe.v2': '/api/' } } },
+    provider_installation: { direct: [{ exclude: ['a/b'] }], filesystem_mirror: [{ path: '/p' }] },
+  })
+  const meaning = (text: string) =>
+    JSON.stringify(readClientSettings(text, 'terraform'), (key, value) =>
+      key === 'line' ? 0 : value instanceof Map ? [...value] : value,
+    )
+  expect(meaning(formatHcl1(parseHcl1(json).root.items))).toBe(meaning(json))
+})

@@ -1,0 +1,204 @@
+import { describe, expect, it } from 'vitest'
+import { type Needs, startReading } from '../../../src/terraform/hcl/needs.ts'
+import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
+import { callsOf, type Files, problemsOf, readNeeds, runsOf, treeOf } from './read-needs.ts'
+
+const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`
+const unit = (source: string) => block('terraform', `source = "${source}"`)
+const providersOf = ({ providers }: Needs) =>
+  providers.map(({ source, constraint = '' }) => `${source.namespace}/${source.type} ${constraint}`.trim())
+
+/** The needs of the first remote call, if its package has these files. */
+async function follow(needs: Needs, files: Files, path = ''): Promise<Needs> {
+  const [call] = runsOf(needs).flatMap(({ calls }) => calls)
+  const reading = startReading({ client: 'terraform', defaultOrigin: DEFAULT_REGISTRIES.terraform })
+  await call?.follow({ tree: treeOf(files), path }, reading)
+  return reading.needs
+}
+
+describe('test files', () => {
+  const run = (source: string) => block('run "r"', block('module', `source = "${source}"`))
+  const files = {
+    'main.tf': block('module "sub"', 'source = "./sub"'),
+    'sub/main.tf': '',
+    'sub/a.tftest.hcl': run('not/installed/aws'),
+    'a.tftest.hcl': run('for/terraform/aws'),
+    'a.tofutest.hcl': `${run('for/tofu/aws')}provider "tls" {}\n`,
+    'tests/b.tftest.json': '{"run": {"r": {"module": {"source": "./tests/setup"}}}}',
+    'tests/setup/main.tf': 'provider "random" {}',
+  }
+
+  it('of the root and of tests/ count, with paths relative to the root', async () => {
+    const needs = await readNeeds(files)
+    expect([callsOf(needs), providersOf(needs)]).toEqual([['for/terraform/aws'], ['hashicorp/random']])
+    expect([...needs.calls, ...needs.providers].every(({ optional }) => optional)).toBe(true)
+  })
+
+  it('of OpenTofu replace their twins, and their provider blocks count', async () => {
+    const needs = await readNeeds(files, '', 'tofu')
+    expect([callsOf(needs), providersOf(needs)]).toEqual([['for/tofu/aws'], ['hashicorp/tls', 'hashicorp/random']])
+  })
+})
+
+it('a Terraform Stack needs its providers, its components and its embedded stacks', async () => {
+  const needs = await readNeeds({
+    'a.tfcomponent.hcl': [
+      block('required_providers', 'aws = { source = "hashicorp/aws", version = "~> 5.0" }'),
+      block('provider "aws" "main"'),
+      block('component "a"', 'source = "./a"'),
+      block('removed', 'source = "acme/old/aws"', 'version = "1.0.0"'),
+      block('stack "b"', 'source = "./b"'),
+    ].join(''),
+    'a/main.tf': block('module "m"', 'source = "acme/a/aws"'),
+    'b/b.tfstack.hcl': block('component "b"', 'source = "acme/b/aws"'),
+  })
+  expect([callsOf(needs), providersOf(needs), needs.problems]).toEqual([
+    ['acme/a/aws', 'acme/old/aws 1.0.0', 'acme/b/aws'],
+    ['hashicorp/aws ~> 5.0'],
+    [],
+  ])
+})
+
+describe('a Terragrunt unit', () => {
+  const include = block('include "root"', 'path = find_in_parent_folders("root.hcl")', 'expose = true')
+  const read = (text: string, files: Files = {}) => readNeeds({ 'live/net/terragrunt.hcl': text, ...files }, 'live/net')
+
+  it.each([
+    ['tfr:///acme/net/aws?version=1.0.0', 'default.example.test/acme/net/aws 1.0.0'],
+    [
+      'tfr://other.example.test/acme/net/aws//modules/a?version=1.0.0',
+      'other.example.test/acme/net/aws//modules/a 1.0.0',
+    ],
+    ['tfr:///acme/net/aws//.?version=1.0.0', 'default.example.test/acme/net/aws 1.0.0'],
+    ['git@github.com:acme/net.git//a?ref=v1', 'git@github.com:acme/net.git//a?ref=v1'],
+    ['gitlab.com/acme/net/aws', 'git::gitlab.com/acme/net/aws'],
+    [
+      'github.com/acme/net//#{basename(get_terragrunt_dir())}?ref=#{get_env("REF", "v2")}',
+      'github.com/acme/net//net?ref=v2',
+    ],
+    ['../../modules//net', 'acme/local/aws'],
+    ['#{get_repo_root()}/modules/net', 'acme/local/aws'],
+    ['#{get_path_to_repo_root()}//modules/net/', 'acme/local/aws'],
+  ])('with the source %s calls %s', async (source, call) => {
+    const needs = await read(unit(source), { 'modules/net/main.tf': block('module "m"', 'source = "acme/local/aws"') })
+    expect([callsOf(needs), needs.problems]).toEqual([[call], []])
+  })
+
+  it('uses the locals of included files and of files that these read', async () => {
+    const root = block(
+      'locals',
+      'env = read_terragrunt_config(find_in_parent_folders("env.hcl")).locals',
+      'id = run_cmd("x")',
+    )
+    const needs = await read(
+      include + unit('github.com/a/b//#{path_relative_to_include()}?ref=#{include.root.locals.env.ref}'),
+      {
+        'root.hcl': root,
+        'live/env.hcl': block('locals', 'ref = "v3"'),
+      },
+    )
+    expect([callsOf(needs), needs.problems]).toEqual([['github.com/a/b//live/net?ref=v3'], []])
+  })
+
+  it('inherits the source of an included file, unless it has its own', async () => {
+    const files = { 'root.hcl': unit('github.com/a/root//#{path_relative_to_include()}') }
+    expect(callsOf(await read(include, files))).toEqual(['github.com/a/root//live/net'])
+    expect(callsOf(await read(include + unit('github.com/a/own'), files))).toEqual(['github.com/a/own'])
+  })
+
+  it('adds its inputs, its own files and its generated files to the module', async () => {
+    const contents = [
+      block('terraform', block('required_providers', 'aws = { version = "#{local.aws}" }')),
+      block('provider "dns"', 'token = "#{run_cmd("x")}"', '#{run_cmd("y")}'),
+      '%{ if get_env("X", "") == "" }provider "tls" {}%{ endif }',
+    ].join('')
+    const needs = await read(`${include + unit('github.com/a/b')}inputs = { v = "2.0.0" }\n`, {
+      'root.hcl':
+        block('locals', 'aws = "5.1.0"') +
+        block('generate "p"', 'path = "p_override.tf"', `contents = <<E\n${contents}\nE`),
+      'live/net/extra.tf': 'provider "random" {}',
+    })
+    const inside = await follow(needs, {
+      'main.tf': block('terraform', block('required_providers', 'aws = ">= 4"', 'dns = { source = "acme/dns" }')),
+      'calls.tf': block('module "m"', 'source = "a/b/c"', 'version = var.v'),
+    })
+    expect([providersOf(inside).sort(), callsOf(inside), inside.problems]).toEqual([
+      ['acme/dns', 'hashicorp/aws 5.1.0', 'hashicorp/random', 'hashicorp/tls'],
+      ['a/b/c 2.0.0'],
+      [],
+    ])
+  })
+
+  it.each([
+    [unit('#{run_cmd("touch", "x")}'), ':2: the source of the unit live/net cannot be evaluated: it calls run_cmd()'],
+    [unit('#{get_env("PATH")}'), 'it needs the environment variable PATH'],
+    [include, ':1: the include block cannot be evaluated'],
+    [unit('../gone'), ':2: the called directory ../gone does not exist'],
+  ])('reports what it cannot follow: %j', async (text, problem) => {
+    expect(problemsOf(await read(text))).toEqual([expect.stringContaining(problem)])
+  })
+})
+
+describe('a Terragrunt stack', () => {
+  const stack = (type: string, source: string, version: string) =>
+    block(`${type} "a"`, `source = "${source}"`, 'path = "a"', `values = { version = ${version}, id = run_cmd("x") }`)
+  const catalogUnit =
+    block('include "root"', 'path = find_in_parent_folders("root.hcl")', 'expose = true') +
+    unit('#{include.root.locals.base}?ref=#{values.version}')
+  const root = { 'root.hcl': block('locals', 'base = "github.com/a/b"') }
+
+  it('gives its values to units of other repositories, which include the files above the stack', async () => {
+    const needs = await readNeeds(
+      { ...root, 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c//u', '"v1"') },
+      'live',
+    )
+    expect(callsOf(needs)).toEqual(['github.com/a/c//u'])
+    const inside = await follow(needs, { 'u/terragrunt.hcl': catalogUnit }, 'u')
+    expect([callsOf(inside), inside.problems]).toEqual([['github.com/a/b?ref=v1'], []])
+  })
+
+  it('runs init in each unit separately, with what its autoinclude block adds', async () => {
+    const pinned = (name: string, version: string) =>
+      block(
+        `unit "${name}"`,
+        `source = "../u"\npath = "${name}"`,
+        block(
+          'autoinclude',
+          block('generate "v"', 'path = "v.tf"', `contents = "provider aws { version = \\"${version}\\" }"`),
+        ),
+      )
+    const needs = await readNeeds(
+      { 'live/terragrunt.stack.hcl': pinned('a', '4.0.0') + pinned('b', '5.0.0'), 'u/terragrunt.hcl': '' },
+      'live',
+    )
+    expect(runsOf(needs).map(providersOf)).toEqual([[], ['hashicorp/aws 4.0.0'], ['hashicorp/aws 5.0.0']])
+  })
+
+  it('does not take a file for missing that only a fetched unit asks for', async () => {
+    const needs = await readNeeds({ 'live/terragrunt.stack.hcl': stack('unit', 'github.com/a/c', '1') }, 'live')
+    const ref = (name: string) => ({
+      'terragrunt.hcl': unit(`github.com/a/b?ref=#{try(file(find_in_parent_folders("${name}")), "v1")}`),
+    })
+    expect(callsOf(await follow(needs, ref('ref.hcl')))).toEqual(['github.com/a/b?ref=v1'])
+    expect(problemsOf(await follow(needs, ref('ref.txt')))).toEqual([expect.stringContaining('was not sent')])
+  })
+
+  it('may contain stacks, but not endlessly', async () => {
+    const files = {
+      ...root,
+      'live/terragrunt.stack.hcl': stack('stack', '../stacks/s', '"v2"'),
+      'stacks/s/terragrunt.stack.hcl': stack('unit', '#{get_repo_root()}/units/u', 'values.version'),
+      'units/u/terragrunt.hcl': catalogUnit,
+      'loop/terragrunt.stack.hcl': stack('stack', '#{get_repo_root()}/loop', '1'),
+    }
+    expect(callsOf(await readNeeds(files, 'live'))).toEqual(['github.com/a/b?ref=v2'])
+    expect(problemsOf(await readNeeds(files, 'loop'))).toEqual([expect.stringContaining('more than 10 stacks deep')])
+  })
+})
+
+it('modules that call each other exponentially often are cut off, and that is reported', async () => {
+  const twice = (n: number) => ['a', 'b'].map((name) => block(`module "${name}"`, `source = "../${n + 1}"`)).join('')
+  const files = Object.fromEntries(Array.from({ length: 40 }, (_, n) => [`${n}/main.tf`, twice(n)]))
+  const needs = await readNeeds({ ...files, '40/main.tf': '' }, '0')
+  expect(problemsOf(needs)).toEqual([expect.stringContaining('more than 20000 calls')])
+})

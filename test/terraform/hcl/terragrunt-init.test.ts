@@ -1,0 +1,400 @@
+import { execFile } from 'node:child_process'
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises'
+import { dirname, join, relative } from 'node:path'
+import { promisify } from 'node:util'
+import { describe, expect, it } from 'vitest'
+import type { Needs } from '../../../src/terraform/hcl/needs.ts'
+import { findPrograms } from '../../clients.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { callsOf, type Files, interpolated, problemsOf, readNeeds, runsOf } from './read-needs.ts'
+
+const UNIT = 'live/app/terragrunt.hcl'
+const block = (head: string, ...lines: string[]) => `${head} {\n${lines.join('\n')}\n}\n`
+const heredoc = (...lines: string[]) => `<<-TEXT\n${lines.join('\n')}\nTEXT\n`
+const provider = (name: string, ...lines: string[]) => block(`provider "${name}"`, ...lines)
+const requires = (...lines: string[]) => block('terraform', block('required_providers', ...lines))
+const generate = (path: string, contents: string, ...more: string[]) =>
+  block(`generate "${path}"`, `path = "${path}"`, `contents = ${contents}`, ...(more.length > 0 ? more : [OVERWRITE]))
+const include = (...more: string[]) => block('include "root"', 'path = find_in_parent_folders("root.hcl")', ...more)
+const source = (...more: string[]) => block('terraform', 'source = "../../modules//app"', ...more)
+const OVERWRITE = 'if_exists = "overwrite"'
+/** Terragrunt evaluates this, and `warm` does not. */
+const UNKNOWN = 'get_platform()'
+
+/** What each run of `init` installs. */
+function installed(needs: Needs): string[] {
+  const runs = runsOf(needs).map((run) => [
+    ...run.providers.map(({ source, constraint = '' }) => `${source.type} ${constraint}`.trim()),
+    ...run.locked.map(({ address, version }) => `${address.type} locked ${version}`),
+    ...callsOf({ ...run, separate: [] }),
+  ])
+  return runs.map((items) => [...new Set(items)].sort().join(', ')).filter((run) => run !== '')
+}
+
+/** Runs `init` with the real Terragrunt. `client` is the body of a script, which may write to `$OUT`. */
+async function runTerragrunt(files: Files, client: string): Promise<Files> {
+  await using folder = await makeTempFolder()
+  const at = (path: string) => join(folder.path, path)
+  const script = `#!/bin/sh\n[ "$1" = init ] || exec echo OpenTofu v1.10.0\n${client}\n`
+  for (const [path, text] of Object.entries({ ...interpolated(files), tofu: script })) {
+    await mkdir(dirname(at(path)), { recursive: true })
+    await writeFile(at(path), text, { mode: 0o755 })
+  }
+  const env = {
+    PATH: process.env.PATH,
+    HOME: folder.path,
+    OUT: at('out'),
+    TG_TF_PATH: at('tofu'),
+    TG_NO_AUTO_PROVIDER_CACHE_DIR: 'true',
+  }
+  await mkdir(env.OUT)
+  await promisify(execFile)(findPrograms('terragrunt')[0] ?? '', ['run', '--non-interactive', '--', 'init'], {
+    cwd: at(dirname(UNIT)),
+    env,
+  })
+  const written: Record<string, string> = {}
+  for (const entry of await readdir(env.OUT, { recursive: true, withFileTypes: true })) {
+    const path = join(entry.parentPath, entry.name)
+    if (entry.isFile() && !entry.name.startsWith('terragrunt.'))
+      written[relative(env.OUT, path)] = await readFile(path, 'utf8')
+  }
+  return written
+}
+
+describe('the files in which Terragrunt runs init', () => {
+  const cases: [string, Files, string][] = [
+    [
+      'the generate attribute, from a file with an include',
+      {
+        'root.hcl': generate('a.tf', heredoc(provider('a', `os = "#{${UNKNOWN}}"`))),
+        'live/common.hcl': block('include', 'path = "../root.hcl"') + generate('b.tf', heredoc(provider('b'))),
+        [UNIT]: 'generate = read_terragrunt_config(find_in_parent_folders("common.hcl")).generate\n',
+      },
+      'a, b',
+    ],
+    [
+      'templatefile, with unknown variables in settings',
+      {
+        'live/app/v.tftpl': `${provider('a', 'os = #{jsonencode(os)}')}${requires('%{ for name, v in pins ~}', '#{name} = { version = "#{v}" }', '%{ endfor ~}')}`,
+        [UNIT]: generate('v.tf', `templatefile("v.tftpl", { os = ${UNKNOWN}, pins = { a = "1.0.0", b = "2.0.0" } })`),
+      },
+      'a 1.0.0, b 2.0.0',
+    ],
+    [
+      'directives after settings with braces, heredocs and comments',
+      {
+        [UNIT]: generate(
+          'v.tf',
+          heredoc(
+            provider(
+              'a',
+              `x = "{ \\" $#{lower("}")}" # { #{${UNKNOWN}}`,
+              `y = <<Y\n{ #{${UNKNOWN}}\nY`,
+              `/* { */ #{${UNKNOWN}} = 1`,
+              block('b', `%{ if ${UNKNOWN} != "" }`, 'version = 1', '%{ endif }'),
+            ),
+            requires(
+              'a = "1.0.0"',
+              '  %{~ if true ~}',
+              '  b = "2.0.0"',
+              '  %{~ else ~}',
+              '  c = "3.0.0"',
+              '  %{~ endif ~}',
+            ),
+            '# %{ if true }',
+            provider('d', '%{ if true }', 'version = "#{4}.0.0"', '%{ endif }'),
+            '# %{ endif }',
+          ),
+        ),
+      },
+      'a 1.0.0, b 2.0.0, d 4.0.0',
+    ],
+    [
+      'texts that are joined from locals',
+      {
+        [UNIT]:
+          block(
+            'locals',
+            `a = ${heredoc(provider('a', `alias = "#{${UNKNOWN}}"`), provider('a'))}`,
+            'names = ["b", "c"]',
+          ) +
+          generate(
+            'v.tf',
+            `join("\\n", [trimspace(local.a), join("", [for n in local.names : "resource \\"#{n}_x\\" \\"#{${UNKNOWN}}\\" {}\\n"])])`,
+          ),
+      },
+      'a, b, c',
+    ],
+    [
+      'the JSON syntax',
+      {
+        [UNIT]:
+          generate(
+            'a.tf.json',
+            `jsonencode({ provider = { a = [{ version = "1.0.0", os = ${UNKNOWN} }] }, locals = { os = ${UNKNOWN} } })`,
+            OVERWRITE,
+            'disable_signature = true',
+          ) +
+          generate(
+            'b.tf.json',
+            heredoc(`{"provider": {"b": {"os": "#{${UNKNOWN}}", "x": #{jsonencode(${UNKNOWN})}}}}`),
+            OVERWRITE,
+            'disable_signature = true',
+          ),
+      },
+      'a 1.0.0, b',
+    ],
+    [
+      'if_exists, disable, if_disabled and remote_state',
+      {
+        ...Object.fromEntries(['a', 'b', 'c', 'd', 'e'].map((name) => [`modules/app/${name}.tf`, provider(name)])),
+        'live/app/f.tf': provider('f'),
+        [UNIT]: [
+          source(),
+          generate('a.tf', heredoc(provider('g')), OVERWRITE, 'comment_prefix = "// "'),
+          generate('b.tf', heredoc(provider('x')), 'if_exists = "skip"'),
+          generate('./f.tf', heredoc(provider('y')), 'if_exists = "skip"'),
+          generate('h.tf', heredoc(provider('h')), 'if_exists = "skip"', 'disable = false'),
+          generate('c.tf', heredoc(provider('z')), OVERWRITE, 'disable = "true"'),
+          generate('d.tf', '""', OVERWRITE, 'disable = true', 'if_disabled = "remove"'),
+          block(
+            'remote_state',
+            'backend = "local"',
+            'config = { path = "s" }',
+            `generate = { path = "e.tf", ${OVERWRITE} }`,
+          ),
+        ].join(''),
+      },
+      'b, c, f, g, h',
+    ],
+    [
+      'a block that replaces an included one',
+      {
+        'root.hcl': generate('a.tf', heredoc(provider('x'))) + generate('b.tf', heredoc(provider('b'))),
+        [UNIT]: include('merge_strategy = "deep"') + generate('a.tf', heredoc(provider('a'))),
+      },
+      'a, b',
+    ],
+    [
+      'subdirectories that are copied, merged and generated into',
+      {
+        'modules/app/main.tf': block('module "m"', 'source = "./sub"'),
+        'modules/app/sub/a.tf': provider('a'),
+        'modules/app/sub/b.tf': provider('x'),
+        'live/app/sub/b.tf': provider('b') + block('module "m"', 'source = "../extra"'),
+        'live/app/extra/main.tf': provider('c'),
+        [UNIT]: source() + generate('sub/d.tf', heredoc(provider('d'))),
+      },
+      'a, b, c, d',
+    ],
+    [
+      'exclude_from_copy',
+      {
+        'modules/app/a.tf': provider('a'),
+        'modules/app/old.tf': provider('x'),
+        'live/app/a.tf': provider('y'),
+        'live/app/b.tf': provider('b'),
+        'live/app/local_1.tf': provider('z'),
+        [UNIT]: source('exclude_from_copy = ["a.tf", "local_*", "app/old.tf"]'),
+      },
+      'a, b',
+    ],
+    [
+      'a generated lock file, variable file and module call',
+      {
+        'live/app/main.tf': `variable "v" {}\n${block('module "a"', 'source = "a/b/c"', 'version = var.v')}`,
+        [UNIT]: [
+          generate(
+            '.terraform.lock.hcl',
+            heredoc(block('provider "registry.terraform.io/hashicorp/a"', 'version = "#{1}.0.0"')),
+          ),
+          generate('x.auto.tfvars', heredoc(`os = "#{${UNKNOWN}}"`, 'v = "#{2}.0.0"')),
+          generate(
+            'm.tf',
+            heredoc(
+              'locals { v = "#{3}.0.0" }',
+              block('module "b"', 'source = "a/b/#{"d"}"', 'version = local.v', `os = [\n"#{${UNKNOWN}}"]`),
+            ),
+          ),
+        ].join(''),
+      },
+      'a locked 1.0.0, a/b/c 2.0.0, a/b/d 3.0.0',
+    ],
+  ]
+
+  it.each(cases)('come from %s', async (_, files, expected) => {
+    const needs = await readNeeds(files, dirname(UNIT))
+    expect([installed(needs), needs.problems]).toEqual([[expected], []])
+  })
+
+  it.runIf(hasPrograms('terragrunt')).each(cases)(
+    'are the same with the real Terragrunt: %s',
+    async (_, files, expected) => {
+      const needs = await readNeeds(await runTerragrunt(files, 'cp -R . "$OUT"'))
+      expect([installed(needs), needs.problems]).toEqual([[expected], []])
+    },
+  )
+})
+
+it('a generated file calls a module of the repository by its absolute path, also over a fetched module', async () => {
+  const call = generate('m.tf', heredoc(block('module "m"', 'source = "#{get_repo_root()}//modules/app"')))
+  const files = { 'modules/app/main.tf': provider('a') }
+  const local = await readNeeds({ ...files, [UNIT]: call }, dirname(UNIT))
+  expect([installed(local), local.problems]).toEqual([['a'], []])
+  const remote = await readNeeds(
+    { ...files, [UNIT]: call + block('terraform', 'source = "github.com/a/b"') },
+    dirname(UNIT),
+  )
+  expect(remote.called).toContain('modules/app')
+})
+
+describe('a variable of a Terragrunt unit', () => {
+  const extra = (name: string, commands: string, ...lines: string[]) =>
+    block(`extra_arguments "${name}"`, `commands = ${commands}`, ...lines)
+  const common = {
+    'modules/app/main.tf': `variable "v" {\n  type = object({ a = string, b = string })\n}\n${block('module "m"', 'source = "./#{var.v.a}#{var.v.b}"')}`,
+    'modules/app/right/main.tf': '',
+    'live/app/right.tfvars': 'v = { a = "ri", b = "ght" }',
+    'root.hcl': 'inputs = { v = { a = "ri", b = "wrong" } }\n',
+  }
+  const wrong = { 'live/app/terraform.tfvars': 'v = { a = "wrong", b = "" }' }
+  const text = '{ a = \\"ri\\", b = \\"ght\\" }'
+  const cases: [string, Files][] = [
+    [
+      'inputs that are merged deeply',
+      { [UNIT]: `${include('merge_strategy = "deep"') + source()}inputs = { v = { b = "ght" } }\n` },
+    ],
+    [
+      'env_vars rather than inputs',
+      { [UNIT]: include() + source(extra('e', '["init"]', `env_vars = { TF_VAR_v = "${text}" }`)) },
+    ],
+    [
+      '-var rather than a file',
+      { ...wrong, [UNIT]: source(extra('e', '["init"]', `arguments = ["-var", "v=${text}"]`)) },
+    ],
+    [
+      '-var-file',
+      { ...wrong, [UNIT]: source(extra('e', '["init"]', 'arguments = ["-var=v=1", "-var-file=right.tfvars"]')) },
+    ],
+    [
+      'the last variable file that init gets',
+      {
+        ...wrong,
+        [UNIT]: source(
+          extra('e', '["init"]', 'optional_var_files = ["#{get_terragrunt_dir()}/right.tfvars", "none.tfvars"]'),
+          extra('f', 'get_terraform_commands_that_need_vars()', 'arguments = ["-var=v=1"]'),
+        ),
+      },
+    ],
+  ]
+
+  it.each(cases)('comes from %s', async (_, files) => {
+    const needs = await readNeeds(
+      { ...common, ...files, 'live/app/right.tfvars.redacted': common['live/app/right.tfvars'] },
+      dirname(UNIT),
+    )
+    expect([needs.called.has('modules/app/right'), needs.problems]).toEqual([true, []])
+  })
+
+  it.runIf(hasPrograms('terragrunt', 'tofu')).each(cases)(
+    'is the same with the real Terragrunt: %s',
+    async (_, files) => {
+      const { log } = await runTerragrunt({ ...common, ...files }, `'${findPrograms('tofu')[0]}' "$@" > "$OUT/log"`)
+      expect(log).toContain('m in right')
+    },
+  )
+})
+
+describe('what cannot be evaluated in a Terragrunt unit', () => {
+  const read = (text: string, files: Files = {}) => readNeeds({ [UNIT]: text, ...files }, dirname(UNIT))
+  const when = (test: string, ...lines: string[]) => `%{ if ${test} }\n${lines.join('\n')}\n%{ endif }`
+  const locals = block('locals', `os = ${UNKNOWN}`)
+
+  it.each([
+    [
+      'exclude each other',
+      [when('local.os == "a"', requires('a = "1.0.0"')), when('local.os == "b"', requires('a = "2.0.0"'))],
+      ['a 1.0.0', 'a 2.0.0'],
+    ],
+    [
+      'negate each other',
+      [when('local.os == "a"', provider('a')), when('!(local.os == "a")', provider('b'))],
+      ['a', 'b'],
+    ],
+    [
+      'would make the file invalid together',
+      [requires(when('contains(["a"], local.os)', 'a = "1.0.0"'), when('contains(["b"], local.os)', 'a = "2.0.0"'))],
+      ['a 1.0.0', 'a 2.0.0'],
+    ],
+  ])('has an outcome for each of the conditions that %s', async (_, lines, expected) => {
+    const needs = await read(locals + generate('v.tf', heredoc(...lines)))
+    expect([installed(needs), needs.problems]).toEqual([expected, []])
+  })
+
+  it('costs nothing in a loop over settings, or in the arguments of format()', async () => {
+    const loop = heredoc(`%{ for os in split(",", ${UNKNOWN}) }`, provider('a', 'alias = "#{os}"'), '%{ endfor }')
+    const needs = await read(
+      generate('a.tf', loop) + generate('b.tf', `format(${heredoc(provider('b', 'os = "%s"'))}, ${UNKNOWN})`),
+    )
+    expect([installed(needs), needs.problems]).toEqual([['a, b', 'b'], []])
+  })
+
+  it('has an outcome with and without a block that may be disabled', async () => {
+    const pin = generate('v.tf', heredoc(requires('a = "1.0.0"')), `disable = ${UNKNOWN} == "a"`)
+    expect(installed(await read(pin, { 'live/app/main.tf': provider('a') }))).toEqual(['a', 'a 1.0.0'])
+  })
+
+  it('does not hide the lock file, nor the versions that -upgrade selects', async () => {
+    const needs = await read(
+      block('terraform', block('extra_arguments "u"', 'commands = ["init"]', 'arguments = ["-upgrade"]')),
+      {
+        'live/app/main.tf': provider('a'),
+        'live/app/.terraform.lock.hcl': block('provider "registry.terraform.io/hashicorp/a"', 'version = "1.0.0"'),
+      },
+    )
+    expect(installed(needs)).toEqual(['a locked 1.0.0', 'a'])
+  })
+
+  const many = Array.from({ length: 7 }, (_, n) => when(`get_env("E${n}") == ""`, provider(`p${n}`)))
+  it.each([
+    [`generate = ${UNKNOWN}`, 'the generate attribute cannot be evaluated: it calls get_platform()'],
+    [generate('v.tf', UNKNOWN), 'the generate block "v.tf" cannot be evaluated'],
+    [generate('v.tf', heredoc(requires(`a = { version = "#{${UNKNOWN}}" }`))), 'it calls get_platform()'],
+    [generate('v.tf', heredoc(provider('a', `version = "#{${UNKNOWN}}"`))), 'it calls get_platform()'],
+    [generate('v.tf', heredoc(provider(`#{${UNKNOWN}}`))), 'it calls get_platform()'],
+    [generate('v.tf', heredoc(block('module "m"', `source = "#{${UNKNOWN}}"`))), 'it calls get_platform()'],
+    [generate('v.tf.json', `jsonencode({ provider = { a = { version = ${UNKNOWN} } } })`), 'it calls get_platform()'],
+    [
+      generate('v.tf', heredoc(requires(`%{ for name in ${UNKNOWN} }`, '#{name}', '%{ endfor }'))),
+      'it calls get_platform()',
+    ],
+    [generate('.terraform.lock.hcl', UNKNOWN), 'it calls get_platform()'],
+    [generate('/elsewhere/v.tf', '""'), 'outside the unit'],
+    [generate('v.tf', heredoc(...many)), 'more than 64 outcomes'],
+    [block('locals', 'a = "#{local.a}#{local.a}"') + generate('v.tf', 'local.a'), 'cannot be evaluated'],
+    [block('terraform', `exclude_from_copy = [${UNKNOWN}]`), 'exclude_from_copy cannot be evaluated'],
+    [
+      block('terraform', block('before_hook "h"', 'commands = ["init"]', 'execute = ["cp", "../v.tf", "."]')),
+      'the hook "h"',
+    ],
+  ])('is named, and blames no file: %j', async (text, reason) => {
+    const needs = await read(text)
+    expect([...new Set(problemsOf(needs))]).toEqual([expect.stringContaining(reason)])
+    expect(needs.problems.every(({ kind }) => kind === 'unknown')).toBe(true)
+  })
+
+  it('does not excuse a generated file that is invalid for certain', async () => {
+    const needs = await read(generate('v.tf', heredoc(provider('a', `os = "#{${UNKNOWN}}"`), provider('a'))))
+    expect(needs.problems).toMatchObject([{ kind: 'invalid', file: `${UNIT} (generated v.tf)`, line: 5 }])
+  })
+
+  it.each([
+    [include(), 'Add the missing file'],
+    [block('include', 'path = "gone.hcl"'), 'Add the missing file'],
+    [block('terraform', 'source = get_env("FROM")'), '--env FROM=VALUE'],
+    [block('terraform', 'source = local.typo'), 'Check the expression'],
+  ])('has a remedy for its cause: %j', async (text, remedy) => {
+    expect((await read(text)).problems).toMatchObject([{ remedy: expect.stringContaining(remedy) }])
+  })
+})

@@ -1,0 +1,41 @@
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { readDeclarations } from '../../../src/terraform/hcl/configuration-file.ts'
+import { parseHcl } from '../../../src/terraform/hcl/hcl-syntax.ts'
+import { Outline } from '../../../src/terraform/hcl/terragrunt/outline.ts'
+import { interpolated } from './read-needs.ts'
+
+const marks = fc.array(
+  fc.constantFrom('{', '}', '(', ']', '#', '//', '/*', '=', '<<E', ' ', 'version', '\\"', '\\\\', '$#{'),
+)
+const noise = marks.map((each) => each.join(' '))
+const { value } = fc.letrec<{ value: string }>((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 3 },
+    noise.map((text) => `"${text}"`),
+    noise.map((text) => `(<<-E\n"${text}\n  E\n)`),
+    tie('value').map((inner) => `"#{${inner}}"`),
+    tie('value').map((inner) => `{\nversion = ${inner}\n}`),
+    tie('value').map((inner) => `[\n${inner}, ${inner} == 1]`),
+  ),
+}))
+const line = fc.oneof(
+  fc.tuple(fc.constantFrom('', 'nested {\n'), value).map(([nested, text]) => `${nested}x = ${text}${nested && '\n}'}`),
+  noise.map((text) => `# "${text}`),
+  noise.map((text) => `/* "${text}\n*/`),
+)
+const head = fc.constantFrom('provider "a"', 'resource "b_x" "y"', 'module "c"', 'output "d"', 'locals', 'terraform')
+const file = fc
+  .array(fc.tuple(head, line))
+  .map((blocks) => blocks.map(([type, text]) => `${type} {\n${text}\nversion = "1.0.0"\n}\n`).join(''))
+
+it('the outline of a file declares the same as the file, on the same lines', () => {
+  fc.assert(
+    fc.property(file, (written) => {
+      const { text = '' } = interpolated({ text: written })
+      const outline = new Outline()
+      for (const piece of text.split(/(?<=\n)/)) outline.append(piece)
+      expect(readDeclarations(outline.parse())).toEqual(readDeclarations(parseHcl(text)))
+    }),
+  )
+})

@@ -1,0 +1,194 @@
+import { execFileSync } from 'node:child_process'
+import { mkdir, mkdtemp, readFile, rm, truncate, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { zstdCompressSync } from 'node:zlib'
+import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { unpackArchive } from '../../../src/terraform/module-archive/unpack.ts'
+import { unpackInThread } from '../../../src/terraform/module-archive/unpack-thread.ts'
+import type { ArchiveFormat } from '../../../src/terraform/protocol/module-source.ts'
+import { SourceFolder } from '../../fixtures/archive-fixture.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+
+const LIMITS = { unpackedBytes: 200_000_000, files: 1_000 }
+const LONG = `${'deep/'.repeat(30)}${'n'.repeat(120)}.tf`
+const FILES = {
+  'main.tf': 'resource "x" "y" {}\n',
+  'bin/run.sh': { run: '#!/bin/sh\n' },
+  'modules/a/main.tf': '# a\n',
+  'modules/a/link.tf': { link: '../../main.tf' },
+  'ünï/ß.tf': '# umlauts\n',
+  [LONG]: '# far down\n',
+}
+
+let folder: string
+let source: SourceFolder
+
+beforeAll(async () => {
+  folder = await mkdtemp(join(tmpdir(), 'terramirror-unpack-'))
+  source = await SourceFolder.make(FILES)
+})
+afterAll(async () => {
+  await source[Symbol.asyncDispose]()
+  await rm(folder, { recursive: true, force: true })
+})
+
+let jobs = 0
+async function unpack(bytes: Buffer, options: { limits?: typeof LIMITS; stated?: ArchiveFormat } = {}) {
+  const path = join(folder, `archive-${++jobs}`)
+  const spoolPath = join(folder, `spool-${jobs}`)
+  await writeFile(path, bytes)
+  const entries = await unpackArchive({ path, spoolPath, stated: options.stated, limits: options.limits ?? LIMITS })
+  const spool = await readFile(spoolPath)
+  return Object.fromEntries(
+    entries.map((entry) => [
+      entry.path.replace(/^\.\//, ''),
+      entry.kind === 'link'
+        ? { link: entry.target }
+        : entry.executable
+          ? { run: spool.subarray(entry.content.offset, entry.content.offset + entry.size).toString() }
+          : spool.subarray(entry.content.offset, entry.content.offset + entry.size).toString(),
+    ]),
+  )
+}
+
+const tarOf = (format: string, ...options: string[]): Buffer =>
+  source.run('tar', `--format=${format}`, '-c', ...options, '-f', '-', '.')
+
+const withArchivers = it.runIf(hasPrograms('bzip2', 'xz', 'python3'))
+
+describe('unpackArchive', () => {
+  withArchivers.each([
+    ['plain tar', () => tarOf('pax')],
+    ['old tar with gnu long names', () => tarOf('gnu')],
+    ['tar.gz', () => tarOf('pax', '-z')],
+    ['tar.bz2', () => tarOf('pax', '-j')],
+    ['tar.xz', () => tarOf('pax', '-J')],
+    ['tar.zst', () => zstdCompressSync(tarOf('pax'))],
+    ['zip', () => source.run('python3', '-c', ZIP_SCRIPT)],
+  ])('reads %s, whatever its name: contents, execute bits, links, long and foreign names', async (_, make) => {
+    expect(await unpack(make())).toEqual(FILES)
+  })
+
+  it('reads concatenated gzip members as one, as gzip does', async () => {
+    const tar = tarOf('pax')
+    const parts = [tar.subarray(0, 5_000), tar.subarray(5_000)].map((part) =>
+      execFileSync('gzip', ['-c'], { input: part, maxBuffer: 1e8 }),
+    )
+    expect(await unpack(Buffer.concat(parts))).toEqual(FILES)
+  })
+
+  it('reads hard links, and unpacks a pipe as an empty file as clients do', async () => {
+    await using linked = await SourceFolder.make({ a: 'one', b: 'x' })
+    linked.run('ln', 'a', 'hard')
+    expect(await unpack(linked.run('tar', '-c', 'a', 'hard'))).toEqual({ a: 'one', hard: { link: 'a' } })
+    linked.run('mkfifo', 'pipe')
+    expect(await unpack(linked.run('tar', '-c', 'pipe'))).toEqual({ pipe: '' })
+  })
+
+  withArchivers.each(['-z', '-j', '-J'])(
+    'refuses a damaged or truncated archive (%s) with a clear error',
+    async (compression) => {
+      const whole = tarOf('pax', compression)
+      await expect(unpack(whole.subarray(0, whole.length >> 1))).rejects.toThrow(/damaged/)
+      const flipped = Buffer.from(whole)
+      for (let i = 40; i < flipped.length; i += 7) flipped[i] = (flipped[i] ?? 0) ^ 0x55
+      await expect(unpack(flipped)).rejects.toMatchObject({ code: 'MODULE_INVALID' })
+    },
+  )
+
+  withArchivers('refuses a zip with a wrong checksum, as clients do', async () => {
+    const zip = source.run('python3', '-c', ZIP_SCRIPT)
+    const at = zip.indexOf('# a\n')
+    zip[at] = 0x21
+    await expect(unpack(zip)).rejects.toThrow(/checksum/)
+  })
+
+  it('refuses downloads that are not archives, such as web pages', async () => {
+    await expect(unpack(Buffer.from('<!doctype html>'))).rejects.toThrow(/not an archive/)
+    await expect(unpack(Buffer.alloc(0))).rejects.toThrow(/not an archive/)
+  })
+
+  it('limits files, bytes and compression ratio', async () => {
+    await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, files: 3 } })).rejects.toThrow(/more than 3 files/)
+    await expect(unpack(tarOf('pax'), { limits: { ...LIMITS, unpackedBytes: 50 } })).rejects.toThrow(
+      /more than 50 bytes/,
+    )
+    await using zeros = await SourceFolder.make()
+    await truncate(join(zeros.path, 'zeros'), 0).catch(() => writeFile(join(zeros.path, 'zeros'), ''))
+    await truncate(join(zeros.path, 'zeros'), 100_000_000)
+    await expect(unpack(zeros.run('tar', '-cz', 'zeros'))).rejects.toThrow(/200 times/)
+  })
+
+  withArchivers('reads several bzip2 streams as one, as pbzip2 writes them', async () => {
+    const tar = tarOf('pax')
+    const parts = [tar.subarray(0, 5_000), tar.subarray(5_000)].map((part) =>
+      execFileSync('bzip2', ['-c'], { input: part, maxBuffer: 1e8 }),
+    )
+    expect(await unpack(Buffer.concat(parts))).toEqual(FILES)
+  })
+
+  withArchivers('refuses a bzip2 bomb without unpacking all of it', async () => {
+    await using zeros = await SourceFolder.make({ zeros: '' })
+    await truncate(join(zeros.path, 'zeros'), 20_000_000_000)
+    const header = zeros.run('sh', '-c', 'tar --format=gnu -c zeros | head -c 512 | bzip2')
+    const block = execFileSync('sh', ['-c', 'head -c 40000000 /dev/zero | bzip2'])
+    const bomb = Buffer.concat([header, ...Array.from({ length: 500 }, () => block)])
+    expect(bomb.length).toBeLessThan(50_000)
+    const spent = process.cpuUsage()
+    await expect(unpack(bomb)).rejects.toThrow(/unpacks to more than/)
+    // All 500 blocks would take minutes.
+    expect(process.cpuUsage(spent).user / 1e6).toBeLessThan(20)
+  })
+
+  it('limits the number of folders to twice that of files', async () => {
+    const limits = { ...LIMITS, files: 3 }
+    await using folders = await SourceFolder.make()
+    for (const name of ['a', 'b', 'c', 'd', 'e', 'f', 'g']) await mkdir(join(folders.path, name))
+    const tar = (...names: string[]) => folders.run('tar', '-c', ...names)
+    expect(await unpack(tar('a', 'b', 'c', 'd', 'e', 'f'), { limits })).toEqual({})
+    await expect(unpack(tar('a', 'b', 'c', 'd', 'e', 'f', 'g'), { limits })).rejects.toMatchObject({
+      code: 'MODULE_INVALID',
+      message: expect.stringContaining('more than 3 files and directories'),
+    })
+  })
+})
+
+describe('unpackInThread', () => {
+  it('returns the same result and errors as unpackArchive', async () => {
+    const path = join(folder, 'threaded')
+    await writeFile(path, tarOf('pax', '-z'))
+    const job = { path, stated: undefined, limits: LIMITS }
+    const entries = await unpackInThread({ ...job, spoolPath: join(folder, 's1') }, AbortSignal.timeout(30_000))
+    expect(entries.map((entry) => entry.path)).toContain('./bin/run.sh')
+    const limits = { ...LIMITS, files: 1 }
+    const refused = unpackInThread({ ...job, limits, spoolPath: join(folder, 's2') }, AbortSignal.timeout(30_000))
+    await expect(refused).rejects.toThrow(/more than 1 files/)
+  })
+
+  withArchivers('stops at once when the signal fires', async () => {
+    const controller = new AbortController()
+    const path = join(folder, 'slow')
+    await writeFile(path, tarOf('pax', '-j'))
+    const job = { path, spoolPath: join(folder, 's3'), stated: undefined, limits: LIMITS }
+    const running = unpackInThread(job, controller.signal)
+    controller.abort(new Error('stop'))
+    await expect(running).rejects.toThrow('stop')
+  })
+})
+
+/** Debian has no `zip` by default; Python writes modes and links into the attributes as `zip -y` does. */
+const ZIP_SCRIPT = `
+import os, stat, sys, zipfile, io
+out = io.BytesIO()
+with zipfile.ZipFile(out, 'w') as z:
+    for folder, _, names in os.walk('.'):
+        z.writestr(zipfile.ZipInfo(folder + '/'), '')
+        for name in names:
+            path = os.path.join(folder, name)
+            mode = os.lstat(path).st_mode
+            info = zipfile.ZipInfo(os.path.relpath(path, '.'))
+            info.external_attr = mode << 16
+            z.writestr(info, os.readlink(path) if stat.S_ISLNK(mode) else open(path, 'rb').read())
+sys.stdout.buffer.write(out.getvalue())
+`

@@ -1,0 +1,28 @@
+import { expect, it } from 'vitest'
+import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
+import { matchesRepository } from '../../../src/terraform/protocol/repository-patterns.ts'
+
+it.each([
+  ['acme/net', 'acme/net', true],
+  ['acme/net', 'acme/net2', false],
+  ['acme/*', 'acme/net', true],
+  ['acme/*', 'acme/group/net', false],
+  ['acme/*', 'acme-evil/net', false],
+  ['acme/terraform-*', 'acme/terraform-net', true],
+  ['acme/terraform-*', 'acme/net', false],
+  ['platform/**', 'platform/group/net', true],
+  ['platform/**', 'platforms/net', false],
+  ['**', 'any/thing', true],
+  ['acme/Cloud Platform/**', 'acme/Cloud%20Platform/_git/net', true],
+  ['acme/Cloud%20Platform/**', 'acme/cloud platform/_git/net', true],
+  ['acme/übung/**', 'acme/%C3%9Cbung/_git/net', true],
+  ['acme/a.b', 'acme/axb', false],
+])('%s and %s: %s', (pattern, path, expected) => {
+  expect(matchesRepository([pattern], parseRepositoryAddress('git.acme.example', path))).toBe(expected)
+})
+
+it('ignores the case, unless the host is case-sensitive', () => {
+  const address = parseRepositoryAddress('git.acme.example', 'acme/net')
+  expect(matchesRepository(['Acme/Net'], address)).toBe(true)
+  expect(matchesRepository(['Acme/Net'], address, { caseSensitive: true })).toBe(false)
+})
