@@ -9,7 +9,7 @@ import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
 import { Daemon } from './daemon.ts'
 
 if (process.env.ISOLATED_CLUSTER === undefined || Object.keys(networkInterfaces()).join() !== 'lo') {
-  throw new Error('kube-proxy changes the firewall, so this must run in its own network: npm run test:gateway')
+  throw new Error('kube-proxy changes the firewall, so this must run in its own network: npm run test:cluster')
 }
 
 const FOLDER = '/run/cluster'

@@ -10,7 +10,7 @@ import { replayExtendedTests } from './replay-extended.ts'
 import { replayRequestTests } from './replay-requests.ts'
 import { replayStatusTests } from './replay-statuses.ts'
 
-/* `npm run test:gateway`. All tests share one cluster and run in this order. To run a part: `-- -t 'setup|Core'`. */
+/* `npm run test:cluster`. All tests share one cluster and run in this order. To run a part: `-- -t 'setup|Core'`. */
 
 beforeEach(({ onTestFailed }) => {
   onTestFailed(() => {
