@@ -10,6 +10,21 @@ export function isJsonObject(value: unknown): value is JsonObject {
   return typeof value === 'object' && value !== null && !Array.isArray(value)
 }
 
+/** Undefined if the text is not JSON. */
+export function parseJson(text: Buffer | string): JsonValue | undefined {
+  try {
+    return JSON.parse(text.toString())
+  } catch {
+    return undefined
+  }
+}
+
+/** Undefined if the text is not a JSON object. */
+export function parseJsonObject(text: Buffer | string): JsonObject | undefined {
+  const value = parseJson(text)
+  return isJsonObject(value) ? value : undefined
+}
+
 /** The strings of a JSON array, other elements left out; empty for everything that is not an array. */
 export function stringElements(value: JsonValue | undefined): string[] {
   return Array.isArray(value) ? value.filter((item) => typeof item === 'string') : []

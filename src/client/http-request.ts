@@ -1,11 +1,11 @@
 import { Agent as HttpAgent, request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
 import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest } from 'node:https'
 import type { Readable } from 'node:stream'
-import { getCACertificates } from 'node:tls'
 import { MirrorError, redactUrl } from '../base/errors.ts'
-import { isJsonObject, type JsonObject } from '../base/json.ts'
+import { type JsonObject, parseJsonObject } from '../base/json.ts'
+import { listPublicRoots } from '../base/net/ca-certificates.ts'
+import { isLoopback } from '../base/net/loopback.ts'
 import { createProxySelector } from '../base/net/proxy.ts'
-import { isLoopback } from '../config/admin-schema.ts'
 
 /*
  * HTTP for the commands that run beside Terraform. It uses Node's own client because undici takes longer to load than
@@ -35,7 +35,7 @@ export function createAgent(url: URL, tls: Pick<AgentOptions, 'ca' | 'rejectUnau
 }
 
 /** Reads the variables as Terraform does. Node.js ignores a proxy without a scheme, and subdomains and networks in `NO_PROXY`. */
-function selectProxy(url: URL, env = process.env): NodeJS.ProcessEnv | undefined {
+export function selectProxy(url: URL, env = process.env): NodeJS.ProcessEnv | undefined {
   const name = url.protocol === 'http:' ? 'HTTP_PROXY' : 'HTTPS_PROXY'
   const text = env[name] || env[name.toLowerCase()] || ''
   const noProxy = env.NO_PROXY || env.no_proxy || ''
@@ -48,11 +48,6 @@ function selectProxy(url: URL, env = process.env): NodeJS.ProcessEnv | undefined
 
 export function isOnThisMachine({ hostname }: URL): boolean {
   return isLoopback(hostname.replace(/^\[|\]$/g, ''))
-}
-
-/** The CA certificates of Node.js and of the system, as PEM. Reading them takes 0.1 s. */
-export function listPublicRoots(): string[] {
-  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
 }
 
 /**
@@ -98,16 +93,6 @@ export async function readBody(response: Readable, url: URL): Promise<Buffer> {
     throw new MirrorError('UPSTREAM_UNREACHABLE', message, { host: url.host, upstreamUrl: url.origin }, error)
   }
   return Buffer.concat(chunks)
-}
-
-/** Undefined if the bytes are not a JSON object. */
-export function parseJsonObject(bytes: Buffer | string): JsonObject | undefined {
-  try {
-    const value: unknown = JSON.parse(bytes.toString())
-    return isJsonObject(value) ? value : undefined
-  } catch {
-    return undefined
-  }
 }
 
 export interface WholeResponse {

@@ -1,8 +1,9 @@
 import type { Agent, IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
+import { parseJsonObject } from '../base/json.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../terraform/protocol/client-profile.ts'
-import { createAgent, type HttpRequest, parseJsonObject, readBody, sendRequest } from './http-request.ts'
+import { createAgent, type HttpRequest, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 
 const FETCH_LIMIT_MS = 30_000

@@ -1,12 +1,10 @@
-import { X509Certificate } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
+import type { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import { MirrorError } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
+import { parseCertificates, readCaFile } from '../base/net/ca-certificates.ts'
 import { createAgent, readBody, sendRequest } from './http-request.ts'
 
 const FETCH_LIMIT_MS = 15_000
-const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
 /** How the user names the private CA of a mirror. */
 export interface TrustOptions {
@@ -26,7 +24,7 @@ export async function findPrivateCa(
   if (mirror.protocol === 'http:') return undefined
   if (caFile === undefined && caFingerprint === undefined) return undefined
   const wanted = caFingerprint === undefined ? undefined : parseFingerprint(caFingerprint)
-  const offered = caFile === undefined ? await fetchCertificates(mirror) : await readCertificates(caFile)
+  const offered = caFile === undefined ? await fetchCertificates(mirror) : await readCaFile(caFile)
   const trusted = offered.filter((each) => wanted === undefined || each.fingerprint256.replaceAll(':', '') === wanted)
   if (trusted.length > 0) return trusted.map(String)
   const message = `${caFile ?? mirror.host} has no certificate with the given fingerprint; ask the mirror's operator for the current one`
@@ -39,15 +37,6 @@ function parseFingerprint(text: string): string {
   if (/^[\da-f]{64}$/i.test(digits)) return digits.toUpperCase()
   const message = 'expected a SHA-256 fingerprint, as "openssl x509 -in ca.pem -noout -fingerprint -sha256" prints it'
   throw new MirrorError('CONFIGURATION', `--ca-fingerprint: ${message}`, {})
-}
-
-async function readCertificates(file: string): Promise<X509Certificate[]> {
-  const bytes = await readFile(file).catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${errnoOf(error)})`, {}, error)
-  })
-  const certificates = parseCertificates(bytes)
-  if (certificates.length > 0) return certificates
-  throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
 }
 
 /** The chain that the server presents, and its `/ca.pem`. Nothing is verified yet, so no token is sent. */
@@ -64,14 +53,4 @@ async function fetchCertificates(mirror: URL): Promise<X509Certificate[]> {
   } finally {
     agent.destroy()
   }
-}
-
-function parseCertificates(bytes: Buffer): X509Certificate[] {
-  return (bytes.toString().match(PEM_CERTIFICATE) ?? [bytes]).flatMap((each) => {
-    try {
-      return [new X509Certificate(each)]
-    } catch {
-      return []
-    }
-  })
 }

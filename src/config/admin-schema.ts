@@ -1,4 +1,5 @@
 import { z } from 'zod'
+import { isLoopback } from '../base/net/loopback.ts'
 import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
 import { listenHost } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
@@ -143,9 +144,4 @@ export function completeAdmin(
     report(['admin', 'listen', 'port'], 'the same as listen.port; the admin API needs a port of its own')
   }
   return { listen: { host, port }, ...rest }
-}
-
-/** True for an address that only this machine reaches. */
-export function isLoopback(host: string): boolean {
-  return host === 'localhost' || host === '::1' || /^127(?:\.\d{1,3}){3}$/.test(host)
 }

@@ -1,4 +1,4 @@
-import { isLoopback } from './admin-schema.ts'
+import { isLoopback } from '../base/net/loopback.ts'
 import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
 import type { KeyPath } from './schema-path.ts'
 

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { pluralize } from '../base/plural.ts'
 import { parseBaseUrl } from '../command-line/base-url.ts'
 import { wrongUse } from '../command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions } from '../command-line/config-options.ts'
@@ -92,6 +93,6 @@ export function formatFindings(findings: readonly Finding[]): string {
   const sum =
     count('problem') === 0 && count('warning') === 0
       ? 'no problems found'
-      : `${count('problem')} wrong, ${count('warning')} ${count('warning') === 1 ? 'warning' : 'warnings'}`
+      : `${count('problem')} wrong, ${pluralize(count('warning'), 'warning')}`
   return `${lines.join('')}${sum}\n`
 }

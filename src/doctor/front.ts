@@ -1,4 +1,4 @@
-import { isJsonObject, type JsonObject } from '../base/json.ts'
+import { isJsonObject, type JsonObject, parseJsonObject } from '../base/json.ts'
 import { splitHostname } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { AccessSubject } from './access/access-checks.ts'
@@ -101,7 +101,7 @@ async function findVisiblePackage(visit: Visit, context: CheckContext): Promise<
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', folderOf(cached.address, visit))
     const answer = await askMirror(url, { login: visit.login }, visit.signal)
-    const { versions } = readObject(decode(answer.headers, answer.body)) ?? {}
+    const { versions } = parseJsonObject(decode(answer.headers, answer.body)) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
       : answer.status === 404 && errorOf(answer).code !== undefined
@@ -158,7 +158,7 @@ async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Vi
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
     return { finding: about.problem(text, 'Turn off this compression in the proxy.') }
   }
-  const document = readObject(decode(headers, body))
+  const document = parseJsonObject(decode(headers, body))
   if (document !== undefined) return { document }
   return {
     finding: about.problem(
@@ -222,7 +222,7 @@ async function judgeDiscovery(
   // Clients follow, and resolve against where they end.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
   const { status, headers, body } = final === url ? first : await askMirror(final, {}, signal)
-  const services = status === 200 ? readObject(decode(headers, body)) : undefined
+  const services = status === 200 ? parseJsonObject(decode(headers, body)) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
     return [about.ok(`source addresses that begin with ${url.host} lead to the mirror`)]
@@ -234,13 +234,4 @@ async function judgeDiscovery(
       `Configure the proxy to redirect it to ${new URL('.well-known/terraform.json', baseUrl).href}, unless no configuration uses such addresses.`,
     ),
   ]
-}
-
-function readObject(text: string): JsonObject | undefined {
-  try {
-    const document: unknown = JSON.parse(text)
-    return isJsonObject(document) ? document : undefined
-  } catch {
-    return undefined
-  }
 }

@@ -3,6 +3,7 @@ import { unescape as unescapeText } from 'node:querystring'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { Statistics } from '../admin-api/stock.ts'
+import { pluralize } from '../base/plural.ts'
 import { CommandError, wrongUse } from '../command-line/command-error.ts'
 import { note, print, printJson } from '../command-line/terminal/output.ts'
 import { parseTime } from '../config/units.ts'
@@ -72,7 +73,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   const exported = await receive(client, { query: { scope, prefix, pins, since }, write, quiet })
   if (json) return await printJson({ file, ...exported })
   const { items, bytes, sha256 } = exported
-  const summary = `exported ${items} ${items === 1 ? 'item' : 'items'}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
+  const summary = `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
   await (isPiped ? note(summary) : print(`${summary}\n`))
 }
 
@@ -86,7 +87,7 @@ async function exportFolder(command: Command, folder: string, options: Options &
   const write: Write = (bytes) => unpackMirrorFolder(folder, bytes)
   const { items, bytes } = await receive(client, { query: { scope, prefix, pins, since, layout }, write, quiet })
   if (json) return await printJson({ file: folder, items, bytes })
-  await print(`exported ${items} ${items === 1 ? 'archive' : 'archives'} to ${folder}, ${prettyBytes(bytes)}\n`)
+  await print(`exported ${pluralize(items, 'archive')} to ${folder}, ${prettyBytes(bytes)}\n`)
 }
 
 async function receive(

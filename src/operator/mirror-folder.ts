@@ -1,9 +1,11 @@
-import { createReadStream, createWriteStream } from 'node:fs'
-import { mkdir, readdir, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { createReadStream } from 'node:fs'
+import { mkdir, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
 import { Readable, type Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
+import { writeAtomically } from '../base/files/replace-file.ts'
+import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { parseMirrorFolderPath } from '../terraform/protocol/mirror-folder.ts'
 
@@ -76,36 +78,21 @@ export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint
       )
     }
     await mkdir(dirname(target), { recursive: true })
-    const partial = `${target}.partial`
-    try {
-      if (isDocument) await writeFile(partial, await mergeDocuments(target, entry as AsyncIterable<Uint8Array>))
-      else await pipeline(entry as AsyncIterable<Uint8Array>, createWriteStream(partial))
-      await rename(partial, target)
-    } finally {
-      await rm(partial, { force: true })
-    }
+    const bytes = entry as AsyncIterable<Uint8Array>
+    await writeAtomically(target, isDocument ? await mergeDocuments(target, bytes) : bytes)
   }
   await reading
 }
 
 async function mergeDocuments(target: string, content: AsyncIterable<Uint8Array>): Promise<string> {
-  const added = parseObject(Buffer.concat(await Array.fromAsync(content)).toString())
-  const before = parseObject(await readFile(target, 'utf8').catch(() => '{}'))
+  const added = parseJsonObject(Buffer.concat(await Array.fromAsync(content)).toString()) ?? {}
+  const before = parseJsonObject(await readFile(target, 'utf8').catch(() => '{}')) ?? {}
   // Both documents have one key, `versions` or `archives`, with an object.
   const merged = Object.entries(added).map(([key, value]) => [
     key,
     { ...parseMember(before, key), ...(value as object) },
   ])
   return `${JSON.stringify(Object.fromEntries(merged), null, 2)}\n`
-}
-
-function parseObject(text: string): Readonly<Record<string, unknown>> {
-  try {
-    const value: unknown = JSON.parse(text)
-    return typeof value === 'object' && value !== null ? { ...value } : {}
-  } catch {
-    return {}
-  }
 }
 
 function parseMember(value: Readonly<Record<string, unknown>>, key: string): object {

@@ -1,6 +1,7 @@
 import { createWriteStream } from 'node:fs'
-import { realpath, rename, rm, stat } from 'node:fs/promises'
+import { realpath, stat } from 'node:fs/promises'
 import { pipeline } from 'node:stream/promises'
+import { writeAtomically } from '../base/files/replace-file.ts'
 import { CommandError } from '../command-line/command-error.ts'
 
 /** Writes all that comes. @throws CommandError; what `bytes` throws */
@@ -17,19 +18,7 @@ export async function openOutput(name: string): Promise<Write> {
   const facts = await stat(path).catch(() => undefined)
   if (facts?.isDirectory()) throw new CommandError(`${name} is a directory: name a file`)
   const isFile = facts === undefined || facts.isFile()
-  return explained(name, isFile ? replace(path) : (bytes) => pipeline(bytes, createWriteStream(path)))
-}
-
-function replace(path: string): Write {
-  const partial = `${path}.partial`
-  return async (bytes) => {
-    try {
-      await pipeline(bytes, createWriteStream(partial, { flush: true }))
-      await rename(partial, path)
-    } finally {
-      await rm(partial, { force: true })
-    }
-  }
+  return explained(name, (bytes) => (isFile ? writeAtomically(path, bytes) : pipeline(bytes, createWriteStream(path))))
 }
 
 function explained(name: string, write: Write): Write {

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { z } from 'zod'
 import { PinPage, PinSet } from '../admin-api/changes.ts'
+import { pluralize } from '../base/plural.ts'
 import { wrongUse } from '../command-line/command-error.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
 import { formatFacts } from '../command-line/terminal/facts.ts'
@@ -120,5 +121,5 @@ function defineDelete(command: Command): void {
 }
 
 function describe({ held, bytes, items }: PinSet): string {
-  return `${items.length} ${items.length === 1 ? 'name' : 'names'}, ${held} cached, ${prettyBytes(bytes)}`
+  return `${pluralize(items.length, 'name')}, ${held} cached, ${prettyBytes(bytes)}`
 }

@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PurgeResult } from '../admin-api/changes.ts'
 import { COLLECTIONS } from '../admin-api/stock.ts'
+import { pluralize } from '../base/plural.ts'
 import { CommandError, wrongUse } from '../command-line/command-error.ts'
 import { assertCanAsk, confirm } from '../command-line/terminal/confirmation.ts'
 import { print, printJson } from '../command-line/terminal/output.ts'
@@ -94,7 +95,7 @@ async function choosePath(
   const name = formatItem({ ...item, origin })
   const what = isFleet
     ? `${name} from the bucket and all replicas`
-    : `${items.length} ${items.length === 1 ? 'item' : 'items'} of ${name}, ${size}`
+    : `${pluralize(items.length, 'item')} of ${name}, ${size}`
   const also = forget ? ', including their checksums and signatures' : ''
   if (!yes && !(await confirm(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
   return pathOf(item, origin)

@@ -1,6 +1,7 @@
 import { readFile, stat } from 'node:fs/promises'
 import { hostname } from 'node:os'
 import { z } from 'zod'
+import { parseJson } from '../json.ts'
 import { errnoOf } from './storage-error.ts'
 
 /** The content of a lock file: the process that has the lock. */
@@ -37,11 +38,7 @@ export async function describeThisProcess(token: string, folder: string): Promis
 
 /** Parses a lock file; undefined if it is incomplete. */
 export function parseLockHolder(text: string): LockHolder | undefined {
-  try {
-    return LockHolder.safeParse(JSON.parse(text)).data
-  } catch {
-    return undefined
-  }
+  return LockHolder.safeParse(parseJson(text)).data
 }
 
 /** True if the holder runs, or ran, on this machine. Only then does `isAlive` work. */

@@ -1,4 +1,4 @@
-import { rename } from 'node:fs/promises'
+import { chmod, rename, rm, writeFile } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { errnoOf } from './storage-error.ts'
 
@@ -18,4 +18,23 @@ export async function replaceFile(from: string, to: string): Promise<void> {
     await sleep(waitMs)
   }
   await rename(from, to)
+}
+
+/**
+ * Writes a file so that readers see the old or the new content, never a part. `mode` does not depend on the umask. Writers that
+ * may run at the same time each need their own `partial`; with the default, the next write cleans up after a killed one.
+ * Throws plain system errors, and what `content` throws.
+ */
+export async function writeAtomically(
+  path: string,
+  content: string | AsyncIterable<Uint8Array>,
+  { mode, partial = `${path}.partial` }: { mode?: number; partial?: string } = {},
+): Promise<void> {
+  try {
+    await writeFile(partial, content, { mode, flush: true })
+    if (mode !== undefined) await chmod(partial, mode)
+    await replaceFile(partial, path)
+  } finally {
+    await rm(partial, { force: true })
+  }
 }

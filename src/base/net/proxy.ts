@@ -1,6 +1,7 @@
 import { BlockList, isIP } from 'node:net'
 import { MirrorError } from '../errors.ts'
 import { type Authority, authorityOf, bareHostname } from './authority.ts'
+import { isLocalName } from './loopback.ts'
 import { parseSocksProxy, type SocksProxy } from './socks.ts'
 
 /** Proxies from the environment or the configuration. The URLs may contain credentials. */
@@ -87,16 +88,7 @@ function createBypass(noProxy: string): Bypass {
     .split(/[\s,]+/)
     .filter((entry) => entry !== '')
     .map(parseBypassRule)
-  return (url) => isLoopback(bareHostname(url)) || rules.some((rule) => rule(url))
-}
-
-function isLoopback(host: string): boolean {
-  return (
-    host === 'localhost' ||
-    host.endsWith('.localhost') ||
-    host === '::1' ||
-    (isIP(host) === 4 && host.startsWith('127.'))
-  )
+  return (url) => isLocalName(bareHostname(url)) || rules.some((rule) => rule(url))
 }
 
 function parseBypassRule(entry: string): Bypass {

@@ -3,7 +3,7 @@ import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
 import { unlessMissing } from '../../base/files/storage-error.ts'
-import { parseJsonObject } from '../http-request.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { findCacheDirectory, findConfigDirectory } from '../user-directories.ts'
 
 /** The exit code of a background process that found its data directory in use (`EX_TEMPFAIL`). */

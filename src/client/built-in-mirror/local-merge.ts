@@ -4,9 +4,9 @@ import { cp, link, mkdir, readdir, readFile, rename, rm, stat } from 'node:fs/pr
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { unlessMissing } from '../../base/files/storage-error.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { FORMAT } from '../../server/store/disk/data-folder.ts'
 import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-folders.ts'
-import { parseJsonObject } from '../http-request.ts'
 
 /*
  * A mirror replaces its files instead of changing them, so two data directories can share them as hard links, and one can be

@@ -1,11 +1,11 @@
 import { hash, randomBytes } from 'node:crypto'
 import { subscribe } from 'node:diagnostics_channel'
 import { existsSync } from 'node:fs'
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import type { Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { MirrorError } from '../../base/errors.ts'
-import { replaceFile } from '../../base/files/replace-file.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
 import { createLog } from '../../base/log.ts'
 import { pinProgramFiles } from '../../base/runtime/program-files.ts'
 import { loadConfig } from '../../config/load.ts'
@@ -76,8 +76,7 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
       each?.replace('localhost', '127.0.0.1'),
     )
     const state: LocalMirror = { pid: process.pid, url, adminUrl, token, ca, settings }
-    await writeFile(`${instance.state}.new`, JSON.stringify(state), { mode: 0o600 })
-    await replaceFile(`${instance.state}.new`, instance.state)
+    await writeAtomically(instance.state, JSON.stringify(state), { mode: 0o600 })
     for (let idleMs = 0; !stopping.signal.aborted && (await isCurrent()) && !(await isIdleTooLong(idleMs)); ) {
       await sleep(CHECK_MS)
       idleMs = hasHadClients() || server.hasJobs() ? 0 : idleMs + CHECK_MS

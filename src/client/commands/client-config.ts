@@ -1,8 +1,8 @@
 import { type Command, Option } from 'commander'
+import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
-import { isLoopback } from '../../config/admin-schema.ts'
 import type { Config } from '../../config/schema.ts'
 import {
   CA_PLACEHOLDER,

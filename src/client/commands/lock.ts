@@ -2,6 +2,7 @@ import { realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { pluralize } from '../../base/plural.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
@@ -107,6 +108,6 @@ async function printResults(results: readonly LockResult[], platforms: readonly 
   const { size } = new Set(results.flatMap(({ unverified }) => unverified))
   if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
   const counts = [...Map.groupBy(results, ({ status }) => status)].map(([status, { length }]) => `${length} ${status}`)
-  const files = results.length === 1 ? '1 lock file' : `${results.length} lock files`
+  const files = pluralize(results.length, 'lock file')
   await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)
 }

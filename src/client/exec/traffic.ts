@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { unescape as decodePath } from 'node:querystring'
+import { pluralize } from '../../base/plural.ts'
 import {
   findRepositoryAddress,
   formatRepositoryAddress,
@@ -104,8 +105,8 @@ export class Traffic {
   /** One line. A 404 is mentioned only if the command failed, because clients may find the item elsewhere. */
   summarize({ hasFailed }: { hasFailed: boolean }): string {
     const { downloads } = this
-    const counts = [count(this.#served.size - downloads, 'cache hit'), count(downloads, 'download')]
-    if (this.#prepared.size > 0) counts.push(`${count(this.#prepared.size, 'provider')} prepared`)
+    const counts = [pluralize(this.#served.size - downloads, 'cache hit'), pluralize(downloads, 'download')]
+    if (this.#prepared.size > 0) counts.push(`${pluralize(this.#prepared.size, 'provider')} prepared`)
     const rejections = [...this.#rejections].flatMap(([message, status]) =>
       hasFailed || status !== 404 ? [message] : [],
     )
@@ -141,10 +142,6 @@ function findItem(path: string): string | undefined {
 /** The address in a line for `warm --from-file`. */
 function nameOf(item: string): string {
   return decodePath(item.replace(/^module (?:git::https:\/\/)?| .*/g, '')).toLowerCase()
-}
-
-function count(number: number, noun: string): string {
-  return `${number} ${noun}${number === 1 ? '' : 's'}`
 }
 
 function list(label: string, texts: readonly string[]): string[] {

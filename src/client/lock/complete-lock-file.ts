@@ -1,4 +1,4 @@
-import { chmod, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { readFile, realpath } from 'node:fs/promises'
 import { isMirrorError } from '../../base/errors.ts'
 import { errnoOf } from '../../base/files/storage-error.ts'
 import { decodeText } from '../../base/files/text-file.ts'
@@ -6,6 +6,7 @@ import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { PENDING } from '../prepare/lock-entries.ts'
+import { rewriteLockFile } from '../rewrite-lock-file.ts'
 import { type CompletionOptions, completeEntry } from './complete-entry.ts'
 import type { MirrorHashes } from './mirror-hashes.ts'
 
@@ -75,22 +76,11 @@ export async function completeLockFile(
       ...entry,
       hashes: [...entry.hashes.filter((hash) => hash !== PENDING), ...missing],
     }))
-    await replaceFile(await realpath(file), formatLockFile(completed, findWriter(decoded.text, entries)))
+    await rewriteLockFile(await realpath(file), formatLockFile(completed, findWriter(decoded.text, entries)))
     return { ...result, status: 'updated', providers }
   } catch (error) {
     if (isMirrorError(error)) return fail(error.message)
     if (errnoOf(error) === undefined) throw error
     return fail(`${file} cannot be read or replaced (${errnoOf(error)})`)
-  }
-}
-
-async function replaceFile(path: string, text: string): Promise<void> {
-  const partial = `${path}.${process.pid}.partial`
-  try {
-    await writeFile(partial, text, { flag: 'wx', flush: true })
-    await chmod(partial, (await stat(path)).mode)
-    await rename(partial, path)
-  } finally {
-    await rm(partial, { force: true })
   }
 }

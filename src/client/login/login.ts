@@ -1,6 +1,6 @@
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
-import { parseJsonObject } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'

@@ -1,11 +1,12 @@
 import { hash } from 'node:crypto'
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
+import { writeAtomically } from '../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { LoginSettings } from '../../terraform/protocol/login.ts'
 import { lockDirectory } from '../directory-lock.ts'
-import { parseJsonObject } from '../http-request.ts'
 import { findConfigDirectory } from '../user-directories.ts'
 
 /** Longer than a renewal, which makes two requests to the provider. */
@@ -52,11 +53,9 @@ export class LoginFile {
   }
 
   write(login: StoredLogin): Promise<void> {
-    const partial = `${this.path}.partial`
-    return withStorageErrors('write', this.path, async () => {
-      await writeFile(partial, JSON.stringify(login), { mode: 0o600, flush: true })
-      await rename(partial, this.path)
-    })
+    return withStorageErrors('write', this.path, () =>
+      writeAtomically(this.path, JSON.stringify(login), { mode: 0o600 }),
+    )
   }
 
   remove(): Promise<void> {

@@ -1,5 +1,4 @@
-import { randomUUID } from 'node:crypto'
-import { chmod, readFile, rename, rm, stat, writeFile } from 'node:fs/promises'
+import { readFile } from 'node:fs/promises'
 import { isMirrorError } from '../../base/errors.ts'
 import { FileFault } from '../../terraform/hcl/file-fault.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
@@ -7,6 +6,7 @@ import { readMap, readText, readTexts, toObject } from '../../terraform/hcl/hcl1
 import { parseProviderSource } from '../../terraform/hcl/provider-source.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseVersion, type Version } from '../../terraform/protocol/version.ts'
+import { rewriteLockFile } from '../rewrite-lock-file.ts'
 
 /**
  * A hash of a scheme that no client knows. A client drops it when it installs the provider, sees that the entry has
@@ -62,11 +62,11 @@ export async function offerHashes(
     .join('\n')
   // Another `init` or a checkout may have changed it during the downloads.
   if ((await readFile(file, 'utf8')) !== text) throw new Error('the lock file has changed meanwhile')
-  await replace(file, offered)
+  await rewriteLockFile(file, offered)
   return {
     async [Symbol.asyncDispose]() {
       const now = await readFile(file, 'utf8').catch(() => '')
-      if (now === offered) return await replace(file, text)
+      if (now === offered) return await rewriteLockFile(file, text)
       const ignored = (parseLockEntries(now) ?? []).filter(({ hashes }) => hashes.includes(PENDING))
       const dropped = ignored.flatMap(({ source, hashes, hashLine }) => {
         const [, added] = [...additions].find(([entry]) => entry.source === source) ?? []
@@ -74,7 +74,7 @@ export async function offerHashes(
         return hashes.flatMap((hash, index) => ([PENDING, ...added].includes(hash) ? [hashLine + index] : []))
       })
       if (dropped.length === 0) return
-      await replace(
+      await rewriteLockFile(
         file,
         now
           .split('\n')
@@ -82,16 +82,5 @@ export async function offerHashes(
           .join('\n'),
       )
     },
-  }
-}
-
-async function replace(file: string, text: string): Promise<void> {
-  const written = `${file}.${randomUUID()}`
-  try {
-    await writeFile(written, text)
-    await chmod(written, (await stat(file)).mode)
-    await rename(written, file)
-  } finally {
-    await rm(written, { force: true })
   }
 }

@@ -1,7 +1,7 @@
 import { execFile } from 'node:child_process'
 import { promisify } from 'node:util'
+import { parseJsonObject } from '../../base/json.ts'
 import type { Session } from '../exec/session.ts'
-import { parseJsonObject } from '../http-request.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'

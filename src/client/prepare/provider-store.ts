@@ -20,8 +20,8 @@ import { pipeline } from 'node:stream/promises'
 import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
 import { unlessMissing } from '../../base/files/storage-error.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory } from '../directory-lock.ts'
-import { parseJsonObject } from '../http-request.ts'
 
 /** Names that every file system stores as they are. Other providers are left to the client. */
 export const PLAIN_NAME = /^(?:\w[\w.+@-]*\/)*[\w.][\w.+@-]*(?<!\.)$/

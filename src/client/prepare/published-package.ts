@@ -1,7 +1,7 @@
 import { z } from 'zod'
+import { parseJsonObject } from '../../base/json.ts'
 import { CLIENTS, type Client } from '../../terraform/protocol/client-configuration.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
-import { parseJsonObject } from '../http-request.ts'
 import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
 import type { LockEntry } from './lock-entries.ts'
 

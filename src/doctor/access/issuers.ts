@@ -1,6 +1,7 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
+import { pluralize } from '../../base/plural.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { Issuers, type IssuersParts } from '../../server/startup/issuers.ts'
 import { recordFile } from '../../server/store/disk/record-path.ts'
@@ -52,7 +53,7 @@ async function checkIssuer(
   try {
     const keys = await issuers.loadKeys(config, `auth.identities[${index}]`)
     const { length } = keys.keys
-    return { config, keys, finding: about.ok(`${file ?? issuer} has ${length} ${length === 1 ? 'key' : 'keys'}`) }
+    return { config, keys, finding: about.ok(`${file ?? issuer} has ${pluralize(length, 'key')}`) }
   } catch (error) {
     if (!(error instanceof Error)) throw error
     if (isMirrorError(error) && error.is('CONFIGURATION')) {

@@ -3,6 +3,7 @@ import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } fro
 import { pipeline, type Readable } from 'node:stream'
 import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
+import { parseJson } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
@@ -60,6 +61,8 @@ export interface AdminClientParts {
   readonly endpoint: Endpoint
   readonly token: FoundToken
   readonly trust: Trust
+  /** Default: direct connections. */
+  readonly agent?: HttpAgent | undefined
   /** Of this program. */
   readonly version: string
 }
@@ -75,7 +78,7 @@ export class AdminClient {
 
   constructor(parts: AdminClientParts) {
     this.#parts = parts
-    this.#agent = parts.endpoint.isSecure ? new HttpsAgent({ keepAlive: true }) : new HttpAgent({ keepAlive: true })
+    this.#agent = parts.agent ?? new (parts.endpoint.isSecure ? HttpsAgent : HttpAgent)({ keepAlive: true })
   }
 
   /** Where it is, for people. */
@@ -236,11 +239,7 @@ export class AdminClient {
       throw error instanceof CommandError ? error : this.#explain(error)
     }
     const text = Buffer.concat(chunks).toString()
-    try {
-      return JSON.parse(text) as unknown
-    } catch {
-      return text
-    }
+    return parseJson(text) ?? text
   }
 
   #refusal(status: number, body: unknown): CommandError {

@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { isLocalName } from '../../base/net/loopback.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { localAddress } from '../../config/address-kinds.ts'
 import type { Config } from '../../config/schema.ts'
@@ -35,13 +36,13 @@ export function parseEndpoint(text: string): Endpoint {
   }
   const isSecure = url.protocol === 'https:'
   const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
-  if (!isSecure && !isLoopback(host)) {
+  if (!isSecure && !isLocalName(host)) {
     throw wrongUse('--server: the token would be sent unencrypted over plain http; give an https URL')
   }
   const basePath = url.pathname.replace(/\/?(admin\/api\/v1\/?)?$/, '/')
   const port = url.port === '' ? (isSecure ? 443 : 80) : Number(url.port)
   const name = new URL(basePath, url).href
-  const isOurs = isLoopback(host)
+  const isOurs = isLocalName(host)
   return { name, isSecure, target: { host, port }, serverName: host, basePath, isOurs, isConfigured: false }
 }
 
@@ -59,7 +60,7 @@ export function configuredEndpoint({ admin, listen }: Pick<Config, 'admin' | 'li
   }
   const host = localAddress(configured)
   const isSecure = listen.tls !== 'off'
-  const shown = isLoopback(host) ? 'localhost' : isIP(host) === 6 ? `[${host}]` : host
+  const shown = isLocalName(host) ? 'localhost' : isIP(host) === 6 ? `[${host}]` : host
   return {
     name: `${isSecure ? 'https' : 'http'}://${shown}:${port}/`,
     isSecure,
@@ -76,10 +77,4 @@ function socketEndpoint(path: string, isConfigured: boolean): Endpoint {
   if (path === '') throw wrongUse('--server: expected the path of a socket after unix:')
   const socket = { isSecure: false, target: { socketPath: path }, serverName: 'localhost', basePath: '/' }
   return { name: `unix:${path}`, ...socket, isOurs: true, isConfigured }
-}
-
-function isLoopback(host: string): boolean {
-  return (
-    host === 'localhost' || host.endsWith('.localhost') || host === '::1' || (isIP(host) === 4 && /^127\./.test(host))
-  )
 }

@@ -4,6 +4,7 @@ import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../comma
 import { withWaitNotice } from '../../command-line/wait-notice.ts'
 import { AdminClient } from './client.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
+import { findProxyAgent } from './proxy-agent.ts'
 import { findToken, TOKEN_VARIABLE } from './token.ts'
 import { findTrust } from './trust.ts'
 
@@ -36,7 +37,7 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
     .option('--token <token>', `the token itself; prefer --token-file or ${TOKEN_VARIABLE}`)
-    .option('--ca-file <file>', 'CA certificate to trust instead of the public roots (PEM)')
+    .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${WHERE}`)
 }
@@ -69,10 +70,13 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
   })
   const endpoint = given ?? configuredEndpoint(config)
   const places = { ...(token === undefined ? {} : { token }), ...(tokenFile === undefined ? {} : { tokenFile }) }
+  const found = await findToken({ ...places, env: process.env, config }, endpoint)
+  const trust = await findTrust(endpoint, config, caFile)
   return new AdminClient({
     endpoint,
-    token: await findToken({ ...places, env: process.env, config }, endpoint),
-    trust: await findTrust(endpoint, config, caFile),
+    token: found,
+    trust,
+    agent: await findProxyAgent(endpoint, trust),
     version: versionOf(command),
   })
 }

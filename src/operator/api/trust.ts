@@ -1,8 +1,10 @@
 import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type ConnectionOptions, checkServerIdentity, getCACertificates, type PeerCertificate } from 'node:tls'
-import { CommandError } from '../../command-line/command-error.ts'
+import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
+import { listPublicRoots, readCaFile } from '../../base/net/ca-certificates.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
 
@@ -16,9 +18,8 @@ export interface Trust {
 
 /**
  * What is trusted at the endpoint: the authority that the mirror of the configuration made itself, and the file of
- * `--ca-file`. For a server named by its URL without such a file, also the roots of Node.js and of the system: to read
- * them takes longer than all the rest. The mirror of the configuration may also show its very own certificate file,
- * whatever the names in it.
+ * `--ca-file`. For a server named by its URL without such a file, also the public roots and `TERRAMIRROR_CA_FILE`.
+ * The mirror of the configuration may also show its very own certificate file, whatever the names in it.
  * @throws CommandError if the file of `--ca-file` cannot be read or contains no certificate
  */
 export async function findTrust(
@@ -26,8 +27,18 @@ export async function findTrust(
   { listen: { tls }, stateDir, dataDir }: Pick<Config, 'listen' | 'stateDir' | 'dataDir'>,
   caFile: string | undefined,
 ): Promise<Trust> {
-  const given = caFile === undefined ? [] : [await readCaFile(caFile)]
+  const given =
+    caFile === undefined
+      ? []
+      : await readCaFile(caFile).catch((error: Error) => Promise.reject(wrongUse(`--ca-file: ${error.message}`)))
   if (!endpoint.isSecure) return { trusted: '', options: {} }
+  // The variable is meant for the clients' listener, so it only adds to what is trusted.
+  const variable =
+    caFile === undefined && !endpoint.isConfigured ? process.env.TERRAMIRROR_CA_FILE || undefined : undefined
+  const extra =
+    variable === undefined
+      ? []
+      : await readCaFile(variable).catch((error: Error) => void note(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`))
   const certFile = endpoint.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
   const [ownFile = '', copy] =
     certFile === undefined ? [join(stateDir, 'tls', 'ca.pem'), join(dataDir, 'trust', 'ca.pem')] : [certFile]
@@ -39,35 +50,23 @@ export async function findTrust(
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),
     ...(caFile === undefined ? [] : [caFile]),
+    ...(extra?.length ? [variable] : []),
     ...(isKnown ? [] : ['the public roots']),
   ].join(', ')
-  const ca = [...given, ...(own === undefined ? [] : [own]), ...(isKnown ? [] : publicRoots())]
+  const ca = [
+    ...[...given, ...(extra ?? [])].map(String),
+    ...(own === undefined ? [] : [own]),
+    ...(isKnown ? [] : listPublicRoots()),
+  ]
   const isPinned = certFile !== undefined && own !== undefined
-  return { trusted, options: { ca, ...(isPinned ? pinTo(own) : {}) } }
+  return { trusted, options: { ca, allowPartialTrustChain: true, ...(isPinned ? pinTo(own) : {}) } }
 }
 
 /** The server's own certificate is right whatever its names; any other must have the right name. */
 function pinTo(chain: string): Trust['options'] {
   const { raw } = new X509Certificate(chain)
   return {
-    allowPartialTrustChain: true,
     checkServerIdentity: (host: string, peer: PeerCertificate) =>
       peer.raw.equals(raw) ? undefined : checkServerIdentity(host, peer),
-  }
-}
-
-function publicRoots(): readonly string[] {
-  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
-}
-
-async function readCaFile(file: string): Promise<string> {
-  try {
-    const text = await readFile(file, 'utf8')
-    new X509Certificate(text)
-    return text
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
-    const reason = code?.startsWith('ERR_') === false ? `cannot be read (${code})` : 'contains no PEM certificate'
-    throw new CommandError(`--ca-file: ${file} ${reason}`, { exitCode: 2, cause: error })
   }
 }

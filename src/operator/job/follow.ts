@@ -1,5 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Job, JobEvent } from '../../admin-api/jobs.ts'
+import { parseJson } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { AdminClient } from '../api/client.ts'
 import type { ServerSentEvent } from '../api/event-stream.ts'
@@ -78,12 +79,4 @@ function parseEvent({ event, data }: ServerSentEvent): JobEvent | undefined {
   throw new CommandError('an event of the job cannot be read; use the same version of terramirror as the mirror', {
     cause: parsed.error,
   })
-}
-
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
 }

@@ -1,3 +1,5 @@
+import { pluralize } from '../../base/plural.ts'
+
 const MINUTE = 60_000
 const HOUR = 60 * MINUTE
 const DAY = 24 * HOUR
@@ -45,7 +47,7 @@ export function formatDuration(ms: number): string {
 
 /** `1 version`, `1,284 versions`, `2 repositories` */
 export function formatCount(count: number, noun: string): string {
-  return `${count.toLocaleString('en')} ${count === 1 ? noun : `${noun.replace(/y$/, 'ie')}s`}`
+  return pluralize(count, noun, count.toLocaleString('en'))
 }
 
 /** Turns the message of an error into a sentence. A name or URL at its start keeps its case. */

@@ -1,6 +1,7 @@
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { z } from 'zod'
 import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { parseJson } from '../../base/json.ts'
 import { LoginEndpoints } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from './http-client.ts'
 
@@ -17,11 +18,7 @@ export type KeySet = z.infer<typeof KeySet>
 
 /** Reads JSON of a known shape; undefined if the text is anything else. */
 export function parseJsonAs<T>(schema: z.ZodType<T>, text: string): T | undefined {
-  try {
-    return schema.parse(JSON.parse(text))
-  } catch {
-    return undefined
-  }
+  return schema.safeParse(parseJson(text)).data
 }
 
 /** Fetches the public keys of an issuer from `keysUrl`, or else by OpenID Connect discovery. @throws MirrorError `UPSTREAM_*` */

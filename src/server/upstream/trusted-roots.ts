@@ -1,19 +1,11 @@
 import { constants } from 'node:crypto'
-import { createSecureContext, getCACertificates, type SecureContext } from 'node:tls'
+import { createSecureContext, type SecureContext } from 'node:tls'
 import { type Authority, parseAuthority } from '../../base/net/authority.ts'
+import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 
 /** Which certificates are trusted for which host. */
 export interface TrustedRoots {
   find(authority: Authority): SecureContext
-}
-
-/**
- * PEM texts of the authorities that are trusted without configuration: those of Node.js, and those of this machine as Go
- * programs find them (the system's store, `SSL_CERT_FILE`, `SSL_CERT_DIR`).
- */
-export function publicRoots(): readonly string[] {
-  // Node.js reads the files at the first call, which takes 0.1 s.
-  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
 }
 
 /**
@@ -43,7 +35,8 @@ function findRoots(ca: readonly string[], allowLegacyTls: boolean): SecureContex
   const secureOptions = allowLegacyTls ? constants.SSL_OP_LEGACY_SERVER_CONNECT | constants.SSL_OP_NO_RENEGOTIATION : 0
   // `ca` replaces the public roots unless it includes them.
   const roots =
-    made.get(key) ?? createSecureContext({ ca: [...publicRoots(), ...ca], allowPartialTrustChain: true, secureOptions })
+    made.get(key) ??
+    createSecureContext({ ca: [...listPublicRoots(), ...ca], allowPartialTrustChain: true, secureOptions })
   made.set(key, roots)
   return roots
 }

@@ -1,5 +1,5 @@
 import { MirrorError, redactUrl } from '../../base/errors.ts'
-import { goField, isJsonObject, type JsonObject } from '../../base/json.ts'
+import { goField, parseJsonObject } from '../../base/json.ts'
 import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
 import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
 
@@ -34,7 +34,7 @@ export interface ModuleLocation {
  * @throws MirrorError `UPSTREAM_INVALID` if there is no location; `MODULE_SOURCE_REFUSED`
  */
 export function parseModuleLocation(answer: ModuleDownloadAnswer): ModuleLocation {
-  const document = (answer.status === 200 ? parseObject(answer.body) : undefined) ?? {}
+  const document = (answer.status === 200 ? parseJsonObject(answer.body) : undefined) ?? {}
   const inBody = goField(document, 'location')
   const stated = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
   const location = stated ?? decodeHeader(answer.header)
@@ -107,15 +107,6 @@ function resolveLocation(location: string, endpoint: URL): string {
   if (!/^(?:\/|\.\.?\/)/.test(location)) return location
   // The endpoint may contain our user name and password, which do not belong to the location.
   return URL.parse(location, withoutLogin(endpoint))?.href ?? location
-}
-
-function parseObject(body: Buffer): JsonObject | undefined {
-  try {
-    const value: unknown = JSON.parse(body.toString('utf8'))
-    return isJsonObject(value) ? value : undefined
-  } catch {
-    return undefined
-  }
 }
 
 function noLocation(endpoint: URL): MirrorError<'UPSTREAM_INVALID'> {

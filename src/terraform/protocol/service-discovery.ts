@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { MirrorError, redactUrl } from '../../base/errors.ts'
-import { isJsonObject, type JsonObject } from '../../base/json.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import type { Hostname } from './hostname.ts'
 
 /** The services that Terramirror uses, by their identifiers in a discovery document. */
@@ -40,7 +40,7 @@ export function parseDiscoveryDocument(body: Buffer, source: Source): DiscoveryD
   if (source.mediaType !== 'application/json') {
     throw notARegistry(source, `its media type is ${source.mediaType || 'missing'}, not application/json`)
   }
-  const document = parseObject(body)
+  const document = parseJsonObject(body)
   if (document === undefined) throw notARegistry(source, 'it is not a JSON object')
 
   const services = Object.entries(document).flatMap(([name, reference]) =>
@@ -64,15 +64,6 @@ export function findService(document: DiscoveryDocument, name: ServiceName): URL
     upstreamUrl: document.url,
     reason,
   })
-}
-
-function parseObject(body: Buffer): JsonObject | undefined {
-  try {
-    const document: unknown = JSON.parse(body.toString('utf8'))
-    return isJsonObject(document) ? document : undefined
-  } catch {
-    return undefined
-  }
 }
 
 /** A blank value would name the discovery document itself: a template that was not filled in. */

@@ -1,10 +1,12 @@
+import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { chmod, copyFile, mkdir, writeFile } from 'node:fs/promises'
+import { chmod, copyFile, mkdir, readFile, writeFile } from 'node:fs/promises'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { OriginList } from '../../../src/admin-api/stock.ts'
+import { startProxy } from '../../fixtures/proxy-fixture.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 import { problem, TOKEN } from '../admin-routes.ts'
@@ -132,15 +134,31 @@ describe('the certificate', () => {
   })
 
   test.each([
-    ['/nonexistent.pem', 'cannot be read (ENOENT)'],
-    ['/dev/null', 'contains no PEM certificate'],
+    ['/nonexistent.pem', 'cannot read the CA file /nonexistent.pem (ENOENT)'],
+    ['/dev/null', 'the CA file /dev/null contains no certificate in PEM or DER format'],
   ])('--ca-file %s is wrong use', async (file, reason) => {
     const { code, stderr } = await run([...open(), '--ca-file', file])
-    expect([code, stderr]).toEqual([2, `--ca-file: ${file} ${reason}`])
+    expect([code, stderr]).toEqual([2, `--ca-file: ${reason}`])
   })
 })
 
 describe('the connection', () => {
+  test('uses HTTPS_PROXY and a DER file in TERRAMIRROR_CA_FILE, or goes directly if the proxy refuses', async () => {
+    await using other = await AdminStandIn.start({ names: ['mirror.invalid'] })
+    other.answer('GET origins', OriginList, { items: [], next: null })
+    await using proxy = await startProxy(Number(new URL(other.url).port))
+    await writeFile(`${other.caFile}.der`, new X509Certificate(await readFile(other.caFile)).raw)
+    const env = {
+      HTTPS_PROXY: `127.0.0.1:${proxy.port}`,
+      NO_PROXY: 'other',
+      TERRAMIRROR_CA_FILE: `${other.caFile}.der`,
+    }
+    const args = ['--server', 'https://mirror.invalid/', '--token', TOKEN]
+    expect(await run(args, env)).toEqual(DONE)
+    proxy.status = 403
+    expect((await run(args, env)).stderr).toMatch(/connecting directly.*cannot be resolved/s)
+  })
+
   test('goes over a Unix socket', async () => {
     await using folder = await makeTempFolder()
     const socket = join(folder.path, 'admin.sock')

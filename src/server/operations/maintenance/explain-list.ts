@@ -1,7 +1,8 @@
 import type { Fact } from '../../../admin-api/explain.ts'
+import { pluralize } from '../../../base/plural.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import type { OriginList, RememberedList } from '../../mirror/origin-lists.ts'
-import { ago, counted, factOf } from './fact.ts'
+import { ago, factOf } from './fact.ts'
 
 /** Whether an origin lists a version, as far as that is known. */
 type Listing = 'listed' | 'notListed' | 'unknown'
@@ -35,7 +36,7 @@ export function explainList(
   const listing: Listing = version === undefined || isListed ? 'listed' : 'notListed'
   const age = `The list is from ${ago(found.at, now)}${isStale ? '; the next request fetches a new one' : ''}.`
   const has = version === undefined ? '' : isListed ? `, including ${version}` : `, but not ${version}`
-  const text = `The origin lists ${counted(versions.length, 'version')}${has}. ${age}`
+  const text = `The origin lists ${pluralize(versions.length, 'version')}${has}. ${age}`
   const verdict = listing === 'notListed' ? 'missing' : isStale ? 'stale' : 'ok'
   const odd = problems.map((problem): Fact => ({ about: 'list', verdict: 'refused', text: problem }))
   return { listing, isStale, facts: [{ about: 'list', verdict, text, at }, ...odd.slice(0, 10), ...failed] }

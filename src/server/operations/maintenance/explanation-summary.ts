@@ -1,6 +1,7 @@
 import type { Fact } from '../../../admin-api/explain.ts'
+import { pluralize } from '../../../base/plural.ts'
 import type { ExplainedList } from './explain-list.ts'
-import { counted, describeRepair } from './fact.ts'
+import { describeRepair } from './fact.ts'
 
 /** What the summary of one version is made from. */
 export interface ExplainedVersion {
@@ -40,7 +41,7 @@ export function summarizeVersion({ list, cached, known, facts }: ExplainedVersio
   if (isSealed) {
     return cached === 0
       ? 'is not available: it is not cached, and this mirror is sealed'
-      : `is served from the cache: ${counted(cached, 'archive')}`
+      : `is served from the cache: ${pluralize(cached, 'archive')}`
   }
   if (facts.some(({ verdict }) => verdict === 'changed')) {
     return 'is served as it was first installed; its origin now offers different content, which is rejected until an operator accepts it'
@@ -83,5 +84,5 @@ function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
 }
 
 function countedAre(count: number, noun: string): string {
-  return `${counted(count, noun)} ${count === 1 ? 'is' : 'are'}`
+  return `${pluralize(count, noun)} ${count === 1 ? 'is' : 'are'}`
 }

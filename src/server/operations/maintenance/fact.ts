@@ -50,11 +50,6 @@ export function describeRepair(isSealed: boolean): string {
     : 'it is fetched again on the next request'
 }
 
-/** `1 version`, `2 versions`. */
-export function counted(count: number, noun: string): string {
-  return `${count} ${noun}${count === 1 ? '' : 's'}`
-}
-
 const MAX_NAMED_VERSIONS = 10
 
 /** Names the newest of ascending versions, and counts the others. */

@@ -1,9 +1,10 @@
 import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import { pluralize } from '../../../base/plural.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import { repositoryNotServed } from '../../mirror/view.ts'
 import type { MovedTag } from '../../upstream/repository-copies.ts'
-import { ago, counted, factOf, notCachedFact } from '../maintenance/fact.ts'
+import { ago, factOf, notCachedFact } from '../maintenance/fact.ts'
 
 const LOOK_UP_MS = 30_000
 const NOT_AT_REPLICA: Fact = {
@@ -40,7 +41,7 @@ async function explainCopy(
   if (copy === undefined || !(await copies.has(address)))
     return [isSealed && sources.canFetch(address.host) ? NOT_AT_REPLICA : notCachedFact('repository', isSealed)]
   const releases = await tags.read(address)
-  const text = `Cached, ${copy.bytes} bytes, with ${counted(releases.size, 'release tag')}.`
+  const text = `Cached, ${copy.bytes} bytes, with ${pluralize(releases.size, 'release tag')}.`
   const cached: Fact = { about: 'repository', verdict: 'ok', text, at: new Date(copy.changedAt).toISOString() }
   if (ref === undefined) return [cached]
   const commit = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
@@ -90,7 +91,7 @@ function summarize(findings: readonly Fact[], isSealed: boolean): string {
   if (findings.some(({ about, verdict }) => about !== 'origin' && verdict === 'missing'))
     return isSealed ? 'is not available: it is not cached, and this mirror is sealed' : `is not cached${outage}`
   const moved = findings.filter(({ verdict }) => verdict === 'changed').length
-  if (moved > 0) return `is served as it was first seen, although its origin moved ${counted(moved, 'release tag')}`
+  if (moved > 0) return `is served as it was first seen, although its origin moved ${pluralize(moved, 'release tag')}`
   return `is served from the cache${outage}`
 }
 

@@ -2,6 +2,7 @@ import { type FileHandle, open } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { MirrorError } from '../../../base/errors.ts'
 import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Durability, Journal } from '../journal.ts'
 import { type DurableFolders, syncFolder } from './durable-folders.ts'
@@ -74,7 +75,7 @@ export class DiskJournal implements Journal {
       for await (const line of readLines(handle, this.#path, size)) {
         const parsed = parseJson(line)
         if (parsed === undefined) damaged += 1
-        else yield parsed.entry
+        else yield parsed
       }
     } finally {
       await handle.close()
@@ -221,14 +222,6 @@ async function* readLines(handle: FileHandle, path: string, size: number): Async
       start = end + 1
     }
     rest.push(piece.subarray(start, bytesRead))
-  }
-}
-
-function parseJson(line: string): { entry: unknown } | undefined {
-  try {
-    return { entry: JSON.parse(line) }
-  } catch {
-    return undefined
   }
 }
 

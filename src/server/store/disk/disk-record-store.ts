@@ -4,6 +4,7 @@ import { dirname, join, relative } from 'node:path'
 import { promisify } from 'node:util'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import { unlessMissing, withStorageErrors } from '../../../base/files/storage-error.ts'
+import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 import { moveDurably, writeAtomic } from './atomic-write.ts'
@@ -35,7 +36,7 @@ export class DiskRecordStore implements RecordStore {
     const text = await this.#read(path)
     if (text === undefined) return undefined
     const parsed = parseJson(text)
-    if (parsed !== undefined) return parsed.document
+    if (parsed !== undefined) return parsed
     return this.#serial.run(path, () => this.#setAsideUnlessRepaired(path))
   }
 
@@ -79,7 +80,7 @@ export class DiskRecordStore implements RecordStore {
     const text = await this.#read(path)
     if (text === undefined) return undefined
     const parsed = parseJson(text)
-    if (parsed !== undefined) return parsed.document
+    if (parsed !== undefined) return parsed
     const aside = join(this.#folders.quarantine, 'records', relative(this.#root, path))
     try {
       await withStorageErrors('set aside', path, () => moveDurably(this.#folders, path, aside))
@@ -89,14 +90,6 @@ export class DiskRecordStore implements RecordStore {
       // This may happen on a full disk. The record still counts as missing, and nothing else has to fail.
       this.#log.error({ path, err: error }, 'a record is not JSON, and could not be moved to the quarantine')
     }
-    return undefined
-  }
-}
-
-function parseJson(text: string): { document: unknown } | undefined {
-  try {
-    return { document: JSON.parse(text) }
-  } catch {
     return undefined
   }
 }

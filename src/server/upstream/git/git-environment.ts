@@ -2,7 +2,7 @@ import { chmod, copyFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
-import { publicRoots } from '../trusted-roots.ts'
+import { listPublicRoots } from '../../../base/net/ca-certificates.ts'
 import type { Environment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import { findLogin } from './git-login.ts'
@@ -75,7 +75,7 @@ export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<En
     ssh: join(folder, 'ssh_config'),
   }
   const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
-  await writeFile(files.ca, [...publicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
+  await writeFile(files.ca, [...listPublicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
   await writeFile(files.credentials, credentialLines(parts.credentials), { mode: 0o600 })
   await writeFile(files.ssh, await sshConfig(parts), { mode: 0o600 })
   const settings = gitSettings({ ...parts, files })

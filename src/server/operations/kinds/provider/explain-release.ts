@@ -1,4 +1,5 @@
 import type { Fact } from '../../../../admin-api/explain.ts'
+import { pluralize } from '../../../../base/plural.ts'
 import { parsePlatformName } from '../../../../terraform/protocol/platform.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
@@ -12,7 +13,7 @@ import type { Sources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { CheckedBlobStore } from '../../../store/checked-blob-store.ts'
 import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
-import { ago, counted, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
 
 /** What a release is explained from. */
 export interface ExplainReleaseParts {
@@ -53,7 +54,7 @@ function explainRecord(release: Release | undefined): Fact {
   const gaps = complete ? '' : ' Some platforms that the origin lists are missing.'
   const text =
     `Recorded as ${spelling}, first seen ${firstSeenAt}, generation ${generation}: ` +
-    `${counted(files.length, 'file')}, ${counted(Object.keys(platforms).length, 'platform')}.${gaps}`
+    `${pluralize(files.length, 'file')}, ${pluralize(Object.keys(platforms).length, 'platform')}.${gaps}`
   return { about: 'release', verdict: 'ok', text, at: release.recordedAt }
 }
 

@@ -1,0 +1,36 @@
+import { X509Certificate } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { getCACertificates } from 'node:tls'
+import { MirrorError } from '../errors.ts'
+import { errnoOf } from '../files/storage-error.ts'
+
+const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
+
+/**
+ * The CA certificates that are trusted without configuration, as PEM: those of Node.js, and those of this machine as Go programs
+ * find them (the system's store, `SSL_CERT_FILE`, `SSL_CERT_DIR`). The first call takes 0.1 s.
+ */
+export function listPublicRoots(): string[] {
+  return [...new Set([...getCACertificates('default'), ...getCACertificates('system')])]
+}
+
+/** The certificates in a file in PEM or DER format; at least one. @throws MirrorError `CONFIGURATION` */
+export async function readCaFile(file: string): Promise<X509Certificate[]> {
+  const bytes = await readFile(file).catch((error: unknown) => {
+    throw new MirrorError('CONFIGURATION', `cannot read the CA file ${file} (${errnoOf(error)})`, {}, error)
+  })
+  const certificates = parseCertificates(bytes)
+  if (certificates.length > 0) return certificates
+  throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
+}
+
+/** All valid certificates in PEM format, or one in DER format. */
+export function parseCertificates(bytes: Buffer): X509Certificate[] {
+  return (bytes.toString().match(PEM_CERTIFICATE) ?? [bytes]).flatMap((each) => {
+    try {
+      return [new X509Certificate(each)]
+    } catch {
+      return []
+    }
+  })
+}
