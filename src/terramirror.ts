@@ -21,7 +21,7 @@ const IS_WRAPPER = process.argv[2]?.startsWith('exec') ?? false
 
 /**
  * Where Node.js may keep compiled code of this user, unless NODE_COMPILE_CACHE names a place. Anybody who can write there
- * can make us run their code, and the folder for temporary files is everybody's: so one that is ours alone.
+ * can make us run their code, and the directory for temporary files is everybody's: so one that is ours alone.
  */
 function findCacheFolder(): string | undefined {
   const uid = process.geteuid?.()

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { JobItem, JobOutcome } from './jobs.ts'
 
-/** `export` is what other mirrors import; `mirror` is a folder as `terraform providers mirror` writes it. */
+/** `export` is what other mirrors import; `mirror` is a directory as `terraform providers mirror` writes it. */
 const layout = z.enum(['export', 'mirror']).prefault('export')
 
 /** `POST /import` */

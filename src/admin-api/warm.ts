@@ -62,7 +62,7 @@ export const WarmRequest = z.strictObject({
       error: `more than ${MAX_CONFIGURATION_FILES} files`,
     })
     .prefault({}),
-  /** Folders of `configuration` that are configurations of their own; by default its root, the empty path. */
+  /** Directories of `configuration` that are configurations of their own; by default its root, the empty path. */
   configurationRoots: z.array(path).min(1).max(MAX_CONFIGURATION_FILES).optional(),
   checkout: Checkout.optional(),
   /**

@@ -45,7 +45,7 @@ export interface LoadOptions {
 
 /**
  * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
- * given by `--set`, are resolved against the file's folder, without a file against `cwd`. Without `upstream.proxy` the
+ * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
  * proxy variables of the environment apply (`proxyFromEnvironment`), without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
  * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; values never appear
  */

@@ -10,15 +10,15 @@ export interface CachedPackage {
   readonly platform: string
 }
 
-/** The number of providers to look into, so that a large folder does not take long. */
+/** The number of providers to look into, so that a large directory does not take long. */
 const MAX_LOOKS = 50
 
-/** Finds any package in the data folder, of `host` if given. Undefined if there is none. */
+/** Finds any package in the data directory, of `host` if given. Undefined if there is none. */
 export async function findCachedPackage(dataDir: string, log: Log, host?: string): Promise<CachedPackage | undefined> {
   return (await listCachedPackages(dataDir, log, host).next()).value
 }
 
-/** One package of each of the first providers in the data folder, by the names of its files. */
+/** One package of each of the first providers in the data directory, by the names of its files. */
 export async function* listCachedPackages(
   dataDir: string,
   log: Log,

@@ -7,7 +7,7 @@ import { type Finding, findingsAbout } from './finding.ts'
 
 const about = findingsAbout('client file')
 
-/** Whether the folders that a client's configuration names are on this machine, and can be used. */
+/** Whether the directories that a client's configuration names are on this machine, and can be used. */
 export async function judgeFolders(file: ClientFile): Promise<Finding[]> {
   const { pluginCache, installations } = file.settings
   const [installation] = installations

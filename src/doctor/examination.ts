@@ -61,7 +61,7 @@ export interface ExaminationOptions {
 }
 
 /**
- * Examines a mirror, whether it runs or not: configuration, folders, certificate, ports, origins, what clients see. It
+ * Examines a mirror, whether it runs or not: configuration, directories, certificate, ports, origins, what clients see. It
  * changes nothing. Findings come in a fixed order. Without a valid configuration, it reports only that.
  */
 export async function examine(options: ExaminationOptions): Promise<readonly Finding[]> {

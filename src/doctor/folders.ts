@@ -7,14 +7,14 @@ import { FORMAT } from '../server/store/disk/data-folder.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** A folder of the mirror: what it is called, and its key in the configuration. */
+/** A directory of the mirror: what it is called, and its key in the configuration. */
 interface Folder {
   readonly name: string
   readonly key: 'dataDir' | 'stateDir'
   readonly path: string
 }
 
-/** Whether the two folders exist or can be created, and this user can write to them. */
+/** Whether the two directories exist or can be created, and this user can write to them. */
 export async function checkFolders({ config: { dataDir, stateDir }, otherUser }: CheckContext): Promise<Finding[]> {
   if (otherUser !== undefined) {
     const text = `cannot access ${dataDir} and ${stateDir}; run as ${otherUser}, or change the owner if the mirror is to run as this user`
@@ -58,7 +58,7 @@ async function nearestFolder(path: string): Promise<{ found: string; isThere: bo
   for (let found = path; ; found = dirname(found)) {
     const errno = await stat(found).then(() => undefined, errnoOf)
     if (errno === undefined || found === dirname(found)) return { found, isThere: found === path }
-    // The folder that this user may not enter is the one to report.
+    // The directory that this user may not enter is the one to report.
     if (errno === 'EACCES') return { found: dirname(found), isThere: false }
   }
 }
@@ -78,7 +78,7 @@ async function checkFormat(dataDir: string): Promise<Finding | undefined> {
   )
 }
 
-/** The folder contains keys and tokens. */
+/** The directory contains keys and tokens. */
 async function checkPrivacy(stateDir: string): Promise<Finding | undefined> {
   const files = [ADMIN_TOKEN_FILE, 'tls/ca-key.pem', 'tls/server-key.pem'].map((name) => join(stateDir, name))
   const about = findingsAbout('state folder')

@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 
-/** Where Go looks on Linux: the first of the files that is there, and all certificates in the folders. */
+/** Where Go looks on Linux: the first of the files that is there, and all certificates in the directories. */
 const FILES = [
   '/etc/ssl/certs/ca-certificates.crt',
   '/etc/pki/tls/certs/ca-bundle.crt',
@@ -23,7 +23,7 @@ export interface GoRoots {
 
 /**
  * The certificates that Terraform and OpenTofu trust on this machine with this environment: `SSL_CERT_FILE` stands in
- * for the system's file, `SSL_CERT_DIR` (several, with colons) for its folders.
+ * for the system's file, `SSL_CERT_DIR` (several, with colons) for its directories.
  */
 export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
   const given = env.SSL_CERT_FILE
@@ -57,7 +57,7 @@ export function parseCertificates(text: string): X509Certificate[] {
 
 async function readFolder(folder: string): Promise<string[]> {
   const names = await readdir(folder).catch(() => [])
-  // The system's file stands in its folder, too; links by hash repeat what is there.
+  // The system's file stands in its directory, too; links by hash repeat what is there.
   const files = names.filter((name) => /\.(pem|crt)$/.test(name) && name !== 'ca-certificates.crt').slice(0, MAX_FILES)
   return Promise.all(files.map((name) => readFile(join(folder, name), 'utf8').catch(() => '')))
 }

@@ -11,12 +11,12 @@ import {
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** Which process writes to the data folder. `elsewhere`: one of another machine or container. */
+/** Which process writes to the data directory. `elsewhere`: one of another machine or container. */
 export type LockState =
   | { readonly kind: 'free' }
   | { readonly kind: 'running' | 'elsewhere' | 'stale'; readonly holder: string }
 
-/** Reads the lock of a data folder, without touching it. */
+/** Reads the lock of a data directory, without touching it. */
 export async function findLockState(dataDir: string): Promise<LockState> {
   const file = join(dataDir, 'lock')
   const text = await readFile(file, 'utf8').catch(() => undefined)

@@ -16,7 +16,7 @@ export async function findOtherUser(path: string): Promise<string | undefined> {
   }
 }
 
-/** The name of the user who owns a path, or else the nearest folder above it that can be seen. */
+/** The name of the user who owns a path, or else the nearest directory above it that can be seen. */
 async function findOwner(path: string): Promise<string> {
   const facts = await stat(path).catch(() => undefined)
   if (facts === undefined) return findOwner(dirname(path))

@@ -8,7 +8,7 @@ import { type Finding, findingsAbout } from './finding.ts'
 const LOW_BYTES = 500_000_000
 const LOW_INODES = 1_000
 
-/** Whether the disk of the data folder has room, and agrees with the limits of `archives`. */
+/** Whether the disk of the data directory has room, and agrees with the limits of `archives`. */
 export async function checkSpace({
   dataDir,
   archives,

@@ -13,7 +13,7 @@ const BASH_WORDS = `type _get_comp_words_by_ref >/dev/null 2>&1 || _get_comp_wor
 }
 `
 
-/** Where a command offers nothing, file names are offered: most arguments are files and folders. */
+/** Where a command offers nothing, file names are offered: most arguments are files and directories. */
 const BASH_FILES = 'complete -o default -F __terramirror_complete terramirror\n'
 
 /**

@@ -77,7 +77,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   await (isPiped ? note(summary) : print(`${summary}\n`))
 }
 
-/** Writes a folder that clients can use as a `filesystem_mirror`, and any web server as a network mirror. */
+/** Writes a directory that clients can use as a `filesystem_mirror`, and any web server as a network mirror. */
 async function exportFolder(command: Command, folder: string, options: Options & { words: string[] }): Promise<void> {
   const { words, pins, since, quiet, json, layout } = options
   if (folder === '-') throw wrongUse('--layout mirror writes a directory: give its path')

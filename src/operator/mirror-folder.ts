@@ -13,7 +13,7 @@ const LOCK_FILE = '.terraform.lock.hcl'
 /** `index.json` or `VERSION.json` of a provider. */
 const DOCUMENT = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
 
-/** A folder that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
+/** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
 export interface MirrorFolder {
   readonly path: string
   /** Paths of the provider archives from there, with slashes. */
@@ -22,7 +22,7 @@ export interface MirrorFolder {
   readonly bytes: number
 }
 
-/** Looks for the archives in such a folder. @throws CommandError if there are none */
+/** Looks for the archives in such a directory. @throws CommandError if there are none */
 export async function readMirrorFolder(path: string): Promise<MirrorFolder> {
   const entries = await readdir(path, { recursive: true, withFileTypes: true })
   const archives = entries
@@ -61,7 +61,7 @@ async function feed(tar: Pack, { path, archives }: MirrorFolder, lockFiles: read
 }
 
 /**
- * Unpacks a tar of such a folder into `path`, beside what is there: documents of providers that are there already name the old
+ * Unpacks a tar of such a directory into `path`, beside what is there: documents of providers that are there already name the old
  * and the new archives. @throws CommandError for any other file; what `bytes` throws
  */
 export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {

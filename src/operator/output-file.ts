@@ -10,7 +10,7 @@ export type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
 /**
  * Where something large is written, `-` for standard output. A file is there when it is whole, and not before; a link is
  * followed, and a pipe or a device is written to as it is.
- * @throws CommandError for a folder
+ * @throws CommandError for a directory
  */
 export async function openOutput(name: string): Promise<Write> {
   if (name === '-') return explained(name, (bytes) => pipeline(bytes, process.stdout, { end: false }))

@@ -11,7 +11,7 @@ import { readConfigurationFolder } from './configuration-folder.ts'
 
 /** What the command line says is to be warmed. */
 export interface WarmSelection {
-  /** Providers and at most one folder. */
+  /** Providers and at most one directory. */
   readonly words: readonly string[]
   readonly module: readonly string[]
   readonly lockFile: readonly string[]

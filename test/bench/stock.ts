@@ -3,11 +3,11 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { silentLog } from '../../src/base/log.ts'
 import { Inventory } from '../../src/server/cache/inventory/inventory.ts'
-import { ModuleCatalogue } from '../../src/server/mirror/modules/module-catalogue.ts'
+import { CachedModules } from '../../src/server/mirror/modules/cached-modules.ts'
 import { ModuleItems } from '../../src/server/mirror/modules/module-items.ts'
+import { CachedProviders } from '../../src/server/mirror/providers/cached-providers.ts'
 import { PackageHashes } from '../../src/server/mirror/providers/package-hashes.ts'
 import { PackageItems } from '../../src/server/mirror/providers/package-items.ts'
-import { ProviderCatalogue } from '../../src/server/mirror/providers/provider-catalogue.ts'
 import { Stock, type StockQuery } from '../../src/server/operations/stock.ts'
 import { openDataFolder } from '../../src/server/store/disk/data-folder.ts'
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
@@ -86,14 +86,14 @@ async function measurePages(dataDir: string): Promise<Row[]> {
   await using folder = await openDataFolder({ dataDir, log })
   await using hasher = new PackageHasher()
   const inventory = new Inventory({ log, journal: await folder.openJournal('inventory') })
-  const catalogue = new ProviderCatalogue(folder.records, inventory, log)
-  const modules = new ModuleCatalogue(folder.records, inventory, log)
+  const cachedProviders = new CachedProviders(folder.records, inventory, log)
+  const modules = new CachedModules(folder.records, inventory, log)
   const hashes = new PackageHashes({ records: folder.records, blobs: folder.blobs, hasher, log })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
-  const kinds = describingKinds({ catalogue, modules, hashes, read: async () => null })
+  const kinds = describingKinds({ cachedProviders, modules, hashes, read: async () => null })
   const stock = new Stock({ inventory, kinds, usage, pins: { setsOf: () => [] } })
   const stop = new AbortController()
-  const started = inventory.start([new PackageItems(catalogue), new ModuleItems(modules)], stop.signal)
+  const started = inventory.start([new PackageItems(cachedProviders), new ModuleItems(modules)], stop.signal)
   await inventory.whenComplete()
   // What is measured is the page alone.
   stop.abort()

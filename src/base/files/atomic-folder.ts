@@ -11,13 +11,13 @@ export type FileMode = 0o600 | 0o644
 
 /** How an `AtomicFolder` is used. */
 export interface AtomicFolderOptions {
-  /** Whether only its owner can open the folder, or everyone. */
+  /** Whether only its owner can open the directory, or everyone. */
   readonly mode: 0o700 | 0o755
   /** What is kept there, for messages, such as `the TLS keys are`. */
   readonly content: string
 }
 
-/** A folder whose files change atomically. Only one process uses it. */
+/** A directory whose files change atomically. Only one process uses it. */
 export class AtomicFolder {
   readonly path: string
   readonly #mode: number
@@ -29,7 +29,7 @@ export class AtomicFolder {
     this.#guard = createGuard(content)
   }
 
-  /** Creates the folder if needed, sets its mode, and deletes what a crash left behind. @throws MirrorError `STORAGE_FAILED` */
+  /** Creates the directory if needed, sets its mode, and deletes what a crash left behind. @throws MirrorError `STORAGE_FAILED` */
   async prepare(): Promise<void> {
     await this.#guard(`prepare ${this.path}`, async () => {
       await mkdir(this.path, { recursive: true, mode: this.#mode })

@@ -28,10 +28,10 @@ const KINDS = { dataDir: 'data directory', stateDir: 'state directory' } as cons
 export interface FolderLockOptions {
   /** Absolute. */
   readonly folder: string
-  /** The configuration key of the folder. */
+  /** The configuration key of the directory. */
   readonly key: 'dataDir' | 'stateDir'
   readonly log: Log
-  /** Called once if another process takes over the folder. Then this process must stop writing. */
+  /** Called once if another process takes over the directory. Then this process must stop writing. */
   readonly onLost?: (() => void) | undefined
   /** 10,000 if not given. */
   readonly heartbeatMs?: number
@@ -43,9 +43,9 @@ interface SeenLock {
 }
 
 /**
- * The lock of a data folder or state folder, which only one process may write. The file `lock` names that process. If it has
+ * The lock of a data directory or state directory, which only one process may write. The file `lock` names that process. If it has
  * ended on this machine, the lock is free at once. If it runs on another machine (on a shared volume), or the lock came with a
- * copy of the folder, it is free when its heartbeat, the time of the file, is older than 45 seconds. So the clocks of these
+ * copy of the directory, it is free when its heartbeat, the time of the file, is older than 45 seconds. So the clocks of these
  * machines must agree within that time.
  */
 export class FolderLock implements AsyncDisposable {
@@ -167,7 +167,7 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
   const holder = parseLockHolder(seen.text)
   if (holder === undefined) return seen.ageMs > TORN_MS
   const here = isOnThisMachine(holder, us)
-  // The lock came with a copy, and its heartbeats go to the original folder. A share that is mounted twice looks the same.
+  // The lock came with a copy, and its heartbeats go to the original directory. A share that is mounted twice looks the same.
   const isCopy = here && isOfOtherFolder(holder, us)
   const isSilent = seen.ageMs > SILENT_MS
   if (here && !isCopy ? !(await isAlive(holder, us)) : isSilent) return true

@@ -16,7 +16,7 @@ export const LockHolder = z.object({
   bootId: z.string().optional(),
   /** When the process started, in ticks since boot. It differs between processes that had the same pid. */
   processStart: z.string().optional(),
-  /** Device and inode of the folder. If they differ from the real ones, the folder is a copy. */
+  /** Device and inode of the directory. If they differ from the real ones, the directory is a copy. */
   folder: z.string().optional(),
 })
 export type LockHolder = z.infer<typeof LockHolder>
@@ -58,7 +58,7 @@ export async function isAlive(holder: LockHolder, us: LockHolder): Promise<boole
   return holder.pid !== us.pid
 }
 
-/** True if the lock came with a copy of another folder. */
+/** True if the lock came with a copy of another directory. */
 export function isOfOtherFolder(holder: LockHolder, us: LockHolder): boolean {
   return holder.folder !== undefined && holder.folder !== us.folder
 }

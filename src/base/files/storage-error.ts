@@ -33,7 +33,7 @@ export async function withStorageErrors<T>(operation: string, path: string, acti
   }
 }
 
-/** Awaits `action`, and returns `fallback` if a file or folder does not exist. */
+/** Awaits `action`, and returns `fallback` if a file or directory does not exist. */
 export async function unlessMissing<T, F>(action: Promise<T>, fallback: F): Promise<T | F> {
   try {
     return await action

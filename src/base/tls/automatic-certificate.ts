@@ -35,7 +35,7 @@ const SERVER = 'server.pem'
 const SERVER_KEY = 'server-key.pem'
 
 /**
- * A server certificate, issued by a private certificate authority. Both are kept in a folder and renewed in time. Clients
+ * A server certificate, issued by a private certificate authority. Both are kept in a directory and renewed in time. Clients
  * trust the authority, so it is replaced only if it is about to expire or may not sign for a configured name.
  */
 export class AutomaticCertificate implements AsyncDisposable {

@@ -20,9 +20,9 @@ export type TlsSettings =
 /** What the server's identity depends on. */
 export interface TlsIdentityOptions {
   readonly tls: TlsSettings
-  /** The keys of `auto` are in its folder `tls`. */
+  /** The keys of `auto` are in its directory `tls`. */
   readonly stateDir: string
-  /** Copies of what clients must trust are in its folder `trust`. */
+  /** Copies of what clients must trust are in its directory `trust`. */
   readonly dataDir: string
   readonly listenHost: string
   readonly publicUrl?: string
@@ -55,7 +55,7 @@ export interface TlsIdentity extends AsyncDisposable {
   readonly caBundleFile?: string
 }
 
-/** The folder in which every user of the machine finds `ca.pem` and `ca-bundle.pem`, for clients to trust. */
+/** The directory in which every user of the machine finds `ca.pem` and `ca-bundle.pem`, for clients to trust. */
 export function trustFolderOf({ dataDir }: { readonly dataDir: string }): string {
   return join(dataDir, 'trust')
 }

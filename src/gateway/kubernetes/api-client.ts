@@ -4,7 +4,7 @@ import type { ApiAccess } from './api-access.ts'
 const REQUEST_TIMEOUT_MS = 30_000
 const MAX_RETRY_AFTER_MS = 300_000
 
-/** The API server refused a request. Callers in this folder retry or log it, so it never reaches a client. */
+/** The API server refused a request. Callers in this directory retry or log it, so it never reaches a client. */
 export class ApiError extends Error {
   readonly status: number
   /** How long the server asks us to wait, at most five minutes; 0 if it does not ask. */

@@ -5,7 +5,7 @@ import { withWaitNotice } from '../../command-line/wait-notice.ts'
 import { AdminClient } from './client.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
 import { findProxyAgent } from './proxy-agent.ts'
-import { findToken, TOKEN_VARIABLE } from './token.ts'
+import { ADMIN_TOKEN_VARIABLE, findToken } from './token.ts'
 import { findTrust } from './trust.ts'
 
 /** What `addAdminOptions` gives a command's action. */
@@ -22,7 +22,7 @@ export interface AdminOptions extends ConfigOptions {
 const WHERE = `
 Finding the mirror:
   Without --server, the configuration (--config, or ./config.yaml) gives the address of the admin API. The default is
-  https://localhost:8444/. The token is read from --token-file, the variable ${TOKEN_VARIABLE}, the
+  https://localhost:8444/. The token is read from --token-file, the variable ${ADMIN_TOKEN_VARIABLE}, the
   configuration (admin.token), or the file admin-token in stateDir, which the mirror creates. Avoid --token on a shared
   machine, because other users can see command-line arguments.
 
@@ -36,7 +36,7 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
     .option('--server <url>', 'the admin API, https://HOST:PORT/ or unix:PATH; default: from the configuration')
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
-    .option('--token <token>', `the token itself; prefer --token-file or ${TOKEN_VARIABLE}`)
+    .option('--token <token>', `the token itself; prefer --token-file or ${ADMIN_TOKEN_VARIABLE}`)
     .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${WHERE}`)
@@ -64,7 +64,7 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
   const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
   const config = await loadConfigFor(options, { only }).catch((error: unknown) => {
     // A file that happens to be here may belong to another program. It is needed only for the address or the token.
-    const isNeeded = given === undefined || (given.isOurs && !(token ?? tokenFile ?? process.env[TOKEN_VARIABLE]))
+    const isNeeded = given === undefined || (given.isOurs && !(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE]))
     if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
     return loadConfigFor(options, { only, skipsFile: true })
   })

@@ -6,7 +6,7 @@ import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
 
 /** The variable that holds the token of the admin API. */
-export const TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
+export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 
 /** What is sent to the admin API as bearer token, and where it was found, for messages. */
 export interface FoundToken {
@@ -33,12 +33,12 @@ export async function findToken(places: TokenPlaces, endpoint: Endpoint): Promis
   const { token, tokenFile, env, config } = places
   if (token !== undefined) return check(token, '--token')
   if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isOurs: false })
-  const fromEnvironment = env[TOKEN_VARIABLE]
-  if (fromEnvironment !== undefined && fromEnvironment !== '') return check(fromEnvironment, TOKEN_VARIABLE)
+  const fromEnvironment = env[ADMIN_TOKEN_VARIABLE]
+  if (fromEnvironment !== undefined && fromEnvironment !== '') return check(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
   if (!endpoint.isOurs) {
     throw new CommandError(
-      `no token for ${endpoint.name}: set ${TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)`,
+      `no token for ${endpoint.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)`,
     )
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token
@@ -60,7 +60,7 @@ async function readToken(file: string, { source, isOurs }: { source: string; isO
 }
 
 function explain(code: string | undefined, file: string): string {
-  const others = `${TOKEN_VARIABLE} or --token-file FILE`
+  const others = `${ADMIN_TOKEN_VARIABLE} or --token-file FILE`
   if (code === 'ENOENT') {
     return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others}`
   }

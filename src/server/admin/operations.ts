@@ -57,7 +57,7 @@ export interface JobOperations {
 
 /** Everything that the admin API offers. */
 export interface Operations {
-  /** Only in a fleet: the name of this replica, whose folder `stock` and `statistics` describe. */
+  /** Only in a fleet: the name of this replica, whose directory `stock` and `statistics` describe. */
   readonly replica?: string | undefined
   readonly jobs: JobOperations
   readonly warm: {

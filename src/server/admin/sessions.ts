@@ -5,7 +5,7 @@ import type { Operator, Operators } from './operators.ts'
 export const SESSION_MS = 12 * 3_600_000
 
 /** An operator who is signed in to the console. */
-export interface Session {
+export interface ConsoleSession {
   readonly operator: Operator
   /** Every form that changes something must send it. */
   readonly csrfToken: string
@@ -34,7 +34,7 @@ export class Sessions {
     return `${claim}.${this.#sign(claim, operator.name, operator.sha256)}`
   }
 
-  find(cookie: string): Session | undefined {
+  find(cookie: string): ConsoleSession | undefined {
     const [, claim = '', endsAt, signature = ''] = /^((\d{1,15})\.[\w-]{22})\.([\w-]{43})$/.exec(cookie) ?? []
     if (!(this.#now() < Number(endsAt)) || this.#ended.has(cookie)) return undefined
     const operator = this.#operators

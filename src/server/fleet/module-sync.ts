@@ -5,7 +5,7 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../cache/item-name.ts'
-import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
+import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import { isChanged } from '../mirror/modules/module-change.ts'
 import { ModuleRecord, moduleItem, statesOf } from '../mirror/modules/module-record.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
@@ -29,7 +29,7 @@ export type SharedModule = z.infer<typeof SharedModule>
 const FORGOTTEN_MODULE: SharedModule = { record: null, purged: true, overrules: true }
 
 export interface ModuleSyncParts extends FleetParts {
-  readonly catalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
 }
 
 /**
@@ -94,11 +94,11 @@ export class ModuleSync implements ChangeFollower {
 
   /** Makes sure that the bucket has a cached version, or removes it here if the fleet has replaced or purged it. */
   exchange(id: ModuleId): Promise<void> {
-    const { store, catalogue } = this.#parts
+    const { store, cachedModules } = this.#parts
     return this.#inTurn(id, async () => {
       const create = async (current: SharedModule | undefined) => (current ? undefined : await this.#describe(id))
       const shared = await store.records.update(keyOf(id), SharedModule, create)
-      const own = shared && (await this.#follow(id, shared)) && (await catalogue.find(id))
+      const own = shared && (await this.#follow(id, shared)) && (await cachedModules.find(id))
       if (own) await this.#secure(id, own)
     })
   }
@@ -122,9 +122,9 @@ export class ModuleSync implements ChangeFollower {
 
   /** Purges a version in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
   purge(id: ModuleId, { forget, claim }: VersionPurge): Promise<boolean> {
-    const { store, catalogue } = this.#parts
+    const { store, cachedModules } = this.#parts
     return this.#inTurn(id, async () => {
-      const own = (await catalogue.find(id)) ?? null
+      const own = (await cachedModules.find(id)) ?? null
       if (own === null && (await store.records.etag(keyOf(id))) === undefined) return false
       const change = (shared: SharedModule = { record: own, purged: false, overrules: false }) => {
         const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
@@ -140,13 +140,13 @@ export class ModuleSync implements ChangeFollower {
 
   async changed(name: string): Promise<void> {
     const id = parseItemName(name)
-    if (id?.kind === 'module' && (await this.#parts.catalogue.recall(id)) !== undefined) await this.exchange(id)
+    if (id?.kind === 'module' && (await this.#parts.cachedModules.recall(id)) !== undefined) await this.exchange(id)
   }
 
   async changedAll(): Promise<void> {
-    const { catalogue } = this.#parts
-    for await (const address of catalogue.modules()) {
-      for (const version of await catalogue.cachedVersions(address))
+    const { cachedModules } = this.#parts
+    for await (const address of cachedModules.modules()) {
+      for (const version of await cachedModules.cachedVersions(address))
         await this.exchange({ address, version }).catch(skipInvalid)
     }
   }
@@ -157,8 +157,8 @@ export class ModuleSync implements ChangeFollower {
 
   /** The copy of this replica, after uploading its archive. */
   async #describe(id: ModuleId): Promise<SharedModule | undefined> {
-    const { store, catalogue } = this.#parts
-    const record = await catalogue.find(id)
+    const { store, cachedModules } = this.#parts
+    const record = await cachedModules.find(id)
     return record && (await store.blobs.upload(record.state.digest, { renew: true })) !== 'lost'
       ? { record, purged: false, overrules: false }
       : undefined
@@ -173,23 +173,23 @@ export class ModuleSync implements ChangeFollower {
   }
 
   async #copy(id: ModuleId, record: ModuleRecord, also?: Sha256): Promise<ModuleRecord | undefined> {
-    const { store, catalogue, pending, rememberVersions } = this.#parts
+    const { store, cachedModules, pending, rememberVersions } = this.#parts
     const digests = statesOf(record).map(({ digest }) => digest)
     using _kept = await pending.keep(digests)
     if (!(await store.blobs.download(record.state.digest))) return undefined
     if (also !== undefined && digests.includes(also)) await store.blobs.download(also)
-    if (!isDeepStrictEqual(await catalogue.find(id), record)) await catalogue.save(id, record)
+    if (!isDeepStrictEqual(await cachedModules.find(id), record)) await cachedModules.save(id, record)
     rememberVersions({ kind: 'module', address: id.address })
     return record
   }
 
   /** Gives up what the fleet has purged or replaced. False if this replica has other files, which stay. */
   async #follow(id: ModuleId, { record, purged, overrules }: SharedModule): Promise<boolean> {
-    const { catalogue, removal, observer, log } = this.#parts
+    const { cachedModules, removal, observer, log } = this.#parts
     const name = formatModuleName(id)
-    const own = await catalogue.recall(id)
+    const own = await cachedModules.recall(id)
     if (own === undefined) return true
-    if (purged && this.#parts.pins.isPinned(name) && (await catalogue.find(id)) !== undefined) return true
+    if (purged && this.#parts.pins.isPinned(name) && (await cachedModules.find(id)) !== undefined) return true
     if (purged) await removal.remove(moduleItem(name, own))
     if (record !== null && !isChanged(own.state, record.state)) {
       // A branch has moved, or the same files were packed differently.
@@ -198,7 +198,7 @@ export class ModuleSync implements ChangeFollower {
     }
     if (overrules) {
       await removal.remove(moduleItem(name, own))
-      await catalogue.forget(id)
+      await cachedModules.forget(id)
       return true
     }
     observer.releaseChanged(name)

@@ -21,7 +21,7 @@ export interface RecordSummary<K extends StoredKind = StoredKind> {
 
 /** The records of one kind in the bucket. */
 export interface IndexedKind<K extends StoredKind> {
-  /** The folder that has all of them. */
+  /** The directory that has all of them. */
   readonly root: string
   /** `writtenAt` is in milliseconds since 1970. Undefined if the content is not such a record. */
   summarize(content: unknown, record: { key: RecordKey; writtenAt: number }): RecordSummary<K> | undefined

@@ -6,7 +6,7 @@ import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../terraform/protocol/version.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../cache/item-name.ts'
-import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import type { CachedVersion } from '../mirror/providers/provider-records.ts'
 import { releaseChanged } from '../mirror/providers/release-growth.ts'
 import { evidenceOf, packageItem } from '../mirror/providers/release-record.ts'
@@ -29,7 +29,7 @@ import {
 import type { SharedTrust } from './shared-trust.ts'
 
 export interface ReleaseSyncParts extends FleetParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly trust: SharedTrust
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
@@ -116,12 +116,12 @@ export class ReleaseSync implements ChangeFollower {
 
   /** Runs an operator's `refresh --accept`, and makes its result the release of all replicas. Replaces an invalid record too. */
   accept<T>(id: ReleaseId, refresh: () => Promise<T>): Promise<T> {
-    const { store, catalogue } = this.#parts
+    const { store, cachedProviders } = this.#parts
     const key = sharedReleaseKey(id)
     return this.#serial.run(formatReleaseName(id), async () => {
       await this.#apply(id, await store.records.read(key, SharedRelease).catch(skipInvalid))
       const result = await refresh()
-      const cached = await catalogue.find(id)
+      const cached = await cachedProviders.find(id)
       if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
       const own = await this.#describe(cached)
       const replace = (shared: SharedRelease | undefined): SharedRelease => {
@@ -140,10 +140,10 @@ export class ReleaseSync implements ChangeFollower {
 
   /** Purges archives in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
   async purge(id: ReleaseId, { forget, claim }: VersionPurge): Promise<boolean> {
-    const { store, catalogue } = this.#parts
+    const { store, cachedProviders } = this.#parts
     if (
       (await store.records.etag(sharedReleaseKey(id))) === undefined &&
-      (await catalogue.find(id)).frozen === undefined
+      (await cachedProviders.find(id)).frozen === undefined
     )
       return false
     const change: Change = async (current, cached) => {
@@ -166,24 +166,24 @@ export class ReleaseSync implements ChangeFollower {
   async changed(name: string): Promise<void> {
     const [address = '', version = ''] = name.split(' ')
     const id = { address: parseProviderAddressText(address), version: assertVersion(version) }
-    const { release, frozen } = await this.#parts.catalogue.read(id)
+    const { release, frozen } = await this.#parts.cachedProviders.read(id)
     if (release !== undefined || frozen !== undefined) await this.exchange(id)
   }
 
   async changedAll(): Promise<void> {
-    const { records } = this.#parts.catalogue
+    const { records } = this.#parts.cachedProviders
     for await (const address of records.providers()) {
       for (const version of await records.versions(address)) await this.repair({ address, version }).catch(skipInvalid)
     }
   }
 
   #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedRelease | undefined> {
-    const { store, catalogue } = this.#parts
+    const { store, cachedProviders } = this.#parts
     return this.#serial.run(formatReleaseName(id), async () => {
       const shared = await store.records.update(
         sharedReleaseKey(id),
         SharedRelease,
-        async (current) => change(current, await catalogue.find(id)),
+        async (current) => change(current, await cachedProviders.find(id)),
         options,
       )
       await this.#apply(id, shared)
@@ -214,14 +214,14 @@ export class ReleaseSync implements ChangeFollower {
     return own
   }
 
-  /** Makes the folder of this replica follow a record. A missing record changes nothing. */
+  /** Makes the directory of this replica follow a record. A missing record changes nothing. */
   async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
-    const { catalogue, releases, removal, observer, log } = this.#parts
+    const { cachedProviders, releases, removal, observer, log } = this.#parts
     const name = formatReleaseName(id)
     this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
     if (shared === undefined) return
     await releases().adopt(id, (cached) => planAdoption(cached, shared))
-    const cached = await catalogue.find(id)
+    const cached = await cachedProviders.find(id)
     const isPinned = (platform: string): boolean => this.#parts.pins.isPinned(`${name} ${platform}`)
     const isForgotten =
       shared.release === null && ![...cached.archives.keys()].some(isPinned) && isOverruled(cached, shared)
@@ -229,7 +229,7 @@ export class ReleaseSync implements ChangeFollower {
       if (isForgotten || (shared.archives[platform]?.state === 'purged' && !isPinned(platform)))
         await removal.remove(packageItem(`${name} ${platform}`, archive))
     }
-    if (isForgotten) await releases().forget(id, () => catalogue.deleteVersion(id, { forget: true }))
+    if (isForgotten) await releases().forget(id, () => cachedProviders.deleteVersion(id, { forget: true }))
     const conflict = findConflict(cached, shared)
     if (conflict === undefined) return
     observer.releaseChanged(name)

@@ -67,9 +67,9 @@ export class SharedArchives implements FleetArchives {
   }
 
   async #upload(id: PackageId): Promise<void> {
-    const { store, catalogue, leases, releaseBlob, rememberVersions } = this.#parts
+    const { store, cachedProviders, leases, releaseBlob, rememberVersions } = this.#parts
     const platform = formatPlatform(id.platform)
-    const digest = (await catalogue.find(id)).archives.get(platform)?.digest
+    const digest = (await cachedProviders.find(id)).archives.get(platform)?.digest
     if (digest === undefined) return
     rememberVersions({ kind: 'provider', address: id.address })
     using _notEvicted = await leases.lease(digest)

@@ -27,9 +27,9 @@ export class SharedReleases implements FleetReleases {
   }
 
   async consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>> {
-    const { catalogue, store, sources } = this.#parts
+    const { cachedProviders, store, sources } = this.#parts
     const name = formatReleaseName(id)
-    const { release, frozen } = await catalogue.find(id)
+    const { release, frozen } = await cachedProviders.find(id)
     const isFrozen = release !== undefined && frozen !== undefined
     const isDoubted = this.#doubted.delete(name)
     // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has named.
@@ -90,7 +90,7 @@ export class SharedReleases implements FleetReleases {
   async #exchange(id: ReleaseId): Promise<void> {
     const name = formatReleaseName(id)
     const count = (): number => this.#exchanges.get(name) ?? 0
-    if ((await this.#parts.catalogue.find(id)).frozen === undefined || count() >= 2) return
+    if ((await this.#parts.cachedProviders.find(id)).frozen === undefined || count() >= 2) return
     this.#exchanges.set(name, count() + 1)
     await this.#sync
       .repair(id)

@@ -4,7 +4,7 @@ import {
   type ProviderAddress,
   parseProviderAddressText,
 } from '../../terraform/protocol/provider-address.ts'
-import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import { type Release, TrustRecord } from '../mirror/providers/release-record.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
@@ -20,25 +20,25 @@ const SharedTrustRecord = TrustRecord.nullable()
  */
 export class SharedTrust implements ChangeFollower {
   readonly #store: SharedStore
-  readonly #catalogue: ProviderCatalogue
+  readonly #cachedProviders: CachedProviders
 
-  constructor(store: SharedStore, catalogue: ProviderCatalogue) {
+  constructor(store: SharedStore, cachedProviders: CachedProviders) {
     this.#store = store
-    this.#catalogue = catalogue
+    this.#cachedProviders = cachedProviders
     store.changes.follow('trust', this)
   }
 
   /** Takes the fleet's record, if this replica has none. */
   async pull(address: ProviderAddress): Promise<void> {
-    if ((await this.#catalogue.findTrust(address)) !== undefined) return
+    if ((await this.#cachedProviders.findTrust(address)) !== undefined) return
     const shared = await this.#store.records.read(keyOf(address), SharedTrustRecord)
-    if (shared) await this.#catalogue.saveTrust(address, shared)
+    if (shared) await this.#cachedProviders.saveTrust(address, shared)
   }
 
   /** Call it before a release enters the bucket. This record can only make replicas stricter, so an invalid one is replaced. */
   async push(address: ProviderAddress, release: Release): Promise<void> {
     if (isUnsigned(release)) return
-    const own = await this.#catalogue.findTrust(address)
+    const own = await this.#cachedProviders.findTrust(address)
     await this.#store.records.update(keyOf(address), SharedTrustRecord, (shared) => (shared ? undefined : own), {
       repair: true,
     })
@@ -65,11 +65,11 @@ export class SharedTrust implements ChangeFollower {
   async changed(name: string): Promise<void> {
     const address = parseProviderAddressText(name)
     if ((await this.#store.records.read(keyOf(address), SharedTrustRecord)) === null)
-      await this.#catalogue.deleteTrust(address)
+      await this.#cachedProviders.deleteTrust(address)
   }
 
   async changedAll(): Promise<void> {
-    for await (const address of this.#catalogue.records.providers())
+    for await (const address of this.#cachedProviders.records.providers())
       await this.changed(formatProviderAddress(address)).catch(skipInvalid)
   }
 }

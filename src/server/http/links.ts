@@ -58,7 +58,7 @@ export function downloadLinks(
 }
 
 /**
- * What `X-Terraform-Get` says for a module: its archive, by the digest that clients then check themselves, and the folder
+ * What `X-Terraform-Get` says for a module: its archive, by the digest that clients then check themselves, and the directory
  * in it. While the archive is being fetched, it has no digest. Clients tell the format by the end of the file name.
  */
 export function moduleLocation({ digest, subfolder }: ModulePointer, signed?: SignedLink): string {

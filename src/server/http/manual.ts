@@ -62,7 +62,7 @@ export class Manual {
     this.pages = PAGES.filter(({ name }) => paths.includes(`docs/${name}`))
   }
 
-  /** Lists `docs/` below `root`, which ends with `/`. Without that folder there are no pages. */
+  /** Lists `docs/` below `root`, which ends with `/`. Without that directory there are no pages. */
   static async open(root: URL): Promise<Manual> {
     const present = await readdir(new URL('docs/', root), { recursive: true }).catch((): string[] => [])
     const pages = present.filter((name) => /\.(?:md|png|svg)$/.test(name)).map((name) => `docs/${name}`)

@@ -4,18 +4,18 @@ import { dirname, join } from 'node:path'
 import { MirrorError } from '../../base/errors.ts'
 
 const KEY = 'admin.listen.socket'
-/** The longest path in `sockaddr_un`, without the name of the folder in which a socket is prepared. */
+/** The longest path in `sockaddr_un`, without the name of the directory in which a socket is prepared. */
 const MAX_BYTES = 107 - '/.tXXXXXX'.length
 const GROUP_AND_OTHERS_WRITE = 0o022
 /** On the same machine, a process that listens accepts a connection at once. */
 const CONNECT_MS = 2_000
 
 /**
- * Listens on a Unix socket that only this user can use (mode 0600). The socket is prepared in a private folder beside its
+ * Listens on a Unix socket that only this user can use (mode 0600). The socket is prepared in a private directory beside its
  * final place and then renamed, so that no other user can connect before its mode is set. The socket of a killed process is
  * replaced. Resolves to a function that removes the socket; call it before the server is closed.
  * @throws MirrorError `CONFIGURATION` if a process listens there, if the path is something else, or if other users can write
- *   the folder
+ *   the directory
  */
 export async function claimSocket(path: string, listen: (path: string) => Promise<void>): Promise<() => Promise<void>> {
   if (Buffer.byteLength(path) > MAX_BYTES) throw unusable(path, `its path is longer than ${MAX_BYTES} bytes`)
@@ -39,7 +39,7 @@ export async function claimSocket(path: string, listen: (path: string) => Promis
   }
 }
 
-/** Another user who can write the folder could replace the socket, and would then receive the token. */
+/** Another user who can write the directory could replace the socket, and would then receive the token. */
 async function prepareFolder(path: string): Promise<void> {
   const folder = dirname(path)
   await mkdir(folder, { recursive: true, mode: 0o700 })

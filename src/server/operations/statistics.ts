@@ -9,7 +9,7 @@ import type { RepositoryOperations } from './repositories/repository-operations.
 export const TOP_ITEMS = 20
 
 /** The answers since the start. */
-export interface Traffic {
+export interface TrafficTotals {
   /** Answers by outcome, such as `hit`. Answers without an outcome are not counted. */
   readonly answers: Readonly<Record<string, number>>
   /** Bytes sent to clients, and received from origins. */
@@ -26,7 +26,7 @@ export interface StatisticsParts {
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
   readonly usage: Pick<Usage, 'top'>
-  readonly traffic: () => Promise<Traffic>
+  readonly traffic: () => Promise<TrafficTotals>
   readonly space: () => Promise<SpaceFigures>
   readonly quarantine: () => Promise<StatisticsDocument['quarantine']>
   readonly prefetch?: (() => StatisticsDocument['prefetch']) | undefined
@@ -80,7 +80,13 @@ export class Statistics {
   }
 }
 
-function hitRatio({ hit = 0, coalesced = 0, miss = 0, stale = 0, negative = 0 }: Traffic['answers']): number | null {
+function hitRatio({
+  hit = 0,
+  coalesced = 0,
+  miss = 0,
+  stale = 0,
+  negative = 0,
+}: TrafficTotals['answers']): number | null {
   const all = hit + coalesced + miss + stale + negative
   return all === 0 ? null : (hit + coalesced) / all
 }

@@ -164,7 +164,7 @@ function createWarm(parts: OperationsParts): Warm {
     providers,
     modules,
     repositories,
-    // In a fleet, an item that is not in this folder is still in the bucket.
+    // In a fleet, an item that is not in this directory is still in the bucket.
     inventory: useCases.fleet === undefined ? inventory : { has: () => true, whenReconciled: async () => undefined },
     calls,
     defaultOrigin: config.defaultOrigin,

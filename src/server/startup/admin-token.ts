@@ -7,7 +7,7 @@ export const ADMIN_TOKEN_FILE = 'admin-token'
 
 /**
  * The main token of the admin API: the configured one, else the one in `stateDir/admin-token` (mode 0600), where commands of the
- * same user find it. If the file is missing, a new token is written. The folder must exist.
+ * same user find it. If the file is missing, a new token is written. The directory must exist.
  * @throws MirrorError `CONFIGURATION` if the file contains no token; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openAdminToken(

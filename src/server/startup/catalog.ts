@@ -7,7 +7,7 @@ type Parts = Pick<OperationsParts, 'useCases' | 'repositories' | 'blobs' | 'pins
 
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
 export function createCatalog({ useCases, repositories, blobs, pins, sources, inHouse, now }: Parts): Catalog {
-  const { inventory, kinds, fleet, moduleCatalogue, calls } = useCases
+  const { inventory, kinds, fleet, cachedModules, calls } = useCases
   const stock = fleet?.stock ?? new Stock({ ...useCases, pins })
   const usage = fleet?.usage ?? useCases.usage
   return new Catalog({
@@ -22,7 +22,7 @@ export function createCatalog({ useCases, repositories, blobs, pins, sources, in
     releaseTags: async (address) => (await repositories?.releaseTags(address)) ?? new Map(),
     listPublished: inHouse.listPublished,
     moduleDocs: createModuleDocsReader({
-      catalogue: moduleCatalogue,
+      cachedModules,
       blobs,
       calls,
       upstreamFor: ({ address }) => inHouse.find(address.hostname)?.modules,

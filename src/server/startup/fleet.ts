@@ -27,13 +27,13 @@ import { SharedReleases } from '../fleet/shared-releases.ts'
 import { SharedTrust } from '../fleet/shared-trust.ts'
 import { SharedUsage } from '../fleet/shared-usage.ts'
 import { BucketRemoval } from '../in-house/bucket-removal.ts'
-import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
-import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
+import type { CachedModules } from '../mirror/modules/cached-modules.ts'
+import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import type { Releases } from '../mirror/providers/releases.ts'
 import type { Purge } from '../operations/maintenance/purge.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
-import type { SharedParts } from './shared-parts.ts'
+import type { KindParts } from './use-case-parts.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
@@ -42,8 +42,8 @@ const LIST_VERSIONS = 'list the versions in the bucket'
 
 /** The parts of this replica that the fleet keeps up to date. */
 export interface ReplicaParts {
-  readonly catalogue: ProviderCatalogue
-  readonly moduleCatalogue: ModuleCatalogue
+  readonly cachedProviders: CachedProviders
+  readonly cachedModules: CachedModules
   /** Not called before the use cases are complete. */
   readonly releases: () => Releases
 }
@@ -54,8 +54,8 @@ export type Fleet = ReturnType<typeof createFleet>
 /** Puts the shared parts together. This file is loaded only if a bucket is configured. */
 export function createFleet(
   store: SharedStore,
-  shared: SharedParts,
-  { catalogue, moduleCatalogue, releases }: ReplicaParts,
+  shared: KindParts,
+  { cachedProviders, cachedModules, releases }: ReplicaParts,
 ) {
   const { config, pins, clientWork, metrics, log } = shared
   const releaseBlob = (digest: string): void =>
@@ -67,9 +67,15 @@ export function createFleet(
   const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
   const sharedPins = new SharedPins(store, pins)
   const resumeUpload = (id: PackageId): void => archives.resume(id)
-  const providerParts = { ...parts, resumeUpload, catalogue, releases, trust: new SharedTrust(store, catalogue) }
+  const providerParts = {
+    ...parts,
+    resumeUpload,
+    cachedProviders,
+    releases,
+    trust: new SharedTrust(store, cachedProviders),
+  }
   const releaseSync = new ReleaseSync(providerParts)
-  const moduleSync = new ModuleSync({ ...parts, catalogue: moduleCatalogue })
+  const moduleSync = new ModuleSync({ ...parts, cachedModules })
   const archives: SharedArchives = new SharedArchives(providerParts, releaseSync)
   const kinds: SharedKinds = {
     provider: shareProviders(releaseSync, { ...providerParts, archives }),
@@ -121,8 +127,8 @@ export function createFleet(
       store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
       if (config.mode === 'sealed') {
         store.repeat(LIST_VERSIONS, DAY_MS, async () => {
-          for await (const address of catalogue.records.providers()) await remember({ kind: 'provider', address })
-          for await (const address of moduleCatalogue.modules()) await remember({ kind: 'module', address })
+          for await (const address of cachedProviders.records.providers()) await remember({ kind: 'provider', address })
+          for await (const address of cachedModules.modules()) await remember({ kind: 'module', address })
         })
       }
       if (limits !== undefined)
@@ -136,7 +142,7 @@ export function createFleet(
 
 function fleetParts(
   store: SharedStore,
-  { config, sources, blobs, inventory, space, pins, removal, lists, metrics, shutdown, log }: SharedParts,
+  { config, sources, blobs, inventory, space, pins, removal, lists, metrics, shutdown, log }: KindParts,
 ): Omit<FleetParts, 'releaseBlob' | 'rememberVersions'> {
   return {
     store,
@@ -154,7 +160,7 @@ function fleetParts(
   }
 }
 
-function findLimits({ config: { shared, mode }, log }: SharedParts): BucketLimits | undefined {
+function findLimits({ config: { shared, mode }, log }: KindParts): BucketLimits | undefined {
   if (shared?.maxSize === undefined && shared?.maxAge === undefined) return undefined
   if (mode !== 'sealed') return shared
   log.warn('a sealed replica ignores shared.maxSize and shared.maxAge, because it could not fetch an item again')

@@ -5,11 +5,11 @@ import { openPackedModule } from '../upstream/module-source/packed-module.ts'
 import type { ModuleUseCases } from './module-use-cases.ts'
 import { moduleLimits } from './origin-upstreams.ts'
 import type { ProviderUseCases } from './provider-use-cases.ts'
-import type { SharedParts } from './shared-parts.ts'
+import type { KindParts } from './use-case-parts.ts'
 
-type Parts = SharedParts &
-  Pick<ProviderKindParts, 'catalogue' | 'hashes'> &
-  Pick<ModuleKindParts, 'moduleCatalogue' | 'calls'>
+type Parts = KindParts &
+  Pick<ProviderKindParts, 'cachedProviders' | 'hashes'> &
+  Pick<ModuleKindParts, 'cachedModules' | 'calls'>
 
 /** Fills the table of kinds. */
 export function createKinds(parts: Parts, providers: ProviderUseCases, modules: ModuleUseCases): Kinds {

@@ -1,11 +1,11 @@
+import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import { ModuleArchives } from '../mirror/modules/module-archives.ts'
-import type { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
 import { ModuleFetches } from '../mirror/modules/module-fetch.ts'
 import { ModuleLists } from '../mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
 import { Modules } from '../mirror/modules/modules.ts'
 import type { Fleet } from './fleet.ts'
-import type { SharedParts } from './shared-parts.ts'
+import type { KindParts } from './use-case-parts.ts'
 
 /** `Modules`, and the parts that operators use too. */
 export interface ModuleUseCases {
@@ -17,16 +17,16 @@ export interface ModuleUseCases {
 
 /** Creates `Modules` and its parts. */
 export function createModules(
-  shared: SharedParts,
-  catalogue: ModuleCatalogue,
+  shared: KindParts,
+  cachedModules: CachedModules,
   fleet: Fleet | undefined,
 ): ModuleUseCases {
   const { blobs, sources, metrics, shutdown, now, log } = shared
   const { inventory, usage, clientWork, lists } = shared
   const upstreamFor = sources.modules
-  const moduleLists = new ModuleLists({ ...lists, catalogue, upstreamFor, fleet: fleet?.moduleVersions })
+  const moduleLists = new ModuleLists({ ...lists, cachedModules, upstreamFor, fleet: fleet?.moduleVersions })
   const moduleRecorder = new ModuleRecorder({
-    catalogue,
+    cachedModules,
     pending: inventory.pending,
     blobs,
     fleet: fleet?.modules,
@@ -34,7 +34,7 @@ export function createModules(
     log,
   })
   const fetches = new ModuleFetches({
-    catalogue,
+    cachedModules,
     lists: moduleLists,
     recorder: moduleRecorder,
     fleet: fleet?.modules,
@@ -45,7 +45,7 @@ export function createModules(
     log,
   })
   const moduleArchives = new ModuleArchives({
-    catalogue,
+    cachedModules,
     fetches,
     fleet: fleet?.modules,
     blobs,

@@ -1,9 +1,9 @@
 import type { View } from '../mirror/view.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
-import type { Access } from './access.ts'
+import type { ConfiguredAccess } from './configured-access.ts'
 import type { InHouseOrigins } from './in-house-origins.ts'
-import type { UseCaseParts } from './shared-parts.ts'
 import type { RunningPrefetch } from './start-prefetch.ts'
+import type { UseCaseParts } from './use-case-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
 /** The caller closes all of these. */
@@ -13,7 +13,7 @@ export interface OperationsParts extends UseCaseParts {
   readonly repositories: RepositoryOperations | undefined
   /** Undefined if prefetching is off. */
   readonly prefetch: RunningPrefetch | undefined
-  readonly access: Access
+  readonly access: ConfiguredAccess
   readonly inHouse: InHouseOrigins
   /** All configured origins: policies do not apply to operators. */
   readonly view: View

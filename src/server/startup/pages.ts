@@ -12,15 +12,15 @@ import { renderManual } from '../ui/manual-pages.ts'
 import { createPage } from '../ui/page.ts'
 import { renderSignIn, type Site } from '../ui/public-frame.ts'
 import type { CacheUsage } from '../ui/state-line.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 import { createClientProfile } from './client-profile.ts'
-import type { OpenMirror } from './open-mirror.ts'
 import type { PolicyView } from './policy-views.ts'
 
 /** What the public pages show. */
 export interface PageSources {
   readonly config: Config
   readonly version: string
-  readonly mirror: OpenMirror
+  readonly mirror: AssembledMirror
   readonly identity: TlsIdentity | undefined
 }
 

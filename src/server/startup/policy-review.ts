@@ -1,7 +1,7 @@
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { PolicyReview } from '../operations/policy-review.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
-import type { Access } from './access.ts'
+import type { ConfiguredAccess } from './configured-access.ts'
 import type { OperationsParts } from './operations-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
@@ -9,7 +9,7 @@ const INVENTORY_MS = 60_000
 
 /** Creates what tells operators the effect of policies. */
 export function createPolicyReview(parts: {
-  access: Access
+  access: ConfiguredAccess
   useCases: UseCases
   repositories: RepositoryOperations | undefined
   now: () => number

@@ -6,7 +6,7 @@ import { VersionHistory } from '../mirror/visibility/version-history.ts'
 import { VersionResearch } from '../mirror/visibility/version-research.ts'
 import type { Policy } from '../policy/policy.ts'
 import { showsOrigin } from '../policy/visible-origin.ts'
-import type { UseCaseParts } from './shared-parts.ts'
+import type { UseCaseParts } from './use-case-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
 /** A view whose filter can also say why it hides something. */

@@ -1,8 +1,8 @@
 import { findUnsafety } from '../../terraform/verify/package-safety.ts'
 import { Archives } from '../mirror/providers/archives.ts'
+import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import { DownloadDocuments } from '../mirror/providers/download-documents.ts'
 import type { PackageHashes } from '../mirror/providers/package-hashes.ts'
-import type { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
 import { ProviderLists } from '../mirror/providers/provider-lists.ts'
 import { Providers } from '../mirror/providers/providers.ts'
 import { ReleaseReplacement } from '../mirror/providers/release-replacement.ts'
@@ -10,7 +10,7 @@ import { Releases } from '../mirror/providers/releases.ts'
 import { VersionDetails } from '../mirror/providers/version-details.ts'
 import type { Fleet } from './fleet.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
-import type { SharedParts } from './shared-parts.ts'
+import type { KindParts } from './use-case-parts.ts'
 
 /** `Providers`, and the parts that operators use too. */
 export interface ProviderUseCases {
@@ -23,18 +23,22 @@ export interface ProviderUseCases {
 
 /** Creates `Providers` and its parts. */
 export function createProviders(
-  shared: SharedParts,
-  { catalogue, hashes, fleet }: { catalogue: ProviderCatalogue; hashes: PackageHashes; fleet: Fleet | undefined },
+  shared: KindParts,
+  {
+    cachedProviders,
+    hashes,
+    fleet,
+  }: { cachedProviders: CachedProviders; hashes: PackageHashes; fleet: Fleet | undefined },
 ): ProviderUseCases {
   const { config, folder, blobs, space, sources, metrics, shutdown, now, log } = shared
   const { inventory, removal, usage, clientWork, lists } = shared
   const { pending } = inventory
   const observer = metrics.verification
   const upstreamFor = sources.providers
-  const providerLists = new ProviderLists({ ...lists, catalogue, upstreamFor, fleet: fleet?.providerVersions })
-  const replacement = new ReleaseReplacement({ catalogue, records: folder.records, removal, log })
+  const providerLists = new ProviderLists({ ...lists, cachedProviders, upstreamFor, fleet: fleet?.providerVersions })
+  const replacement = new ReleaseReplacement({ cachedProviders, records: folder.records, removal, log })
   const releases = new Releases({
-    catalogue,
+    cachedProviders,
     lists: providerLists,
     upstreamFor,
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
@@ -50,7 +54,7 @@ export function createProviders(
     log,
   })
   const archives = new Archives({
-    catalogue,
+    cachedProviders,
     releases,
     hashes,
     upstreamFor,
@@ -67,7 +71,7 @@ export function createProviders(
     log,
   })
   const downloads = new DownloadDocuments({
-    catalogue,
+    cachedProviders,
     releases,
     hashes,
     upstreamFor,
@@ -76,7 +80,7 @@ export function createProviders(
     log,
   })
   const providers = new Providers({
-    catalogue,
+    cachedProviders,
     lists: providerLists,
     releases,
     archives,

@@ -12,14 +12,14 @@ import { createRequestHistory } from '../http/request-activity.ts'
 import { findPublicRefusal } from '../http/request-listener.ts'
 import { fitOpenFiles } from '../listener/connections.ts'
 import { KEEP_ALIVE_MS, type Listener, type ListenerOptions, openListener } from '../listener/listener.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 import { createClientProfile } from './client-profile.ts'
-import type { OpenMirror } from './open-mirror.ts'
 import { createPageParts } from './page-parts.ts'
 import type { ServerParts } from './server-parts.ts'
 
 /** The caller closes all of these. */
 export interface PublicServerParts extends Pick<ServerParts, 'config' | 'version' | 'log'> {
-  readonly mirror: OpenMirror
+  readonly mirror: AssembledMirror
   readonly lifecycle: () => Lifecycle
   /** Undefined: plain http. */
   readonly identity: TlsIdentity | undefined

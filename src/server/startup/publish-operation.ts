@@ -32,12 +32,12 @@ export function createPublish(parts: OperationsParts): Operations['publish'] {
   }
 }
 
-async function findInstalled(item: ItemVersion, { catalogue, moduleCatalogue }: UseCases): Promise<Digests> {
+async function findInstalled(item: ItemVersion, { cachedProviders, cachedModules }: UseCases): Promise<Digests> {
   if (item.kind === 'module') {
-    const record = await moduleCatalogue.recall(item)
+    const record = await cachedModules.recall(item)
     return record === undefined ? new Map() : moduleDigests(record.state)
   }
-  const { frozen, release } = await catalogue.find(item)
+  const { frozen, release } = await cachedProviders.find(item)
   const platforms = Object.entries((frozen && release?.platforms) ?? {})
   return new Map(platforms.map(([platform, { digest }]) => [platform, digest]))
 }

@@ -5,7 +5,7 @@ import type { Log } from '../../base/log.ts'
 import { listChangedKeys, takeReloadable } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServer } from './admin-server.ts'
-import type { OpenMirror } from './open-mirror.ts'
+import type { AssembledMirror } from './assemble-mirror.ts'
 
 /** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
 export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
@@ -17,7 +17,7 @@ export type ReloadResult = NonNullable<Statistics['reload']>
 export interface ReloadParts {
   /** The object that all parts of the mirror read. A reload replaces its sections. */
   readonly config: Config
-  readonly mirror: OpenMirror
+  readonly mirror: AssembledMirror
   readonly admin: AdminServer | undefined
   readonly onResult: (result: ReloadResult) => void
   readonly now: () => number

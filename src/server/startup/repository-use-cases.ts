@@ -14,9 +14,9 @@ import {
   type RepositoryOperations,
 } from '../operations/repositories/repository-operations.ts'
 import { BareCopies } from '../upstream/repository/bare-copies.ts'
-import type { Access } from './access.ts'
+import type { ConfiguredAccess } from './configured-access.ts'
 import type { PolicyView } from './policy-views.ts'
-import type { UseCaseParts } from './shared-parts.ts'
+import type { UseCaseParts } from './use-case-parts.ts'
 
 /** Repositories that were not used for this long are evicted before archives. */
 const LONG_UNUSED_MS = 7 * 24 * 3_600_000
@@ -30,7 +30,7 @@ export interface RepositoryUseCases {
 
 export interface RepositoryUseCaseParts extends UseCaseParts {
   readonly usage: Usage
-  readonly access: Pick<Access, 'views'>
+  readonly access: Pick<ConfiguredAccess, 'views'>
 }
 
 /** Creates the use cases of git repositories. From now on they count as used space, and are evicted too. */

@@ -6,7 +6,7 @@ import { createHandshakeLog } from '../listener/handshake-log.ts'
 import { urlOf } from '../listener/listener.ts'
 import { showLiveValues } from '../metrics/live-values.ts'
 import { type AdminServer, type AdminServerParts, openAdminServer } from './admin-server.ts'
-import { type OpenMirror, openMirror } from './open-mirror.ts'
+import { type AssembledMirror, assembleMirror } from './assemble-mirror.ts'
 import { openPublicServer } from './public-server.ts'
 import { createReload, type Reload, type ReloadResult } from './reload.ts'
 import type { ServerParts } from './server-parts.ts'
@@ -39,7 +39,7 @@ export interface RunningServer {
 export async function startServer(parts: ServerParts): Promise<RunningServer> {
   const { config, version, now = Date.now, log } = parts
   await using opened = new AsyncDisposableStack()
-  const mirror = opened.use(await openMirror(parts))
+  const mirror = opened.use(await assembleMirror(parts))
   const configure = await mirror.prepare(config)
   configure()
   await mirror.operations.recover()
@@ -111,7 +111,7 @@ function openIdentity({ config, log }: ServerParts): Promise<TlsIdentity | undef
 
 /** Adds what is known only at the moment of reading to the metrics. */
 function showState(
-  { metrics, origins, useCases: { inventory } }: OpenMirror,
+  { metrics, origins, useCases: { inventory } }: AssembledMirror,
   parts: { dataDir: string; identity: TlsIdentity | undefined; isReady: () => boolean },
 ): void {
   const { dataDir, identity, isReady } = parts
@@ -127,7 +127,7 @@ function showState(
 /** Undefined if the admin API is off. */
 async function openAdmin(
   { config: { admin, stateDir, defaultOrigin }, version, now = Date.now, log }: ServerParts,
-  { storage: { state }, operations, metrics, useCases, catalog, access }: OpenMirror,
+  { storage: { state }, operations, metrics, useCases, catalog, access }: AssembledMirror,
   listening: Pick<AdminServerParts, 'identity' | 'onHandshakeFailure' | 'ready'>,
   lastReload: () => ReloadResult | undefined,
 ): Promise<AdminServer | undefined> {

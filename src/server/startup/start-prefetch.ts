@@ -4,8 +4,8 @@ import { AllowedSource } from '../operations/prefetch/allowed-source.ts'
 import { Prefetch } from '../operations/prefetch/prefetch.ts'
 import { PrefetchShare } from '../operations/prefetch/prefetch-share.ts'
 import { PrefetchedItems } from '../operations/prefetch/prefetched-items.ts'
-import type { Access } from './access.ts'
-import type { UseCaseParts } from './shared-parts.ts'
+import type { ConfiguredAccess } from './configured-access.ts'
+import type { UseCaseParts } from './use-case-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
 /** Prefetching in the background. */
@@ -18,7 +18,7 @@ export interface RunningPrefetch {
 /** Prefetches until the shutdown. @throws MirrorError `STORAGE_FAILED` */
 export async function startPrefetch(
   { usedWithin, every, maxPercent }: NonNullable<Config['prefetch']>,
-  parts: Omit<UseCaseParts, 'upstreams'> & { readonly useCases: UseCases; readonly access: Access },
+  parts: Omit<UseCaseParts, 'upstreams'> & { readonly useCases: UseCases; readonly access: ConfiguredAccess },
 ): Promise<RunningPrefetch> {
   const { config, useCases, access, state, pins, metrics, shutdown, now, log } = parts
   const prefetched = await PrefetchedItems.load({ ...useCases, records: state.records, now })

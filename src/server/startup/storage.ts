@@ -19,7 +19,7 @@ export interface StorageParts {
   readonly metrics: Metrics
   /** Wraps the blobs of the disk; tests inject faults. */
   readonly wrapBlobs?: ((blobs: BlobStore) => BlobStore) | undefined
-  /** Another process took over the data folder: this one must not write any more. */
+  /** Another process took over the data directory: this one must not write any more. */
   readonly onLost: (error: MirrorError) => void
   readonly shutdown: AbortSignal
   readonly now: () => number
@@ -36,12 +36,12 @@ export interface Storage extends AsyncDisposable {
   /** The part of `blobs` that hashes. */
   readonly checked: CheckedBlobStore
   readonly space: Space
-  /** Temporary folders, which count as used space. */
+  /** Temporary directories, which count as used space. */
   readonly workspaces: Workspaces
   readonly pins: PinnedSets
 }
 
-/** Opens the two folders. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then */
+/** Opens the two directories. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then */
 export async function openStorage(parts: StorageParts): Promise<Storage> {
   const { config, metrics, onLost, now, log } = parts
   const { dataDir, stateDir } = config
@@ -77,8 +77,8 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
 }
 
 /**
- * Where the lock for the state folder is. The lock of a data folder covers everything in it. If the state folder is in our
- * own data folder, a second lock is unnecessary, and a full disk may have no room for it. If it is in the data folder of
+ * Where the lock for the state directory is. The lock of a data directory covers everything in it. If the state directory is in our
+ * own data directory, a second lock is unnecessary, and a full disk may have no room for it. If it is in the data directory of
  * another mirror, both may use the same state.
  */
 async function findStateLock({ dataDir, stateDir }: Config): Promise<string | false> {

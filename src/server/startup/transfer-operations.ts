@@ -9,7 +9,7 @@ import { packFolder, unpackFolder } from '../store/disk/folder-archive.ts'
 import { unpackTar } from '../store/tar-file.ts'
 import type { OperationsParts } from './operations-parts.ts'
 
-/** An export is a tar file with the layout of a data folder. */
+/** An export is a tar file with the layout of a data directory. */
 export function createExport(
   { access, useCases, inHouse, repositories, pins, blobs, log }: OperationsParts,
   restoration: Restoration,
@@ -31,7 +31,7 @@ export function createExport(
   })
 }
 
-/** Imports an export, or a folder that `providers mirror` wrote. */
+/** Imports an export, or a directory that `providers mirror` wrote. */
 export function createImport({
   access,
   config,

@@ -9,19 +9,19 @@ import { Usage } from '../cache/inventory/usage.ts'
 import { Evictor } from '../cache/space/evictor.ts'
 import { OrphanSweep } from '../cache/space/orphan-sweep.ts'
 import { ClientWork } from '../mirror/client-work.ts'
+import { CachedModules } from '../mirror/modules/cached-modules.ts'
 import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { ModuleCatalogue } from '../mirror/modules/module-catalogue.ts'
 import { ModuleItems } from '../mirror/modules/module-items.ts'
 import type { OriginListsParts } from '../mirror/origin-lists.ts'
+import { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import { PackageHashes } from '../mirror/providers/package-hashes.ts'
 import { PackageItems } from '../mirror/providers/package-items.ts'
-import { ProviderCatalogue } from '../mirror/providers/provider-catalogue.ts'
 import type { Kinds } from '../operations/kinds/kind.ts'
 import type { Fleet } from './fleet.ts'
 import { createKinds } from './kinds.ts'
 import { createModules, type ModuleUseCases } from './module-use-cases.ts'
 import { createProviders, type ProviderUseCases } from './provider-use-cases.ts'
-import type { SharedParts, UseCaseParts } from './shared-parts.ts'
+import type { KindParts, UseCaseParts } from './use-case-parts.ts'
 
 /** How long a request waits for an origin before it gets the cached answer. */
 const GRACE_MS = 1_500
@@ -36,8 +36,8 @@ const IN_HOUSE_FRESH_MS = 2_000
 
 /** The use cases of clients, and the parts that operators use too. */
 export interface UseCases extends ProviderUseCases, ModuleUseCases {
-  readonly catalogue: ProviderCatalogue
-  readonly moduleCatalogue: ModuleCatalogue
+  readonly cachedProviders: CachedProviders
+  readonly cachedModules: CachedModules
   readonly itemRecords: readonly (ItemRecords & RecordSchemas)[]
   readonly kinds: Kinds
   readonly hashes: PackageHashes
@@ -65,11 +65,11 @@ export async function createUseCases(parts: UseCaseParts, onList?: OriginListsPa
     onRemoved: (name) => usage.forget(name),
     log,
   })
-  const catalogue = new ProviderCatalogue(records, inventory, log)
-  const moduleCatalogue = new ModuleCatalogue(records, inventory, log)
+  const cachedProviders = new CachedProviders(records, inventory, log)
+  const cachedModules = new CachedModules(records, inventory, log)
   const itemRecords = Object.values({
-    provider: new PackageItems(catalogue),
-    module: new ModuleItems(moduleCatalogue),
+    provider: new PackageItems(cachedProviders),
+    module: new ModuleItems(cachedModules),
   } satisfies Record<ItemKind, ItemRecords>)
   const hashes = new PackageHashes({ records, blobs, hasher: new PackageHasher(), log })
   const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
@@ -84,20 +84,20 @@ export async function createUseCases(parts: UseCaseParts, onList?: OriginListsPa
   })
   const clientWork = new ClientWork()
   const lists = { ...listsParts(parts, clientWork), ...(onList && { onList }) }
-  const shared: SharedParts = { ...parts, inventory, removal, usage, clientWork, lists }
-  const replica = { catalogue, moduleCatalogue, releases: () => providers.releases }
+  const shared: KindParts = { ...parts, inventory, removal, usage, clientWork, lists }
+  const replica = { cachedProviders, cachedModules, releases: () => providers.releases }
   const fleet = parts.sharedStore && (await import('./fleet.ts')).createFleet(parts.sharedStore, shared, replica)
-  const providers: ProviderUseCases = createProviders(shared, { catalogue, hashes, fleet })
-  const modules = createModules(shared, moduleCatalogue, fleet)
+  const providers: ProviderUseCases = createProviders(shared, { cachedProviders, hashes, fleet })
+  const modules = createModules(shared, cachedModules, fleet)
   evictWhenFull(shared)
   const journals = opened.move()
   return {
     ...providers,
     ...modules,
-    catalogue,
-    moduleCatalogue,
+    cachedProviders,
+    cachedModules,
     itemRecords,
-    kinds: createKinds({ ...shared, catalogue, moduleCatalogue, hashes, calls }, providers, modules),
+    kinds: createKinds({ ...shared, cachedProviders, cachedModules, hashes, calls }, providers, modules),
     hashes,
     calls,
     inventory,
@@ -141,7 +141,7 @@ function listsParts({ config, folder, origins, shutdown, now, log }: UseCasePart
 }
 
 /** From now on, items that have not been used for long are removed when space is short. */
-function evictWhenFull({ space, blobs, inventory, usage, pins, removal, metrics, shutdown, log }: SharedParts): void {
+function evictWhenFull({ space, blobs, inventory, usage, pins, removal, metrics, shutdown, log }: KindParts): void {
   const { leases } = space
   const observer = metrics.storage
   const orphans = new OrphanSweep({ inventory, blobs, leases, observer, log })

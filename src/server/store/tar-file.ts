@@ -45,7 +45,7 @@ export async function* packTar(files: AsyncIterable<TarFile>): AsyncGenerator<Ui
 /** An entry of a tar that is being read. */
 export interface TarEntry {
   readonly name: string
-  /** False for folders, links and all else. */
+  /** False for directories, links and all else. */
   readonly isFile: boolean
   readonly isFolder: boolean
   readonly size: number

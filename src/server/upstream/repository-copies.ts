@@ -41,7 +41,7 @@ export interface UpdatedCopy {
   readonly followed: readonly MovedTag[]
 }
 
-/** All branches and tags of a repository as one file. Unlike a folder, it cannot carry configuration or hooks. */
+/** All branches and tags of a repository as one file. Unlike a directory, it cannot carry configuration or hooks. */
 export interface Bundle {
   readonly digest: Sha256
   /** Bytes. */
@@ -61,7 +61,7 @@ export interface IncomingBundle extends Bundle {
   receive(save: (bytes: Iterable<Uint8Array> | AsyncIterable<Uint8Array>) => Promise<void>): Promise<void>
 }
 
-/** A folder that stands for a commit of another repository. */
+/** A directory that stands for a commit of another repository. */
 export interface Submodule {
   readonly path: string
   /** As in `.gitmodules`, so it may be relative. */

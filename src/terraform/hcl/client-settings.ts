@@ -31,7 +31,7 @@ export interface ClientSettings {
 export interface Installation {
   readonly line: number
   readonly methods: readonly InstallationMethod[]
-  /** Of `dev_overrides`: folders, by the provider that each stands for. */
+  /** Of `dev_overrides`: directories, by the provider that each stands for. */
   readonly overrides: ReadonlyMap<string, PlacedText>
 }
 

@@ -23,7 +23,7 @@ export interface LockedProvider {
 /** As clients call it. */
 export const LOCK_FILE = '.terraform.lock.hcl'
 
-/** A folder of hundreds of modules has some dozens. */
+/** A directory of hundreds of modules has some dozens. */
 const MAX_PROVIDERS = 2_000
 const ARGUMENTS: ReadonlySet<string> = new Set(['version', 'constraints', 'hashes'])
 

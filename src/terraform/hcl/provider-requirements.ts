@@ -4,7 +4,7 @@ import { isBuiltin } from './provider-source.ts'
 /** A provider that a module needs, because it says so or because it uses it. */
 export interface ProviderRequirement {
   readonly source: ProviderAddress
-  /** All that the folder says of its version, one after the other; `parseVersionConstraint` takes it. */
+  /** All that the directory says of its version, one after the other; `parseVersionConstraint` takes it. */
   readonly constraint: string | undefined
   /** Where it is named first. */
   readonly file: string

@@ -13,7 +13,7 @@ export type SourceEntry<Content> =
   | {
       readonly kind: 'link'
       readonly path: string
-      /** As written. Relative to the folder of the link, or to the root for hard links in a tar. */
+      /** As written. Relative to the directory of the link, or to the root for hard links in a tar. */
       readonly target: string
       readonly from: 'folder' | 'root'
     }
@@ -50,7 +50,7 @@ const MAX_NOTES = 20
  * Turns the entries of a source into plain files. As in clients, a leading `/` is ignored and the last entry of a name wins.
  * Leaves out `.git`. Replaces links by copies of their targets, because clients do not create links when they unpack an
  * archive. Links that dangle, loop or leave the tree are left out and noted.
- * With `singleFolder`, the one folder at the top is left out of all paths (`//*`).
+ * With `singleFolder`, the one directory at the top is left out of all paths (`//*`).
  * @throws MirrorError `MODULE_INVALID` if a path leaves the tree, if there are no files, or beyond the limits
  */
 export function layOutTree<Content>(
@@ -143,7 +143,7 @@ class Flattening<C> {
   readonly notes: string[] = []
   readonly #root: Folder<C>
   readonly #limits: ModuleLimits
-  /** The folders that we are in. Following a link to one of them would never end. */
+  /** The directories that we are in. Following a link to one of them would never end. */
   readonly #within = new Set<Folder<C>>()
   #bytes = 0
   #visited = 0
@@ -161,7 +161,7 @@ class Flattening<C> {
   }
 
   #addNode(node: Node<C>, path: readonly string[]): void {
-    // Links to folders of links can multiply entries without any file.
+    // Links to directories of links can multiply entries without any file.
     if (++this.#visited > 2 * this.#limits.files) throw tooManyFiles(this.#limits)
     if (path.length > MAX_DEPTH) throw invalidModule('its directories are nested too deeply once links are followed')
     const real = node.kind === 'link' ? this.#follow(node.target) : node

@@ -35,7 +35,7 @@ export async function unpackTar(
       const found = await readEntry(entry, spool)
       if (found !== undefined) entries.push(found)
       if (entries.length > limits.files) throw invalidModule(`it has more than ${limits.files} files`)
-      // Folders too: they make no file, but take time.
+      // Directories too: they make no file, but take time.
       if (++count > 2 * limits.files) throw invalidModule(`it has more than ${limits.files} files and directories`)
     }
     await done
@@ -60,7 +60,7 @@ function unpackXz(source: Readable): Readable {
   return Readable.fromWeb(new xz.XzReadableStream(packed) as unknown as Parameters<typeof Readable.fromWeb>[0])
 }
 
-/** Undefined for what is neither file nor link: folders come by themselves. */
+/** Undefined for what is neither file nor link: directories come by themselves. */
 async function readEntry(entry: TarEntry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
   const { name: path, type, mode, linkname } = entry.header
   if (FILE_TYPES.has(type)) {

@@ -72,7 +72,7 @@ export const CLIENTS: Readonly<Record<Client, ClientFacts>> = {
   },
 }
 
-/** Base URL of the network mirror protocol. Ends with a slash: without it clients drop the last folder. */
+/** Base URL of the network mirror protocol. Ends with a slash: without it clients drop the last directory. */
 export function networkMirrorUrl(baseUrl: string): string {
   return `${baseUrl}providers/`
 }
@@ -98,7 +98,7 @@ export function formatClientConfiguration(options: ClientConfigurationOptions): 
   return blocks.map((lines) => `${lines.join('\n')}\n`).join('\n')
 }
 
-/** Lines for a POSIX shell that save a configuration in the current folder and point the client to it. */
+/** Lines for a POSIX shell that save a configuration in the current directory and point the client to it. */
 export function formatShellSetup(configuration: string): string[] {
   return [
     "cat > terramirror.tfrc <<'END'",

@@ -50,7 +50,7 @@ function formatGitHubJob(options: JobOptions): string[] {
   const { client, credentials } = options
   const script = [
     ...(credentials?.kind === 'jwt' ? requestGitHubJwt(credentials.audience) : []),
-    // Self-hosted runners empty this folder after each job, but not /tmp.
+    // Self-hosted runners empty this directory after each job, but not /tmp.
     ...formatScript(options, 'mktemp -d "$RUNNER_TEMP/XXXXXX"'),
   ]
   return [
@@ -122,7 +122,7 @@ function mountJwt(audience: string): string[] {
   ]
 }
 
-/** The file has a private folder outside of the checkout, so that the token gets into no artifact or cache. */
+/** The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. */
 function formatScript(options: JobOptions, makeFolder = 'mktemp -d'): string[] {
   const { client, credentials, gitHosts: hosts, hasOwnAuthority } = options
   const token = credentials && TOKEN_MARK

@@ -3,19 +3,19 @@ import { findProviderAddress, formatProviderAddress, type ProviderAddress } from
 import { parseVersion, type Version } from './version.ts'
 
 /*
- * The layout of folders that `terraform providers mirror` writes, and that clients read as a `filesystem_mirror`:
+ * The layout of directories that `terraform providers mirror` writes, and that clients read as a `filesystem_mirror`:
  * `HOST/NAMESPACE/TYPE/terraform-provider-TYPE_VERSION_OS_ARCH.zip`. The documents of the network mirror protocol lie beside
  * the archives.
  */
 
-/** A provider archive in such a folder. */
+/** A provider archive in such a directory. */
 export interface MirrorFolderArchive {
   readonly address: ProviderAddress
   readonly version: Version
   readonly platform: Platform
 }
 
-/** The name of the archive, without its folder. */
+/** The name of the archive, without its directory. */
 export function mirrorFileName({ address, version, platform }: MirrorFolderArchive): string {
   return `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
 }

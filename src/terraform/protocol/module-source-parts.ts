@@ -5,7 +5,7 @@
 export interface SourceParts {
   /** The part before `::` in lower case; undefined without one. */
   readonly getter: string | undefined
-  /** Without query and subfolder. */
+  /** Without query and subdirectory. */
   readonly location: string
   /** Path below the package's root; empty for the root. */
   readonly subfolder: string
@@ -30,7 +30,7 @@ const SCP_STYLE = /^([A-Za-z0-9._~-]+)@([A-Za-z0-9._-]+):(?!\/\/)\/?(.+)$/s
 
 /**
  * Splits a source. Expands short forms: `github.com/a/b//c` and `git@github.com:a/b.git` become URLs of git repositories.
- * Also finds the subfolder behind the ref of a git source (`?ref=v1//sub`), because no ref may contain `//`.
+ * Also finds the subdirectory behind the ref of a git source (`?ref=v1//sub`), because no ref may contain `//`.
  */
 export function splitSource(text: string): SourceParts {
   const [, forced, rest = text] = FORCED_GETTER.exec(text) ?? []

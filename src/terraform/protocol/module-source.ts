@@ -37,7 +37,7 @@ export interface HttpArchiveSource {
   /** From `archive=`, else from the suffix of the path. Undefined if only the content can tell. */
   readonly format: ArchiveFormat | undefined
   readonly checksum: SourceChecksum | undefined
-  /** Path below the root, as written. Its first part may be `*`, which stands for the only top folder. Empty for the root. */
+  /** Path below the root, as written. Its first part may be `*`, which stands for the only top directory. Empty for the root. */
   readonly subfolder: string
   readonly login: BasicLogin | undefined
 }
@@ -222,7 +222,7 @@ function parseChecksum(value: string, scheme: string): SourceChecksum {
   throw refusedSource(scheme, `its \`checksum\` is not in a form that clients support: ${forms}`)
 }
 
-/** Resolves `.`, `..` and empty parts. The path cannot leave the package. Only archives may have `*` for their only top folder. */
+/** Resolves `.`, `..` and empty parts. The path cannot leave the package. Only archives may have `*` for their only top directory. */
 function parseSubfolder(text: string, scheme: string): string {
   const parts = posix
     .normalize(`./${text}`)

@@ -15,7 +15,7 @@ const PUBLIC_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
 const SEGMENT = /^(?![-. ])[\p{L}\p{M}\p{N} ._~!&'()+,=@-]{1,100}(?<! )$/u
 /** Encoded. A segment becomes the name of a record. */
 const MAX_SEGMENT_LENGTH = 180
-/** A host becomes the name of a folder. */
+/** A host becomes the name of a directory. */
 const HOST = /^[A-Za-z0-9[][\w.:\]-]{0,179}$/
 const MAX_SEGMENTS = 20
 /** The path of Azure DevOps over ssh: `v3/ORGANIZATION/PROJECT/NAME`. */
@@ -87,7 +87,7 @@ function decode(text: string): string {
   }
 }
 
-/** A folder of a repository at a tag, branch or commit, as a module block calls it. */
+/** A directory of a repository at a tag, branch or commit, as a module block calls it. */
 export interface RepositoryCall {
   readonly address: RepositoryAddress
   /** Undefined for the default branch. */

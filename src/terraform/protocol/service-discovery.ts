@@ -81,7 +81,7 @@ function absoluteUrl(reference: string, base: URL): string {
   return url !== null && isUsable(url) ? baseUrl(url).href : UNUSABLE
 }
 
-/** Clients lose the query when they join paths to it; without the last slash they would lose its last folder too. */
+/** Clients lose the query when they join paths to it; without the last slash they would lose its last directory too. */
 function baseUrl(url: URL): URL {
   const base = new URL(url)
   base.search = ''

@@ -16,7 +16,7 @@ const DIRECTORY = 0o040000
 
 /**
  * Why the zip at `path` must not reach a client on the strength of a checksum alone: it is not a zip, or unpacking it could write
- * outside its folder, make links, overwrite itself or fill a disk. Undefined if nothing speaks against it. Reads the
+ * outside its directory, make links, overwrite itself or fill a disk. Undefined if nothing speaks against it. Reads the
  * central directory only, as the clients do, whatever the size of the archive. Throws the system errors of a disk that
  * cannot be read, and nothing for a bad zip.
  *

@@ -8,10 +8,10 @@ import type { Call } from '../../../src/server/mirror/call.ts'
 import type { Freshness } from '../../../src/server/mirror/freshness.ts'
 import type { Delivery, FindUnsafety } from '../../../src/server/mirror/providers/archive-download.ts'
 import { Archives } from '../../../src/server/mirror/providers/archives.ts'
+import { CachedProviders } from '../../../src/server/mirror/providers/cached-providers.ts'
 import { DownloadDocuments } from '../../../src/server/mirror/providers/download-documents.ts'
 import { type Hasher, PackageHashes } from '../../../src/server/mirror/providers/package-hashes.ts'
 import { PackageItems } from '../../../src/server/mirror/providers/package-items.ts'
-import { ProviderCatalogue } from '../../../src/server/mirror/providers/provider-catalogue.ts'
 import { ProviderLists } from '../../../src/server/mirror/providers/provider-lists.ts'
 import { Providers } from '../../../src/server/mirror/providers/providers.ts'
 import { ReleaseReplacement } from '../../../src/server/mirror/providers/release-replacement.ts'
@@ -91,7 +91,7 @@ export interface TestParts {
   readonly records: RecordStore
   readonly blobs: BlobStore
   readonly inventory: Inventory
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly providerLists: ProviderLists
   readonly releases: Releases
   readonly replacement: ReleaseReplacement
@@ -133,23 +133,45 @@ export function createParts(options: PartsOptions = {}): TestParts {
   }
   const inventory = new Inventory({ log })
   const { pending } = inventory
-  const catalogue = new ProviderCatalogue(records, inventory, log)
-  const common = { catalogue, upstreamFor, pending, blobs, observer, shutdown: controller.signal, now, log }
+  const cachedProviders = new CachedProviders(records, inventory, log)
+  const common = { cachedProviders, upstreamFor, pending, blobs, observer, shutdown: controller.signal, now, log }
   const providerLists = new ProviderLists({ ...common, cache, freshness: () => times })
-  const removal = new ItemRemoval({ itemRecords: [new PackageItems(catalogue)], inventory, blobs })
-  const replacement = new ReleaseReplacement({ catalogue, records, removal, log })
+  const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], inventory, blobs })
+  const replacement = new ReleaseReplacement({ cachedProviders, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
   const releases = new Releases({ ...common, lists: providerLists, rulesFor, replacement, freshness: () => times })
   const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
   const leases = new BlobLeases()
   const archives = new Archives({ ...common, releases, hashes, leases, delivery, findUnsafety })
-  const downloads = new DownloadDocuments({ catalogue, releases, hashes, upstreamFor, log })
+  const downloads = new DownloadDocuments({ cachedProviders, releases, hashes, upstreamFor, log })
   const details = new VersionDetails({ ...common, cache, freshness: () => times, lists: providerLists })
   const usage = { touch: (name: string): void => void used.push(name) }
-  const entry = { catalogue, lists: providerLists, releases, archives, hashes, downloads, details, usage, upstreamFor }
+  const entry = {
+    cachedProviders,
+    lists: providerLists,
+    releases,
+    archives,
+    hashes,
+    downloads,
+    details,
+    usage,
+    upstreamFor,
+  }
   const providers = new Providers(entry)
   return {
-    ...{ upstream, clock, records, blobs, inventory, catalogue, providerLists, releases, archives, hashes, providers },
+    ...{
+      upstream,
+      clock,
+      records,
+      blobs,
+      inventory,
+      cachedProviders,
+      providerLists,
+      releases,
+      archives,
+      hashes,
+      providers,
+    },
     ...{ replacement, shutdown: controller, log, lines, observed, used },
   }
 }

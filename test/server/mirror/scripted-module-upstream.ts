@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { Inventory } from '../../../src/server/cache/inventory/inventory.ts'
 import type { ModuleId } from '../../../src/server/cache/item-name.ts'
+import { CachedModules } from '../../../src/server/mirror/modules/cached-modules.ts'
 import { ModuleArchives } from '../../../src/server/mirror/modules/module-archives.ts'
-import { ModuleCatalogue } from '../../../src/server/mirror/modules/module-catalogue.ts'
 import { ModuleFetches } from '../../../src/server/mirror/modules/module-fetch.ts'
 import { ModuleLists } from '../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
@@ -110,28 +110,36 @@ export function createModuleParts(
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
   const shutdown = new AbortController().signal
   const { inventory = new Inventory({ log }) } = options
-  const catalogue = new ModuleCatalogue(records, inventory, log)
+  const cachedModules = new CachedModules(records, inventory, log)
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
-  const lists = new ModuleLists({ catalogue, upstreamFor, cache, freshness: () => freshness, shutdown, now, log })
+  const lists = new ModuleLists({ cachedModules, upstreamFor, cache, freshness: () => freshness, shutdown, now, log })
   const observed: string[] = []
   const observer = {
     judged: () => undefined,
     releaseChanged: () => void observed.push('changed'),
     downloading: () => undefined,
   }
-  const recorder = new ModuleRecorder({ catalogue, pending: inventory.pending, blobs, now, log })
+  const recorder = new ModuleRecorder({ cachedModules, pending: inventory.pending, blobs, now, log })
   const fetches = new ModuleFetches({
-    ...{ catalogue, lists, recorder, upstreamFor, shutdown, observer, now, log },
+    ...{ cachedModules, lists, recorder, upstreamFor, shutdown, observer, now, log },
     ...(filesMs === undefined ? {} : { filesMs }),
   })
   const leases = new BlobLeases()
   const used: string[] = []
   const usage = { touch: (name: string, hits = 1): void => void used.push(`${name} ${hits}`) }
-  const archives = new ModuleArchives({ catalogue, fetches, blobs, upstreamFor, now, log, freshness: () => freshness })
+  const archives = new ModuleArchives({
+    cachedModules,
+    fetches,
+    blobs,
+    upstreamFor,
+    now,
+    log,
+    freshness: () => freshness,
+  })
   const modules = new Modules({ lists, archives, usage })
   return {
     ...{ used, upstream, clock, blobs, leases, records, inventory },
-    ...{ catalogue, lists, recorder, archives, modules, lines, observed },
+    ...{ cachedModules, lists, recorder, archives, modules, lines, observed },
   }
 }

@@ -27,7 +27,7 @@ export interface InventoryParts {
 
 /**
  * Everything that is cached, in memory, for code that looks at many items: lists, counts, eviction. To look at one item, read
- * its record (`ProviderCatalogue`, `ModuleCatalogue`). The inventory is a copy, and the records are right if both differ: it
+ * its record (`CachedProviders`, `CachedModules`). The inventory is a copy, and the records are right if both differ: it
  * is loaded from the journal, which survives a crash at any moment, and then compared with all records in the background.
  */
 export class Inventory {

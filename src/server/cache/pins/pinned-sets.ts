@@ -32,7 +32,7 @@ export interface PinnedSetsParts {
 }
 
 /**
- * Sets of pins, stored in the state folder and kept in memory. An item may be pinned before it is cached. (A release whose
+ * Sets of pins, stored in the state directory and kept in memory. An item may be pinned before it is cached. (A release whose
  * files may not change is called frozen, not pinned.)
  */
 export class PinnedSets {

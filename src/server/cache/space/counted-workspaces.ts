@@ -4,7 +4,7 @@ import type { SpaceReservation } from './space-reservation.ts'
 
 const MEASURE_EVERY_MS = 500
 
-/** A temporary folder. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
+/** A temporary directory. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
 export interface Workspace extends AsyncDisposable {
   readonly path: string
   run<T>(work: () => Promise<T>): Promise<T>
@@ -17,7 +17,7 @@ export interface Workspaces {
 
 /**
  * Workspaces that count as reserved space. `git` and unpacking threads cannot wait for space while they run. So they wait
- * before they start, their folder is measured while they work, and eviction makes up for its size. The limits for modules
+ * before they start, their directory is measured while they work, and eviction makes up for its size. The limits for modules
  * bound that size.
  */
 export class CountedWorkspaces implements Workspaces {

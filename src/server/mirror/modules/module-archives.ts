@@ -10,7 +10,7 @@ import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
 import type { Answer, CacheOutcome, Call } from '../call.ts'
 import { SingleFlight } from '../single-flight.ts'
 import { notCached } from '../upstreams.ts'
-import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { CachedModules } from './cached-modules.ts'
 import type { FetchRequest } from './module-fetch.ts'
 import type { FleetModules, OriginFetch } from './module-fleet.ts'
 import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
@@ -22,7 +22,7 @@ const FAILURE_MS = 10_000
 const MAX_OPENINGS = 3
 
 export interface ModuleArchivesParts extends SourceChecksParts {
-  readonly catalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly blobs: BlobStore
   /** Undefined without other replicas. */
   readonly fleet?: FleetModules | undefined
@@ -30,7 +30,7 @@ export interface ModuleArchivesParts extends SourceChecksParts {
 
 /** Where clients get a module version. */
 export interface ModulePointer {
-  /** Folder in the archive; empty for the root. */
+  /** Directory in the archive; empty for the root. */
   readonly subfolder: string
   /** Of the archive; undefined while it is being fetched. */
   readonly digest: Sha256 | undefined
@@ -119,7 +119,7 @@ export class ModuleArchives {
 
   /** The record of a version if its archive is cached. @throws MirrorError `STORAGE_FAILED` */
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {
-    const record = await this.#parts.catalogue.find(id)
+    const record = await this.#parts.cachedModules.find(id)
     const stat = record && (await this.#parts.blobs.stat(record.state.digest))
     return stat?.size === record?.state.size ? record : undefined
   }
@@ -130,9 +130,9 @@ export class ModuleArchives {
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; as `get`
    */
   async open(id: ModuleId, digest: Sha256, call: Call): Promise<Answer<OpenBlob>> {
-    const { catalogue, blobs, fleet } = this.#parts
+    const { cachedModules, blobs, fleet } = this.#parts
     if (fleet !== undefined && !(await this.#isCached(id, digest))) await fleet.obtain(id, digest)
-    const record = await catalogue.find(id)
+    const record = await cachedModules.find(id)
     if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
     const cached = record && (await blobs.open(digest))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
@@ -146,7 +146,7 @@ export class ModuleArchives {
 
   /** What `open` would give, without opening or fetching anything. @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED` */
   async describe(id: ModuleId, digest: Sha256): Promise<Answer<ModuleArchiveFacts>> {
-    const own = await this.#parts.catalogue.recall(id)
+    const own = await this.#parts.cachedModules.recall(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet?.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
     const stat = await this.#parts.blobs.stat(digest)
@@ -163,7 +163,7 @@ export class ModuleArchives {
     options: { hops: readonly string[]; replace: boolean },
   ): Promise<{ before: ModuleRecord; record: ModuleRecord }> {
     const name = formatModuleName(id)
-    const before = await this.#parts.catalogue.find(id)
+    const before = await this.#parts.cachedModules.find(id)
     if (before === undefined) throw nothingToRefresh(name)
     const { done } = this.#fetches.run(`${name} (${options.replace ? 'replace' : 'review'})`, async (_, abandoned) => {
       const record = await this.#parts.fetches.review(id, before, { ...options, abandoned })
@@ -190,7 +190,7 @@ export class ModuleArchives {
   }
 
   async #isCached(id: ModuleId, digest: Sha256): Promise<boolean> {
-    const record = await this.#parts.catalogue.find(id)
+    const record = await this.#parts.cachedModules.find(id)
     return record !== undefined && hasArchive(record, digest) && (await this.#parts.blobs.stat(digest)) !== undefined
   }
 

@@ -12,7 +12,7 @@ import type { MirrorObserver } from '../../cache/observer.ts'
 import type { ModuleTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
 import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
-import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { CachedModules } from './cached-modules.ts'
 import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Offered } from './module-change.ts'
 import type { FleetModules, OriginFetch } from './module-fleet.ts'
 import type { ModuleLists } from './module-lists.ts'
@@ -30,14 +30,14 @@ export interface FetchRequest {
   readonly hops: readonly string[]
   /** Fires when nobody wants the module any more. */
   readonly abandoned: AbortSignal
-  /** Called with the folder in the archive as soon as the origin has said where the files are. */
+  /** Called with the directory in the archive as soon as the origin has said where the files are. */
   readonly onLocated?: (subfolder: string) => void
   /** Called after that if the rest has to wait for the bucket of a fleet. */
   readonly onDelayed?: () => void
 }
 
 export interface ModuleFetchesParts {
-  readonly catalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly lists: ModuleLists
   readonly recorder: ModuleRecorder
   readonly upstreamFor: ModuleUpstreamFor
@@ -78,7 +78,7 @@ export class ModuleFetches {
 
   /** As `OriginFetch.locate`. */
   async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
-    const { catalogue, lists, upstreamFor } = this.#parts
+    const { cachedModules, lists, upstreamFor } = this.#parts
     if (upstreamFor(id.address.hostname) === undefined) throw notCached(formatModuleName(id))
     const { hops, abandoned: leaving } = request
     const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
@@ -87,9 +87,9 @@ export class ModuleFetches {
     const location = await this.#locate(id, spelling, request)
     request.onLocated?.(servedSubfolder(location))
     return async (first) => {
-      const own = await catalogue.recall(id)
+      const own = await cachedModules.recall(id)
       const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
-      const pinned = earlier ?? (await catalogue.recallOtherSpelling(id))
+      const pinned = earlier ?? (await cachedModules.recallOtherSpelling(id))
       const judge = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
       using kept = new DisposableStack()
       const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge, kept }))
@@ -241,7 +241,7 @@ function describeSource({ source }: ModuleLocation): string {
   return `${source.kind === 'git' ? 'git::' : ''}${redactUrl(source.url)}${ref}`
 }
 
-/** The single top folder that `*` stands for is removed when the archive is made. */
+/** The single top directory that `*` stands for is removed when the archive is made. */
 function servedSubfolder({ source }: ModuleLocation): string {
   return source.subfolder.replace(/^\*(?:\/|$)/, '')
 }

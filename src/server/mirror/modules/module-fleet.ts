@@ -7,7 +7,7 @@ export interface OriginFetch {
   readonly abandoned: AbortSignal
   /** When the last caller asked for the module, as `performance.now()`. */
   readonly requestedAt: () => number
-  /** Called with the folder in the archive as soon as it is known. */
+  /** Called with the directory in the archive as soon as it is known. */
   readonly onLocated?: (subfolder: string) => void
   /** Called after `onLocated` if the rest has to wait for the bucket. */
   readonly onDelayed?: () => void

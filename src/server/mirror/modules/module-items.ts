@@ -6,8 +6,8 @@ import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
+import type { CachedModules } from './cached-modules.ts'
 import { CallsRecord } from './module-calls.ts'
-import type { ModuleCatalogue } from './module-catalogue.ts'
 import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
 
 /** The records of module versions. */
@@ -15,10 +15,10 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }
   readonly derivedSchemas = { calls: CallsRecord, 'tofu-calls': CallsRecord }
-  readonly #catalogue: ModuleCatalogue
+  readonly #cachedModules: CachedModules
 
-  constructor(catalogue: ModuleCatalogue) {
-    this.#catalogue = catalogue
+  constructor(cachedModules: CachedModules) {
+    this.#cachedModules = cachedModules
   }
 
   ownerOf([, hostname = '', namespace = '', name = '', targetSystem = '', versionName = '']: RecordKey) {
@@ -28,10 +28,10 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
   }
 
   async *recorded(): AsyncIterable<Recorded> {
-    for await (const address of this.#catalogue.modules()) {
-      const versions = await this.#catalogue.cachedVersions(address)
+    for await (const address of this.#cachedModules.modules()) {
+      const versions = await this.#cachedModules.cachedVersions(address)
       yield* inBatches(versions, async (version) => {
-        const record = await this.#catalogue.read({ address, version })
+        const record = await this.#cachedModules.read({ address, version })
         const items = record === undefined ? [] : [moduleItem(formatModuleName({ address, version }), record)]
         return { items, evidence: [] }
       })
@@ -41,19 +41,19 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
   async readItem(name: string): Promise<CachedItem | undefined> {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
-    const record = await this.#catalogue.read(id)
+    const record = await this.#cachedModules.read(id)
     return record && moduleItem(name, record)
   }
 
   async deleteItem(id: ItemVersion): Promise<void> {
-    if (id.kind === 'module') await this.#catalogue.delete(id)
+    if (id.kind === 'module') await this.#cachedModules.delete(id)
   }
 
   async *files(prefix: string): AsyncIterable<FileGroup> {
-    for await (const address of this.#catalogue.modules()) {
+    for await (const address of this.#cachedModules.modules()) {
       const moduleName = formatModuleAddress(address)
       if (!moduleName.startsWith(prefix) && !prefix.startsWith(moduleName)) continue
-      for (const version of await this.#catalogue.cachedVersions(address)) {
+      for (const version of await this.#cachedModules.cachedVersions(address)) {
         const name = formatModuleName({ address, version })
         if (name.startsWith(prefix)) yield { name, files: () => this.#filesOf(name, { address, version }) }
       }
@@ -61,7 +61,7 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
   }
 
   async #filesOf(name: string, { address, version }: ModuleId): Promise<CachedFile[]> {
-    const record = await this.#catalogue.read({ address, version })
+    const record = await this.#cachedModules.read({ address, version })
     if (record === undefined) return []
     const id = { kind: 'module', address, version } as const
     const item = moduleItem(name, record)

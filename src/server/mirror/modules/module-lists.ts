@@ -11,14 +11,14 @@ import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
 import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
-import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { CachedModules } from './cached-modules.ts'
 import type { ModuleRecord } from './module-record.ts'
 
 /** What a list needs from the record of a cached version. */
 type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>
 
 export interface ModuleListsParts extends OriginListsParts {
-  readonly catalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly upstreamFor: ModuleUpstreamFor
   /** Undefined without other replicas. */
   readonly fleet?: FleetVersions<ModuleAddress, CachedVersion> | undefined
@@ -26,14 +26,14 @@ export interface ModuleListsParts extends OriginListsParts {
 
 /** Which versions of a module there are: the list of the origin, joined with what is cached. */
 export class ModuleLists {
-  readonly #catalogue: ModuleCatalogue
+  readonly #cachedModules: CachedModules
   readonly #upstreamFor: ModuleUpstreamFor
   readonly #fleet: ModuleListsParts['fleet']
   readonly #lists: OriginLists<ModuleAddress, ModuleVersions>
 
   constructor(parts: ModuleListsParts) {
-    const { catalogue, upstreamFor } = parts
-    this.#catalogue = catalogue
+    const { cachedModules, upstreamFor } = parts
+    this.#cachedModules = cachedModules
     this.#upstreamFor = upstreamFor
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
@@ -60,7 +60,7 @@ export class ModuleLists {
 
   /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
   async describe(address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
-    const cached = await this.#catalogue.cachedVersions(address)
+    const cached = await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
       return { versions: await this.#restoreOrder(address, cached, entries), failure }
@@ -126,7 +126,7 @@ export class ModuleLists {
     const tied = sorted.filter((version, at) => isTied(version, sorted[at - 1]) || isTied(version, sorted[at + 1]))
     if (tied.length === 0) return sorted
     const records: (CachedVersion | undefined)[] = [...shared]
-    for (const version of tied) records.push(await this.#catalogue.find({ address, version }))
+    for (const version of tied) records.push(await this.#cachedModules.find({ address, version }))
     const recorded = records.map((record) => record?.tieOrder ?? []).sort((a, b) => b.length - a.length)
     const order = [...(await this.#lastListed(address)), ...recorded.flat(), ...cached]
     return sortKeepingTies(order.filter((version) => cached.has(version)))

@@ -19,7 +19,7 @@ const moduleState = z.object({
   /** Where the files came from, without query and credentials. */
   source: z.string(),
   revision,
-  /** The folder of the module inside the archive; empty for the root. */
+  /** The directory of the module inside the archive; empty for the root. */
   subfolder: z.string(),
   cachedAt: z.string(),
 })

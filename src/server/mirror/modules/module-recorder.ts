@@ -8,7 +8,7 @@ import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleTree } from '../../upstream/module-upstream.ts'
-import type { ModuleCatalogue } from './module-catalogue.ts'
+import type { CachedModules } from './cached-modules.ts'
 import type { Judge } from './module-change.ts'
 import type { FleetModules } from './module-fleet.ts'
 import type { ModuleRecord, ModuleState } from './module-record.ts'
@@ -18,7 +18,7 @@ const MAX_EARLIER_STATES = 5
 const MAX_COPIES = 5
 
 export interface ModuleRecorderParts {
-  readonly catalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly pending: PendingBlobs
   readonly blobs: BlobStore
   /** Undefined without other replicas. */
@@ -104,7 +104,7 @@ export class ModuleRecorder {
     id: ModuleId,
     { spelling, state, before, earlier, tieOrder = before?.tieOrder }: RecordedChange,
   ): Promise<ModuleRecord> {
-    const { catalogue, fleet } = this.#parts
+    const { cachedModules, fleet } = this.#parts
     return this.#keeping.run(formatModuleName(id), async () => {
       const record: ModuleRecord = {
         format: 1,
@@ -116,9 +116,9 @@ export class ModuleRecorder {
         earlier: earlier.filter(({ digest }) => digest !== state.digest).slice(0, MAX_EARLIER_STATES),
       }
       if (fleet !== undefined) return await fleet.keep(id, record, before)
-      const current = await catalogue.find(id)
+      const current = await cachedModules.find(id)
       if (current !== undefined && current.state.digest !== before?.state.digest) return current
-      await catalogue.save(id, record)
+      await cachedModules.save(id, record)
       return record
     })
   }

@@ -14,8 +14,8 @@ import { notCached, type UpstreamFor } from '../upstreams.ts'
 import { type ArchiveDownload, type DownloadParts, downloadArchive } from './archive-download.ts'
 import type { ArchiveProgress } from './archive-progress.ts'
 import type { ArchiveRefusals } from './archive-refusals.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import type { PackageHashes } from './package-hashes.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
 import type { FleetArchives } from './provider-fleet.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
 import type { Releases } from './releases.ts'
@@ -26,7 +26,7 @@ const RATE_LIMIT_MS = 180_000
 const MAX_ATTEMPTS = 2
 
 export interface ArchiveFetchParts extends DownloadParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly pending: PendingBlobs
   readonly leases: BlobLeases
   readonly releases: Releases
@@ -59,12 +59,12 @@ export async function fetchArchive(
   { hops, progress, abandoned, refusals }: ArchiveFetch,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
-  const { catalogue, upstreamFor, releases, fleet, observer, shutdown, log } = parts
+  const { cachedProviders, upstreamFor, releases, fleet, observer, shutdown, log } = parts
   const upstream = upstreamFor(id.address.hostname)
   if (upstream === undefined && fleet === undefined) throw notCached(formatPackageName(id))
   const signal = AbortSignal.any([shutdown, abandoned])
   await fleet?.prepare(id, signal)
-  const isAnnounced = (await catalogue.find(id)).release !== undefined
+  const isAnnounced = (await cachedProviders.find(id)).release !== undefined
   const patience = { rateLimitMs: isAnnounced ? RATE_LIMIT_MS : 0, slowMs: 0, signal }
   const documentsCall = (): Call => ({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving: abandoned })
 
@@ -135,7 +135,7 @@ export async function storeArchive(
 async function writeRecord(
   id: PackageId,
   { published, size, generation }: { published: ReleasePackage; size: number; generation: number },
-  { catalogue, now }: ArchiveFetchParts,
+  { cachedProviders, now }: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
   const at = new Date(now()).toISOString()
   const record: ArchiveRecord = {
@@ -151,9 +151,9 @@ async function writeRecord(
     archiveUrl: redactUrl(published.archiveUrl),
     cachedAt: at,
   }
-  const { frozen } = await catalogue.find(id)
-  if (frozen === undefined) await catalogue.saveFreeze(id, { format: 1, generation, pinnedAt: at })
-  await catalogue.saveArchive(id, record)
+  const { frozen } = await cachedProviders.find(id)
+  if (frozen === undefined) await cachedProviders.saveFreeze(id, { format: 1, generation, pinnedAt: at })
+  await cachedProviders.saveArchive(id, record)
   return record
 }
 

@@ -127,7 +127,7 @@ export class Archives {
   async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<Answer<ArchiveRecord>> {
     const cached = await this.findShared(id)
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
-    const { release } = await this.#parts.catalogue.find(id)
+    const { release } = await this.#parts.cachedProviders.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
     const source = { open, progress: new ArchiveProgress() }
     const record = published && (await storeArchive(id, published, source, this.#parts))
@@ -188,7 +188,7 @@ export class Archives {
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
-    const { archives } = await this.#parts.catalogue.find(id)
+    const { archives } = await this.#parts.cachedProviders.find(id)
     return archives.get(formatPlatform(id.platform))
   }
 

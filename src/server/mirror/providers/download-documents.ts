@@ -11,8 +11,8 @@ import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/i
 import { sha256 } from '../../store/digest.ts'
 import type { Answer, Call } from '../call.ts'
 import type { SignerFor, UpstreamFor } from '../upstreams.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import type { PackageHashes } from './package-hashes.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
 import type { FleetReleases } from './provider-fleet.ts'
 import { type Checksums, checksumsOf, type Release } from './release-record.ts'
 import type { PublishedPackage, Releases } from './releases.ts'
@@ -30,7 +30,7 @@ export interface DownloadFacts {
 }
 
 export interface DownloadDocumentsParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly releases: Releases
   readonly hashes: PackageHashes
   readonly upstreamFor: UpstreamFor
@@ -166,8 +166,8 @@ export class DownloadDocuments {
   }
 
   async #knownPackages(id: ReleaseId, release: Release): Promise<Map<string, KnownPackage>> {
-    const { catalogue, hashes } = this.#parts
-    const { archives } = await catalogue.find(id)
+    const { cachedProviders, hashes } = this.#parts
+    const { archives } = await cachedProviders.find(id)
     const known = new Map<string, KnownPackage>()
     for (const [name, { digest, statedHashes }] of Object.entries(release.platforms)) {
       const archive = archives.get(name)

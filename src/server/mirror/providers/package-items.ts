@@ -13,7 +13,7 @@ import {
   type ReleaseId,
 } from '../../cache/item-name.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import {
   ArchiveRecord,
   checksumsOf,
@@ -35,10 +35,10 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     'providers/*/*/*/versions/*/archives/*': ArchiveRecord,
   }
   readonly derivedSchemas = { hashes: HashRecord }
-  readonly #catalogue: ProviderCatalogue
+  readonly #cachedProviders: CachedProviders
 
-  constructor(catalogue: ProviderCatalogue) {
-    this.#catalogue = catalogue
+  constructor(cachedProviders: CachedProviders) {
+    this.#cachedProviders = cachedProviders
   }
 
   ownerOf([, hostname = '', namespace = '', type = '', , versionName = '', , platform = '']: RecordKey) {
@@ -48,29 +48,29 @@ export class PackageItems implements ItemRecords, RecordSchemas {
   }
 
   async *recorded(): AsyncIterable<Recorded> {
-    for await (const address of this.#catalogue.records.providers()) {
-      const versions = await this.#catalogue.records.versions(address)
+    for await (const address of this.#cachedProviders.records.providers()) {
+      const versions = await this.#cachedProviders.records.versions(address)
       yield* inBatches(versions, (version) => this.#recordedOf({ address, version }))
     }
   }
 
   async readItem(name: string): Promise<CachedItem | undefined> {
     const id = asPackage(parseItemName(name))
-    const record = id && (await this.#catalogue.records.readArchive(id))
+    const record = id && (await this.#cachedProviders.records.readArchive(id))
     return record && packageItem(name, record)
   }
 
   async deleteItem(item: ItemVersion): Promise<void> {
     const id = asPackage(item)
-    if (id !== undefined) await this.#catalogue.deleteArchive(id)
+    if (id !== undefined) await this.#cachedProviders.deleteArchive(id)
   }
 
   async *files(prefix: string): AsyncIterable<FileGroup> {
     // A name that is shorter than the prefix may still get longer.
     const mayMatch = (name: string): boolean => name.startsWith(prefix) || prefix.startsWith(name)
-    for await (const address of this.#catalogue.records.providers()) {
+    for await (const address of this.#cachedProviders.records.providers()) {
       if (!mayMatch(formatProviderAddress(address))) continue
-      for (const version of await this.#catalogue.records.versions(address)) {
+      for (const version of await this.#cachedProviders.records.versions(address)) {
         const name = formatReleaseName({ address, version })
         const files = async (): Promise<CachedFile[]> => {
           const found = await this.#filesOf({ address, version })
@@ -82,7 +82,7 @@ export class PackageItems implements ItemRecords, RecordSchemas {
   }
 
   async #recordedOf(id: ReleaseId): Promise<Recorded> {
-    const { archives, release } = await this.#catalogue.read(id)
+    const { archives, release } = await this.#cachedProviders.read(id)
     const items: CachedItem[] = []
     const evidence = new Set(release === undefined ? [] : evidenceOf(release))
     for (const [platformName, archive] of archives) {
@@ -94,7 +94,7 @@ export class PackageItems implements ItemRecords, RecordSchemas {
   }
 
   async #filesOf({ address, version }: ReleaseId): Promise<CachedFile[]> {
-    const { release, archives } = await this.#catalogue.read({ address, version })
+    const { release, archives } = await this.#cachedProviders.read({ address, version })
     const files: CachedFile[] = []
     for (const [name, archive] of archives) {
       const platform = parsePlatformName(name)

@@ -12,7 +12,7 @@ import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { CachedProviders } from './cached-providers.ts'
 
 /** What the provider registry protocol says about the versions of a provider. */
 export interface DescribedVersions {
@@ -22,7 +22,7 @@ export interface DescribedVersions {
 }
 
 export interface ProviderListsParts extends OriginListsParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly upstreamFor: UpstreamFor
   /** Undefined without other replicas. */
   readonly fleet?: FleetVersions<ProviderAddress, VersionEntry> | undefined
@@ -30,21 +30,21 @@ export interface ProviderListsParts extends OriginListsParts {
 
 /** Which versions of a provider there are: the list of the origin, joined with what is cached. */
 export class ProviderLists {
-  readonly #catalogue: ProviderCatalogue
+  readonly #cachedProviders: CachedProviders
   readonly #upstreamFor: UpstreamFor
   readonly #fleet: ProviderListsParts['fleet']
   readonly #lists: OriginLists<ProviderAddress, ProviderVersions>
 
   constructor(parts: ProviderListsParts) {
-    const { catalogue, upstreamFor } = parts
-    this.#catalogue = catalogue
+    const { cachedProviders, upstreamFor } = parts
+    this.#cachedProviders = cachedProviders
     this.#upstreamFor = upstreamFor
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
       name: 'provider',
       formatAddress: formatProviderAddress,
       parse: parseStoredVersions,
-      onChange: (address) => catalogue.epochs.end(formatProviderAddress(address)),
+      onChange: (address) => cachedProviders.epochs.end(formatProviderAddress(address)),
       ask: async (address, request) => {
         const upstream = upstreamFor(address.hostname)
         if (upstream === undefined) throw notCached(formatProviderAddress(address))
@@ -105,7 +105,7 @@ export class ProviderLists {
   }
 
   async #join(address: ProviderAddress, call: Call): Promise<Answer<JoinedVersions>> {
-    const cached = await this.#catalogue.installableVersions(address)
+    const cached = await this.#cachedProviders.installableVersions(address)
     const join = (shared: readonly VersionEntry[] = [], origin?: ProviderVersions): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
@@ -136,7 +136,7 @@ export class ProviderLists {
   }
 
   async #describeRecorded(id: ReleaseId): Promise<VersionEntry | undefined> {
-    const { release, archives } = await this.#catalogue.find(id)
+    const { release, archives } = await this.#cachedProviders.find(id)
     if (release === undefined) return undefined
     const isSealed = this.#upstreamFor(id.address.hostname) === undefined
     const names = Object.keys(release.platforms).filter((name) => !isSealed || archives.has(name))

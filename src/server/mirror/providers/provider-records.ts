@@ -22,7 +22,7 @@ export const NOTHING_CACHED: CachedVersion = { release: undefined, frozen: undef
 
 /**
  * The records of providers as they are on disk, typed. This class keeps no copies in memory and does not order changes:
- * to change something, use `ProviderCatalogue`. Every method throws MirrorError `STORAGE_FAILED`; those that write throw
+ * to change something, use `CachedProviders`. Every method throws MirrorError `STORAGE_FAILED`; those that write throw
  * `STORAGE_FULL` too.
  *
  * On disk: `providers/HOST/NAMESPACE/TYPE/{trust, versions/VERSION/{release, pin, archives/OS_ARCH}}`.

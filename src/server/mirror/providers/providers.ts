@@ -14,10 +14,10 @@ import type { UpstreamFor } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
 import type { ArrivingArchive } from './archive-progress.ts'
 import type { ArchiveFacts, ArchiveRequest, Archives } from './archives.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import type { DownloadDocuments, DownloadFacts } from './download-documents.ts'
 import type { Epoch } from './epochs.ts'
 import type { PackageHashes } from './package-hashes.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
 import type { DescribedVersions, ProviderLists } from './provider-lists.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
 import type { Releases } from './releases.ts'
@@ -39,7 +39,7 @@ export interface PublishedFile {
 }
 
 export interface ProvidersParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly lists: ProviderLists
   readonly releases: Releases
   readonly archives: Archives
@@ -64,9 +64,10 @@ export class Providers {
 
   /** The versions that a client may choose. @throws MirrorError as `ProviderLists.list` */
   async listVersions(view: View, address: ProviderAddress, call: Call): Promise<Answer<readonly Version[]>> {
-    const { catalogue, lists } = this.#parts
+    const { cachedProviders, lists } = this.#parts
     return await listVisible<readonly Version[]>(view, { kind: 'provider', address }, call, {
-      get: async () => within(catalogue.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
+      get: async () =>
+        within(cachedProviders.epochs.of(formatProviderAddress(address)), await lists.list(address, call)),
       versionsOf: (versions) => versions,
       keep: (_, visible) => [...visible],
     })
@@ -106,12 +107,12 @@ export class Providers {
   }
 
   async #listPackages(id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
-    const { catalogue, releases, hashes, upstreamFor } = this.#parts
-    const epoch = catalogue.epochs.of(formatProviderAddress(id.address))
+    const { cachedProviders, releases, hashes, upstreamFor } = this.#parts
+    const epoch = cachedProviders.epochs.of(formatProviderAddress(id.address))
     const answer = await releases.get(id, call)
     const { release, inferred, unanswered } = answer.value
     if (unanswered !== undefined) throw unanswered
-    const { archives } = await catalogue.find(id)
+    const { archives } = await cachedProviders.find(id)
     const isSealed = upstreamFor(id.address.hostname) === undefined
     const packages: ListedPackage[] = []
     let hasAllHashes = true

@@ -89,7 +89,7 @@ export class ReleaseChecks {
   forget(id: ReleaseId): void {
     this.#checks.delete(formatReleaseName(id))
     this.#failures.delete(formatReleaseName(id))
-    this.#parts.catalogue.epochs.end(formatProviderAddress(id.address))
+    this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
   }
 
   /** Waits until no origin is being asked. */
@@ -122,10 +122,10 @@ export class ReleaseChecks {
     const { hops, deadline, leaving } = call
     const running = this.#running.get(formatReleaseName(id))
     if (running !== undefined) await settledWithin(running, this.#parts.freshness().graceMs)
-    const { release } = await this.#parts.catalogue.find(id)
+    const { release } = await this.#parts.cachedProviders.find(id)
     if (release?.platforms[formatPlatform(id.platform)] !== undefined) return knownRelease(release)
     const work = async (_: unknown, abandoned: AbortSignal): Promise<ReleaseCheck> => {
-      const cached = await this.#parts.catalogue.find(id)
+      const cached = await this.#parts.cachedProviders.find(id)
       const { listed, offered } = await fetchPackage(id, { cached, hops, abandoned }, this.#parts)
       const problem = problemsOf(offered, id).get(formatPlatform(id.platform))
       if (problem !== undefined) throw problem
@@ -150,7 +150,7 @@ export class ReleaseChecks {
     this.#turns.set(hostname, turn)
     const work = async (abandoned: AbortSignal): Promise<void> => {
       await sleep(LATER_MS, undefined, { signal: abandoned, ref: false })
-      if ((await this.#parts.catalogue.find(id)).release?.complete) return
+      if ((await this.#parts.cachedProviders.find(id)).release?.complete) return
       const fetching = this.#fetch(id, { hops, documents: 'later', abandoned })
       this.#running.set(release, fetching)
       await fetching.finally(() => this.#running.delete(release))
@@ -164,8 +164,8 @@ export class ReleaseChecks {
   /** Asks the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
   async #check(id: ReleaseId, question: ReleaseQuestion): Promise<ReleaseCheck> {
     const name = formatReleaseName(id)
-    const { now, log, catalogue } = this.#parts
-    const cached = await catalogue.find(id)
+    const { now, log, cachedProviders } = this.#parts
+    const cached = await cachedProviders.find(id)
     const before = this.#checks.get(name)
     try {
       return await this.#fetch(id, question)
@@ -184,7 +184,7 @@ export class ReleaseChecks {
 
   /** What the origin says now, authenticated and recorded. */
   async #fetch(id: ReleaseId, question: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
-    const cached = await this.#parts.catalogue.find(id)
+    const cached = await this.#parts.cachedProviders.find(id)
     const fetched = await fetchRelease(id, { ...question, cached }, this.#parts)
     // An abandoned answer may lack parts that the origin would have given.
     question.abandoned.throwIfAborted()
@@ -201,7 +201,7 @@ export class ReleaseChecks {
   #remember(id: ReleaseId, check: ReleaseCheck): ReleaseCheck {
     this.#checks.set(formatReleaseName(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
-    this.#parts.catalogue.epochs.end(formatProviderAddress(id.address))
+    this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
     this.#parts.fleet?.checked(id)
     return check
   }

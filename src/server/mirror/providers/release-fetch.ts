@@ -13,7 +13,7 @@ import {
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { Freshness } from '../freshness.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import type { ProviderLists } from './provider-lists.ts'
 import type { CachedVersion } from './provider-records.ts'
 import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform } from './release-documents.ts'
@@ -26,7 +26,7 @@ export const PATIENCE_MS = 6_500
 const MAX_PLATFORMS_AT_ONCE = 4
 
 export interface ReleaseFetchParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly lists: Pick<ProviderLists, 'getVersion'>
   readonly upstreamFor: UpstreamFor
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
@@ -115,9 +115,9 @@ async function openRequest(
 export async function authenticateClaim(
   address: ProviderAddress,
   claim: ReleaseClaim,
-  { catalogue, rulesFor, now }: Pick<ReleaseFetchParts, 'catalogue' | 'rulesFor' | 'now'>,
+  { cachedProviders, rulesFor, now }: Pick<ReleaseFetchParts, 'cachedProviders' | 'rulesFor' | 'now'>,
 ): Promise<AuthenticatedRelease> {
-  const rules = { ...rulesFor(address.hostname), everSigned: (await catalogue.findTrust(address)) !== undefined }
+  const rules = { ...rulesFor(address.hostname), everSigned: (await cachedProviders.findTrust(address)) !== undefined }
   return authenticateRelease(claim, rules, new Date(now()))
 }
 

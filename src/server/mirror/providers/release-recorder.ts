@@ -10,8 +10,8 @@ import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import { type KnownRelease, missingPlatforms, problemsOf, releaseWithGaps, unchangedRelease } from './known-release.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
 import type { CachedVersion } from './provider-records.ts'
 import {
   type Candidate,
@@ -49,7 +49,7 @@ export interface Adoption extends ReleaseWithEvidence {
 }
 
 export interface ReleaseRecorderParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly pending: PendingBlobs
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
@@ -95,9 +95,9 @@ export class ReleaseRecorder {
 
   /** Records and freezes what `plan` returns, if anything. True if that replaced a release. @throws MirrorError `STORAGE_*` */
   adopt(id: ReleaseId, plan: (cached: CachedVersion) => Adoption | undefined): Promise<boolean> {
-    const { catalogue, replacement, now } = this.#parts
+    const { cachedProviders, replacement, now } = this.#parts
     return this.exclusively(id, async () => {
-      const cached = await catalogue.find(id)
+      const cached = await cachedProviders.find(id)
       const next = plan(cached)
       if (next === undefined) return false
       const { release, evidence, replaces } = next
@@ -106,7 +106,7 @@ export class ReleaseRecorder {
       else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(evidence))) await save()
       const pinnedAt = new Date(now()).toISOString()
       if (cached.frozen === undefined)
-        await catalogue.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt })
+        await cachedProviders.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt })
       return replaces
     })
   }
@@ -116,9 +116,9 @@ export class ReleaseRecorder {
     listed: ListedVersion,
     { offered, replace }: { offered: AuthenticatedRelease; replace: boolean },
   ): Promise<AcceptedRelease> {
-    const { catalogue, replacement, now } = this.#parts
+    const { cachedProviders, replacement, now } = this.#parts
     const at = now()
-    const cached = await catalogue.find(id)
+    const cached = await cachedProviders.find(id)
     const problems = problemsOf(offered, id)
     const missing = missingPlatforms(offered)
     const candidate: Candidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
@@ -157,19 +157,22 @@ export class ReleaseRecorder {
 
   /** Writes evidence before trust, and trust before the release: a crash in between leaves nothing wrong. */
   async #save(id: ReleaseId, { release, evidence }: ReleaseWithEvidence): Promise<Unsaved | undefined> {
-    const { catalogue, pending, blobs, log } = this.#parts
+    const { cachedProviders, pending, blobs, log } = this.#parts
     using _kept = await pending.keep(evidence.keys())
     try {
       for (const bytes of evidence.values()) await blobs.put(bytes)
       const signed = Object.values(release.platforms).find(
         ({ authentication: { rule } }) => rule === 'signed-checksums',
       )
-      if (signed?.authentication.rule === 'signed-checksums' && (await catalogue.findTrust(id.address)) === undefined) {
+      if (
+        signed?.authentication.rule === 'signed-checksums' &&
+        (await cachedProviders.findTrust(id.address)) === undefined
+      ) {
         const { keyId, fingerprint } = signed.authentication.signer
         const { version, recordedAt: signedSince } = release
-        await catalogue.saveTrust(id.address, { format: 1, signedSince, version, keyId, fingerprint })
+        await cachedProviders.saveTrust(id.address, { format: 1, signedSince, version, keyId, fingerprint })
       }
-      await catalogue.saveRelease(id, release)
+      await cachedProviders.saveRelease(id, release)
       return undefined
     } catch (error) {
       if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error

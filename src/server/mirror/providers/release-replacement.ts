@@ -7,12 +7,12 @@ import { parseVersion } from '../../../terraform/protocol/version.ts'
 import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
 import { formatPackageName, formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import type { ProviderCatalogue } from './provider-catalogue.ts'
+import type { CachedProviders } from './cached-providers.ts'
 import type { Release } from './release-record.ts'
 import { packageItem } from './release-record.ts'
 
 export interface ReleaseReplacementParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly records: RecordStore
   readonly removal: Pick<ItemRemoval, 'remove'>
   readonly log: Log
@@ -52,14 +52,14 @@ export class ReleaseReplacement {
 
   /** Finishes replacements that a crash interrupted. Call it once, before serving. @throws MirrorError `STORAGE_FAILED` */
   async resume(): Promise<void> {
-    const { catalogue, records, log } = this.#parts
+    const { cachedProviders, records, log } = this.#parts
     for await (const key of keysBelow(records, ['replacements'], 4)) {
       const [, hostname = '', namespace = '', type = '', name = ''] = key
       const version = parseVersion(name)
       const intent = Intent.safeParse(await records.get(key)).data
       if (version === undefined || intent === undefined) continue
       const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
-      const { release } = await catalogue.find(id)
+      const { release } = await cachedProviders.find(id)
       if (release?.generation === intent.generation) await this.#retire(id, release, intent.at)
       else await records.delete(key)
       log.info({ release: formatReleaseName(id) }, 'finished an interrupted replacement')
@@ -67,10 +67,10 @@ export class ReleaseReplacement {
   }
 
   async #retire(id: ReleaseId, release: Release, at: string): Promise<void> {
-    const { catalogue, records, removal, log } = this.#parts
+    const { cachedProviders, records, removal, log } = this.#parts
     try {
-      await catalogue.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt: at })
-      for (const [name, archive] of await catalogue.records.readRetired(id)) {
+      await cachedProviders.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt: at })
+      for (const [name, archive] of await cachedProviders.records.readRetired(id)) {
         await removal.remove(packageItem(formatPackageName({ ...id, platform: parsePlatform(name) }), archive))
       }
       await this.#updateArchives(id, release)
@@ -84,15 +84,15 @@ export class ReleaseReplacement {
 
   /** Archives whose bytes did not change now belong to the new generation. */
   async #updateArchives(id: ReleaseId, { platforms, generation }: Release): Promise<void> {
-    const { catalogue } = this.#parts
-    const { archives } = await catalogue.find(id)
+    const { cachedProviders } = this.#parts
+    const { archives } = await cachedProviders.find(id)
     for (const [name, archive] of archives) {
       const published = platforms[name]
       if (published?.digest !== archive.digest || archive.generation >= generation) continue
       const { filename, authentication } = published
       const archiveUrl = redactUrl(published.archiveUrl)
       const updated = { ...archive, filename, authentication, archiveUrl, generation }
-      await catalogue.saveArchive({ ...id, platform: parsePlatform(name) }, updated)
+      await cachedProviders.saveArchive({ ...id, platform: parsePlatform(name) }, updated)
     }
   }
 }

@@ -60,8 +60,8 @@ export class Releases {
   }
 
   async #get(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
-    const { catalogue, upstreamFor, freshness, now } = this.#parts
-    const cached = await catalogue.find(id)
+    const { cachedProviders, upstreamFor, freshness, now } = this.#parts
+    const cached = await cachedProviders.find(id)
     const check = this.#checks.find(id)
     const known = cached.release === undefined ? check?.known : knownRelease(cached.release, check?.known)
     if (upstreamFor(id.address.hostname) === undefined) {
@@ -161,8 +161,8 @@ export class Releases {
    * not stored any more. Does not ask the origin. @throws MirrorError `STORAGE_FAILED`
    */
   async readEvidence(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
-    const { catalogue, blobs } = this.#parts
-    const { release } = await catalogue.find(id)
+    const { cachedProviders, blobs } = this.#parts
+    const { release } = await cachedProviders.find(id)
     const unsaved = this.#checks.find(id)?.unsaved?.evidence.get(digest)
     if (unsaved !== undefined) return unsaved
     if (release === undefined || !namesEvidence(release, digest)) return 'unknown'
@@ -176,7 +176,7 @@ export class Releases {
    */
   whileCurrent<T>(id: PackageId, digest: Sha256, work: (release: Release) => Promise<T>): Promise<T | undefined> {
     return this.#recorder.exclusively(id, async () => {
-      const { release } = await this.#parts.catalogue.find(id)
+      const { release } = await this.#parts.cachedProviders.find(id)
       if (release?.platforms[formatPlatform(id.platform)]?.digest === digest) return work(release)
       const unsaved = this.#checks.find(id)?.unsaved
       if (unsaved !== undefined) throw unsaved.error

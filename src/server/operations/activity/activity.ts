@@ -2,7 +2,7 @@ import type { Fetch } from '../../../admin-api/usage.ts'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { ListPage } from '../../cache/list-page.ts'
-import type { Traffic } from '../statistics.ts'
+import type { TrafficTotals } from '../statistics.ts'
 import {
   ActivityLog,
   type ActivityRecord,
@@ -27,7 +27,9 @@ export interface ActivityStore {
 export interface ActivityParts {
   readonly store: ActivityStore
   /** Since the start of this process. */
-  readonly totals: () => Promise<Traffic & { readonly evictions: { readonly items: number; readonly bytes: number } }>
+  readonly totals: () => Promise<
+    TrafficTotals & { readonly evictions: { readonly items: number; readonly bytes: number } }
+  >
   /** False: nothing is recorded about callers. */
   readonly recordsCallers: boolean
   readonly now: () => number

@@ -6,6 +6,7 @@ import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
 import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { CachedModules } from '../../mirror/modules/cached-modules.ts'
 import {
   MAX_FILE_BYTES,
   MAX_FILES,
@@ -15,7 +16,6 @@ import {
 } from '../../mirror/modules/configuration-files.ts'
 import type { ModuleCalls } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
-import type { ModuleCatalogue } from '../../mirror/modules/module-catalogue.ts'
 import type { ModuleState } from '../../mirror/modules/module-record.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
@@ -35,7 +35,7 @@ export interface ModuleDocs extends ModuleInterface {
 }
 
 export interface ModuleDocsParts {
-  readonly catalogue: Pick<ModuleCatalogue, 'read'>
+  readonly cachedModules: Pick<CachedModules, 'read'>
   readonly blobs: BlobStore
   readonly calls: Pick<ModuleCallsReader, 'summarize'>
   readonly upstreamFor: (id: ModuleId) => ModuleUpstream | undefined
@@ -49,7 +49,7 @@ type Texts = Map<string, string | undefined>
  * Creates the reader of module documentation. It unpacks one archive at a time, and remembers the results. With `publishedAt`,
  * it reads an in-house version without caching it, because a visitor must not freeze files that someone is still editing.
  */
-export function createModuleDocsReader({ catalogue, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
+export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFor, obtain }: ModuleDocsParts) {
   const known = new LRUCache<string, ModuleDocs>({
     maxSize: 8_000_000,
     sizeCalculation: (docs) => JSON.stringify(docs).length,
@@ -85,8 +85,8 @@ export function createModuleDocsReader({ catalogue, blobs, calls, upstreamFor, o
     const signal = AbortSignal.timeout(READ_LIMIT_MS)
     if (publishedAt !== undefined)
       return await once(`${formatModuleName(id)} ${publishedAt}`, () => readPublished(id, signal))
-    if ((await catalogue.read(id)) === undefined) await obtain?.(id, signal)
-    const state = (await catalogue.read(id))?.state
+    if ((await cachedModules.read(id)) === undefined) await obtain?.(id, signal)
+    const state = (await cachedModules.read(id))?.state
     return (
       state && (await once(`${state.digest} ${state.subfolder} ${state.cachedAt}`, () => readCached(state, signal)))
     )

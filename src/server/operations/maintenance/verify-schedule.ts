@@ -23,7 +23,7 @@ export interface VerifyScheduleParts {
 }
 
 /**
- * Starts a verification of everything at regular intervals, counted from the last one, or in a new folder from the first start.
+ * Starts a verification of everything at regular intervals, counted from the last one, or in a new directory from the first start.
  * Restarts do not change the schedule.
  */
 export class VerifySchedule {

@@ -7,7 +7,7 @@ import type { CreatedBundle } from '../../upstream/repository-copies.ts'
 import { type IncomingItem, type OutgoingItem, parseRecord, type RecordReader } from '../transfer/exported-item.ts'
 import type { RepositoryOperations } from './repository-operations.ts'
 
-/** Where the records of git bundles are. A data folder has none: it keeps repositories as folders. */
+/** Where the records of git bundles are. A data directory has none: it keeps repositories as directories. */
 const BUNDLES = 'git-bundles'
 
 const BundleRecord = z.object({

@@ -14,7 +14,7 @@ const MODE = 0o644
 type Archive = { readonly platform: Platform; readonly url: string; readonly hashes: readonly PackageHash[] }
 
 /**
- * Lays provider packages out as `terraform providers mirror` does: archives, then the documents that make the folder a network
+ * Lays provider packages out as `terraform providers mirror` does: archives, then the documents that make the directory a network
  * mirror on any web server. Leaves modules out. @throws what `items` throws; MirrorError `STORAGE_FAILED`
  */
 export async function* toMirrorFolder(

@@ -34,7 +34,7 @@ export interface MirrorFolderImportParts {
 }
 
 /**
- * Imports folders that `terraform providers mirror` wrote. They prove nothing, so each archive must be the one that its origin
+ * Imports directories that `terraform providers mirror` wrote. They prove nothing, so each archive must be the one that its origin
  * published, as the origin or an earlier import says. Where neither can tell, a lock file decides.
  */
 export class MirrorFolderImport {

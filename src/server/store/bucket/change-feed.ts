@@ -29,7 +29,7 @@ export class ChangeFeed {
   readonly #unsent = new Set<{ topic: string; name: string }>()
   readonly #onLost: () => Promise<void>
   readonly #serial = new SerialByKey()
-  /** The last entry that was handled. The state folder has it too, unless the disk is full. */
+  /** The last entry that was handled. The state directory has it too, unless the disk is full. */
   #position: string | undefined
   /** The ETag of the feed when it was last handled. */
   #handled: string | undefined

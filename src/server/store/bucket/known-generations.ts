@@ -3,7 +3,7 @@ import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 
-/** The newest generation of each record that this replica has seen in the bucket. It survives restarts with the state folder. */
+/** The newest generation of each record that this replica has seen in the bucket. It survives restarts with the state directory. */
 export class KnownGenerations {
   readonly #state: RecordStore
   readonly #log: Log

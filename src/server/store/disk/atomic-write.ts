@@ -5,7 +5,7 @@ import { TempFile } from './temp-file.ts'
 
 /**
  * Writes or replaces a file atomically and durably: after a crash, either the old or the new content is complete. Creates
- * parent folders. Throws plain system errors, which the stores convert.
+ * parent directories. Throws plain system errors, which the stores convert.
  */
 export async function writeAtomic(folders: DurableFolders, path: string, content: string): Promise<void> {
   await using temp = await TempFile.open(folders)
@@ -13,7 +13,7 @@ export async function writeAtomic(folders: DurableFolders, path: string, content
   await temp.publish(path, folders.modes.file)
 }
 
-/** Renames a file durably, and replaces an existing one. Creates parent folders. Throws plain system errors. */
+/** Renames a file durably, and replaces an existing one. Creates parent directories. Throws plain system errors. */
 export async function moveDurably(folders: DurableFolders, from: string, to: string): Promise<void> {
   await folders.within(dirname(to), () => replaceFile(from, to))
   await syncFolder(dirname(to))

@@ -22,22 +22,22 @@ import { DiskWorkspaces, isWorkspaceName } from './workspaces.ts'
 /** The format that this version reads and writes. */
 export const FORMAT = 1
 
-/** How to open a data folder. */
+/** How to open a data directory. */
 export interface DataFolderOptions {
   /** Created if it does not exist, with its parents. */
   readonly dataDir: string
   readonly log: Log
-  /** Called once if another process takes over the folder. Then this process must stop writing. */
+  /** Called once if another process takes over the directory. Then this process must stop writing. */
   readonly onLost?: (() => void) | undefined
 }
 
-/** An open data folder. The opener disposes of it after all use, which releases its lock. */
+/** An open data directory. The opener disposes of it after all use, which releases its lock. */
 export interface DataFolder extends AsyncDisposable {
   readonly blobs: BlobStore
   readonly records: RecordStore
   readonly metadata: MetadataCache
   readonly workspaces: DiskWorkspaces
-  /** Opens `NAME.ndjson`, for data that may be lost. The caller disposes of it, before the folder. @throws MirrorError `STORAGE_FAILED` */
+  /** Opens `NAME.ndjson`, for data that may be lost. The caller disposes of it, before the directory. @throws MirrorError `STORAGE_FAILED` */
   openJournal(name: string): Promise<Journal>
   /** Bytes that this process may still write to the file system. @throws MirrorError `STORAGE_FAILED` */
   freeBytes(): Promise<number>
@@ -50,7 +50,7 @@ export interface DataFolder extends AsyncDisposable {
 }
 
 /**
- * Opens the data folder for this process only, and deletes unfinished files of earlier ones. Its contents:
+ * Opens the data directory for this process only, and deletes unfinished files of earlier ones. Its contents:
  *
  *     format      the number of its format
  *     lock        the process that writes here
@@ -113,14 +113,14 @@ export async function openDataFolder(options: DataFolderOptions): Promise<DataFo
   }
 }
 
-/** The data folder, of any mirror, at or above an absolute path; undefined if there is none. */
+/** The data directory, of any mirror, at or above an absolute path; undefined if there is none. */
 export async function findDataFolder(path: string): Promise<string | undefined> {
   const format = await readFile(join(path, 'format'), 'utf8').catch(() => '')
   if (/^\d+\s*$/.test(format)) return path
   return dirname(path) === path ? undefined : findDataFolder(dirname(path))
 }
 
-/** Undefined in a new folder. @throws MirrorError `CONFIGURATION` for another format */
+/** Undefined in a new directory. @throws MirrorError `CONFIGURATION` for another format */
 async function readFormat(dataDir: string): Promise<number | undefined> {
   const file = join(dataDir, 'format')
   const text = await unlessMissing(readFile(file, 'utf8'), undefined)

@@ -17,7 +17,7 @@ import { pruneQuarantine } from './quarantine.ts'
 const STATS_AT_ONCE = 8
 
 /**
- * Blobs as read-only files of a data folder:
+ * Blobs as read-only files of a data directory:
  *
  *     blobs/sha256/ab/abcd…   mode 0444, named after their digest
  *     tmp/                    new blobs that are being written

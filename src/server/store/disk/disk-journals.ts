@@ -15,7 +15,7 @@ interface Opened {
   shares: number
 }
 
-/** The journals in a folder, as `NAME.ndjson`. Each file has one writer, even if several callers have it open. */
+/** The journals in a directory, as `NAME.ndjson`. Each file has one writer, even if several callers have it open. */
 export class DiskJournals {
   readonly #folders: DurableFolders
   readonly #folder: string

@@ -16,7 +16,7 @@ import { decodeName, recordFile, recordFolder } from './record-path.ts'
 const readFile = promisify(readFileWithCallback)
 
 /**
- * Records as JSON files of a data folder: `records/<name>/<name>.json`. A record lies beside the folder of the records below
+ * Records as JSON files of a data directory: `records/<name>/<name>.json`. A record lies beside the directory of the records below
  * it: `a.json` and `a/b.json`. Writes and deletions of a record keep the order of the calls.
  */
 export class DiskRecordStore implements RecordStore {
@@ -94,7 +94,7 @@ export class DiskRecordStore implements RecordStore {
   }
 }
 
-/** The encoded names in a folder that lead to a record. `head` is the first part of a long name, from the folders above. */
+/** The encoded names in a directory that lead to a record. `head` is the first part of a long name, from the directories above. */
 async function listNames(folder: string, head: string): Promise<string[]> {
   const names: string[] = []
   for (const entry of await unlessMissing(readdir(folder, { withFileTypes: true }), [])) {
@@ -111,7 +111,7 @@ async function listNames(folder: string, head: string): Promise<string[]> {
   return names
 }
 
-/** False for empty folders, which remain after deletions and crashes. */
+/** False for empty directories, which remain after deletions and crashes. */
 async function leadsToRecord(folder: string): Promise<boolean> {
   const entries = await unlessMissing(readdir(folder, { withFileTypes: true }), [])
   if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true

@@ -3,7 +3,7 @@ import { dirname, join } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { errnoOf } from '../../../base/files/storage-error.ts'
 
-/** Permissions for the folders and files of a store. */
+/** Permissions for the directories and files of a store. */
 export interface Modes {
   readonly folder: number
   readonly file: number
@@ -11,17 +11,17 @@ export interface Modes {
 
 /** For cached content: the user and group of this process. */
 export const GROUP_MODES: Modes = { folder: 0o750, file: 0o640 }
-/** For the data folder itself: everybody can pass through to a folder that is open to them, but nobody else sees its names. */
+/** For the data directory itself: everybody can pass through to a directory that is open to them, but nobody else sees its names. */
 export const DATA_FOLDER_MODE = 0o751
 /** For secret or personal data: only the user of this process. */
 export const PRIVATE_MODES: Modes = { folder: 0o700, file: 0o600 }
 
 /**
- * Creates folders below a data folder durably: they survive a power failure, because their parents are synced too. All
+ * Creates directories below a data directory durably: they survive a power failure, because their parents are synced too. All
  * methods throw plain system errors, which the stores convert.
  */
 export class DurableFolders {
-  /** The data folder itself; it must exist. Absolute. */
+  /** The data directory itself; it must exist. Absolute. */
   readonly root: string
   /** For unfinished files. They are never served, and deleted at the next start. */
   readonly tmp: string
@@ -38,7 +38,7 @@ export class DurableFolders {
     this.quarantine = join(root, 'quarantine')
   }
 
-  /** Creates a folder and its parents, unless they exist. */
+  /** Creates a directory and its parents, unless they exist. */
   async ensure(folder: string): Promise<void> {
     if (folder === this.root || this.#known.has(folder)) return
     const pending = this.#pending.get(folder)
@@ -48,7 +48,7 @@ export class DurableFolders {
     return made
   }
 
-  /** Runs `action` in a folder. Creates the folder first, and again if another program has deleted it. */
+  /** Runs `action` in a directory. Creates the directory first, and again if another program has deleted it. */
   async within<T>(folder: string, action: () => Promise<T>): Promise<T> {
     await this.ensure(folder)
     try {
@@ -69,13 +69,13 @@ export class DurableFolders {
     } catch (error) {
       if (errnoOf(error) !== 'EEXIST') throw error
     }
-    // Syncs an existing folder too, because its creator may have been killed before it could.
+    // Syncs an existing directory too, because its creator may have been killed before it could.
     await syncFolder(parent)
     this.#known.set(folder, true)
   }
 }
 
-/** Syncs the entries of a folder, if the file system supports that. */
+/** Syncs the entries of a directory, if the file system supports that. */
 export async function syncFolder(folder: string): Promise<void> {
   // Windows cannot sync a directory.
   if (process.platform === 'win32') return

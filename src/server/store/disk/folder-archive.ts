@@ -4,7 +4,7 @@ import { FORMAT } from './data-folder.ts'
 import { findRecordKey, recordFile } from './record-path.ts'
 
 /*
- * An export is a tar with the layout of a data folder. Unpacked into an empty folder, it is a valid one. The file `format`
+ * An export is a tar with the layout of a data directory. Unpacked into an empty directory, it is a valid one. The file `format`
  * comes last, so an archive without it is incomplete.
  */
 

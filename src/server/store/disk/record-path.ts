@@ -11,7 +11,7 @@ const ENCODED = /^(?:[a-z0-9._~+=@-]|%[0-9a-f]{2})+$/
 
 /**
  * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Upper-case letters are
- * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a folder
+ * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a directory
  * with such a name would collide with the file of another record.
  */
 export function encodeName(name: string): string {
@@ -32,7 +32,7 @@ export function decodeName(encoded: string): string | undefined {
   }
 }
 
-/** The file of a record, e.g. `a/b.json`, relative to the folder of all records. */
+/** The file of a record, e.g. `a/b.json`, relative to the directory of all records. */
 export function recordFile(key: readonly string[]): string {
   assertRecordKey(key)
   return `${recordFolder(key)}.json`
@@ -49,7 +49,7 @@ export function findRecordKey(file: string): string[] | undefined {
   return key.length === names.length && recordFile(key) === file ? key : undefined
 }
 
-/** The folder for records below another one. A name that is too long for one folder continues in the next: `aaa%/bbb`. */
+/** The directory for records below another one. A name that is too long for one directory continues in the next: `aaa%/bbb`. */
 export function recordFolder(prefix: readonly string[]): string {
   return join(...prefix.flatMap((name) => pieces(encodeName(name))))
 }

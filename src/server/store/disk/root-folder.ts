@@ -5,20 +5,20 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { errnoOf, storageError } from '../../../base/files/storage-error.ts'
 import { syncFolder } from './durable-folders.ts'
 
-/** The data folder or state folder of the configuration. */
+/** The data directory or state directory of the configuration. */
 export interface RootFolder {
   /** For messages. */
   readonly name: 'data directory' | 'state directory'
   readonly key: 'dataDir' | 'stateDir'
   /** Absolute. */
   readonly path: string
-  /** Permissions of the new folder and its new parents. */
+  /** Permissions of the new directory and its new parents. */
   readonly mode: number
 }
 
 /**
- * Creates the folder and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
- * report a read-only file system, and never returns if a parent refuses new folders.
+ * Creates the directory and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
+ * report a read-only file system, and never returns if a parent refuses new directories.
  */
 export async function makeRootFolder({ path, mode }: Pick<RootFolder, 'path' | 'mode'>): Promise<void> {
   try {
@@ -30,11 +30,11 @@ export async function makeRootFolder({ path, mode }: Pick<RootFolder, 'path' | '
     await makeRootFolder({ path: parent, mode })
     return makeRootFolder({ path, mode })
   }
-  // A parent without read permission cannot be synced, but the folder exists.
+  // A parent without read permission cannot be synced, but the directory exists.
   await syncFolder(dirname(path)).catch(() => undefined)
 }
 
-/** Converts a system error to one that says why the folder cannot be used, and what to do. A `MirrorError` passes through. */
+/** Converts a system error to one that says why the directory cannot be used, and what to do. A `MirrorError` passes through. */
 export async function rootFolderError({ name, key, path }: RootFolder, cause: unknown): Promise<MirrorError> {
   const remedy = isMirrorError(cause) ? undefined : remedies[errnoOf(cause) ?? '']
   if (remedy === undefined) return storageError(`open ${name}`, path, cause)
@@ -64,7 +64,7 @@ async function isFolder(path: string): Promise<boolean> {
   )
 }
 
-/** The folder itself, or its nearest existing parent. */
+/** The directory itself, or its nearest existing parent. */
 async function nearest(path: string): Promise<{ found: string; facts: Stats }> {
   const facts = await stat(path).catch(() => undefined)
   return facts === undefined ? nearest(dirname(path)) : { found: path, facts }

@@ -7,7 +7,7 @@ import { errnoOf } from '../../../base/files/storage-error.ts'
 const RESERVE_BYTES = 256 * 1024
 
 /**
- * Disk space for the next start, kept as the file `reserve`. Without it, a process could not even lock its folder on a
+ * Disk space for the next start, kept as the file `reserve`. Without it, a process could not even lock its directory on a
  * full disk: it could not serve what is cached, and neither eviction nor a purge could make room.
  */
 export class StartReserve {

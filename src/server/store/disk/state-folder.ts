@@ -11,22 +11,22 @@ import { DurableFolders, PRIVATE_MODES } from './durable-folders.ts'
 import { makeRootFolder, rootFolderError } from './root-folder.ts'
 import { StartReserve } from './start-reserve.ts'
 
-/** How to open a state folder. */
+/** How to open a state directory. */
 export interface StateFolderOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
   readonly stateDir: string
   readonly log: Log
-  /** The folder to lock, by default `stateDir` itself. False if the caller has the lock already. */
+  /** The directory to lock, by default `stateDir` itself. False if the caller has the lock already. */
   readonly lockDir?: string | false
-  /** Called once if another process takes over the folder. Then this process must stop writing. */
+  /** Called once if another process takes over the directory. Then this process must stop writing. */
   readonly onLost?: (() => void) | undefined
 }
 
 /**
- * Opens the folder for the private state of this instance. Only its user gets access. Other contents of the folder (`tls/`)
+ * Opens the directory for the private state of this instance. Only its user gets access. Other contents of the directory (`tls/`)
  * are left alone:
  *
- *     lock        the process that writes here, unless the folder is in a data folder with its own lock
+ *     lock        the process that writes here, unless the directory is in a data directory with its own lock
  *     records/    JSON, durable
  *     journals/   NAME.ndjson, one entry per line, durable
  *     tmp/        unfinished files; emptied
@@ -76,7 +76,7 @@ export async function openStateFolder(options: StateFolderOptions): Promise<Stat
   }
 }
 
-/** A copied folder may have other permissions. False if the volume does not let them be changed. */
+/** A copied directory may have other permissions. False if the volume does not let them be changed. */
 async function closeToOthers(folder: string): Promise<boolean> {
   // Windows has no modes. A directory inherits the access rules of its parent.
   if (process.platform === 'win32') return true

@@ -5,12 +5,12 @@ import { storageError, withStorageErrors } from '../../../base/files/storage-err
 
 const PREFIX = 'work-'
 
-/** True for the name of a folder that `DiskWorkspaces` created. */
+/** True for the name of a directory that `DiskWorkspaces` created. */
 export function isWorkspaceName(name: string): boolean {
   return name.startsWith(PREFIX)
 }
 
-/** Temporary folders in `tmp/` of the data folder. */
+/** Temporary directories in `tmp/` of the data directory. */
 export class DiskWorkspaces {
   readonly #tmp: string
 
@@ -18,7 +18,7 @@ export class DiskWorkspaces {
     this.#tmp = tmp
   }
 
-  /** Creates an empty folder. The caller disposes of it, which deletes it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /** Creates an empty directory. The caller disposes of it, which deletes it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   async create(): Promise<DiskWorkspace> {
     const path = join(this.#tmp, PREFIX + randomUUID())
     await withStorageErrors('create', path, () => mkdir(path, { mode: 0o700 }))
@@ -26,7 +26,7 @@ export class DiskWorkspaces {
   }
 }
 
-/** A temporary folder. */
+/** A temporary directory. */
 export class DiskWorkspace implements AsyncDisposable {
   readonly path: string
 
@@ -34,7 +34,7 @@ export class DiskWorkspace implements AsyncDisposable {
     this.path = path
   }
 
-  /** Runs work in this folder, and converts system errors. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /** Runs work in this directory, and converts system errors. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()
@@ -44,7 +44,7 @@ export class DiskWorkspace implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // If this fails, the next start deletes the folder.
+    // If this fails, the next start deletes the directory.
     await rm(this.path, { recursive: true, force: true, maxRetries: 3 }).catch(() => undefined)
   }
 }

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { Operations } from '../../admin/operations.ts'
-import type { Session } from '../../admin/sessions.ts'
+import type { ConsoleSession } from '../../admin/sessions.ts'
 import type { BrowseVisit, HtmlPage } from '../../http/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
@@ -10,7 +10,7 @@ import { brand, navigation, renderFrame } from '../frame.ts'
 import { LIVE_SCRIPT } from './live-script.ts'
 
 /** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
-export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, Session {
+export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, ConsoleSession {
   readonly operations: Operations
   readonly catalog: Catalog
   /** The host that a name without one means. */
@@ -66,12 +66,12 @@ ${problem && errorNotice(problem)}
   })
 }
 
-export function mayChange({ operator }: Pick<Session, 'operator'>): boolean {
+export function mayChange({ operator }: Pick<ConsoleSession, 'operator'>): boolean {
   return operator.role === 'write'
 }
 
 /** A form with the CSRF token. */
-export function postForm({ csrfToken }: Session, action: string, content: Content): Markup {
+export function postForm({ csrfToken }: ConsoleSession, action: string, content: Content): Markup {
   return html`<form method="post" action="${action}"><input type="hidden" name="csrf" value="${csrfToken}">${content}</form>`
 }
 

@@ -10,7 +10,7 @@ import type { TunnelProxy } from './tunnel-proxy.ts'
 
 /** What the environment of one fetch depends on. */
 export interface GitEnvironmentParts {
-  /** A folder for this fetch only. The caller deletes it. */
+  /** A directory for this fetch only. The caller deletes it. */
   readonly folder: string
   readonly proxy: TunnelProxy
   /** By `host[:port]`, as configured. */
@@ -65,7 +65,7 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
 /**
  * Makes all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
  * hook, filter, helper or prompt, speaks only https and ssh, and connects only through our proxy. Secrets are in files of
- * the folder (mode 0600) and in the environment, never in arguments.
+ * the directory (mode 0600) and in the environment, never in arguments.
  */
 export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
   const { folder, proxy } = parts

@@ -14,7 +14,7 @@ export interface FetchedCommit {
 }
 
 export interface FetchParts {
-  /** An empty folder for the new repository. */
+  /** An empty directory for the new repository. */
   readonly gitDir: string
   readonly env: Environment
   readonly signal: AbortSignal

@@ -8,7 +8,7 @@ export interface GitPlace {
   readonly id: string
 }
 
-/** A submodule: a folder that stands for a commit of another repository. */
+/** A submodule: a directory that stands for a commit of another repository. */
 export interface Gitlink {
   readonly path: string
   readonly commit: string

@@ -40,10 +40,10 @@ export interface GitSessionParts {
 
 /** A git that can connect to one host. */
 export interface ConnectedGit {
-  /** A temporary folder. */
+  /** A temporary directory. */
   readonly folder: string
   /**
-   * Runs a command in the bare repository `cwd`, or without a repository in the folder. Returns its output.
+   * Runs a command in the bare repository `cwd`, or without a repository in the directory. Returns its output.
    * @throws GitFailed; the reason of the signal
    */
   run(args: readonly string[], options?: Partial<Omit<GitCommandOptions, 'env' | 'signal'>>): Promise<string>
@@ -91,7 +91,7 @@ export class GitSession {
     return this.#withAccess(source, (env) => resolveRef(source, { cwd: workspace.path, env, signal }))
   }
 
-  /** Runs work with a git that can connect to the host of a source, in the folder of this session. */
+  /** Runs work with a git that can connect to the host of a source, in the directory of this session. */
   async connect<T>(source: GitSource, work: (git: ConnectedGit) => Promise<T>): Promise<T> {
     const { workspace, signal } = this.#parts
     return await this.#withAccess(source, (env) => work(createConnectedGit(workspace.path, env, signal)))
@@ -159,7 +159,7 @@ function isPassing(error: unknown): error is MirrorError {
   )
 }
 
-/** Relative URLs are relative to the repository's own URL, taken as a folder, with its login. */
+/** Relative URLs are relative to the repository's own URL, taken as a directory, with its login. */
 function submoduleSource(address: string, parent: GitSource, commit: string): GitSource {
   const relative = /^\.\.?\//.test(address)
   const text = relative ? new URL(address, `${parent.url.href.replace(/\/+$/, '')}/`).href : address

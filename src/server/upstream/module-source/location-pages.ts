@@ -25,7 +25,7 @@ export async function followLocation(
     if (source.kind !== 'http-archive' || isArchive) return current
     const next = await askPage(source, client, request)
     if (next === undefined) return current
-    // The subfolder of the first location is below the one that the page names.
+    // The subdirectory of the first location is below the one that the page names.
     const subfolder = [next.source.subfolder, source.subfolder].filter((path) => path !== '').join('/')
     current = { ...next, source: { ...next.source, subfolder } }
   }

@@ -20,7 +20,7 @@ export interface UnpackingParts {
   readonly limits: ModuleLimits
   /** The format according to the source. It counts only if the first bytes do not tell the format. */
   readonly stated: ArchiveFormat | undefined
-  /** All files are in one top folder, which is left out of their paths. */
+  /** All files are in one top directory, which is left out of their paths. */
   readonly singleFolder: boolean
 }
 

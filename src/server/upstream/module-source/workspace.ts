@@ -1,6 +1,6 @@
-/** A temporary folder for the work on one module. Disposing deletes it and everything in it. */
+/** A temporary directory for the work on one module. Disposing deletes it and everything in it. */
 export interface Workspace extends AsyncDisposable {
-  /** Absolute. Nothing else uses this folder. */
+  /** Absolute. Nothing else uses this directory. */
   readonly path: string
   /**
    * Runs work that reads and writes here, and turns errors of the file system into `MirrorError`.
@@ -9,7 +9,7 @@ export interface Workspace extends AsyncDisposable {
   run<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** Makes temporary folders. If the process is killed, the next start deletes what is left of them. */
+/** Makes temporary directories. If the process is killed, the next start deletes what is left of them. */
 export interface Workspaces {
   /** The caller disposes of it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   create(): Promise<Workspace>

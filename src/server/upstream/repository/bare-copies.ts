@@ -32,7 +32,7 @@ import { answerUploadPack } from './upload-pack.ts'
 import { fetchWanted, type Wanted } from './wanted-commits.ts'
 
 export interface BareCopiesParts {
-  /** The folder of all copies. */
+  /** The directory of all copies. */
   readonly folder: string
   readonly workspaces: Workspaces
   /** The size limit of a bundle. */
@@ -54,7 +54,7 @@ const CHECK_MS = 60 * 60_000
 /** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
 const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
 
-/** Bare repositories below one folder: `github.com/acme/net.git`. */
+/** Bare repositories below one directory: `github.com/acme/net.git`. */
 export class BareCopies implements RepositoryCopies {
   readonly #parts: BareCopiesParts
   readonly #answers = new RecentAnswers()
@@ -271,7 +271,7 @@ export class BareCopies implements RepositoryCopies {
   }
 }
 
-/** The paths of all bare repositories below a folder. */
+/** The paths of all bare repositories below a directory. */
 async function findRepositories(folder: string, below = ''): Promise<string[]> {
   const entries = await readdir(join(folder, below), { withFileTypes: true }).catch(() => [])
   const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))

@@ -22,7 +22,7 @@ interface UnpackedBundle extends Remote {
   readonly kept: ReadonlyMap<string, string>
 }
 
-/** Writes the bundle of a copy into the folder of `git`. Undefined if the copy has no refs. @throws GitFailed */
+/** Writes the bundle of a copy into the directory of `git`. Undefined if the copy has no refs. @throws GitFailed */
 export async function createBundle(
   git: ConnectedGit,
   cwd: string,
@@ -36,7 +36,7 @@ export async function createBundle(
 }
 
 /**
- * Unpacks a bundle into a repository in the folder of `git`. A copy fetches from that repository, because git 2.39, for example,
+ * Unpacks a bundle into a repository in the directory of `git`. A copy fetches from that repository, because git 2.39, for example,
  * does not check the objects that it takes directly from a bundle.
  * @throws GitFailed; MirrorError `CHECKSUM_MISMATCH`; what reading the bundle throws
  */

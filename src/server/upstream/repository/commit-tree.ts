@@ -9,7 +9,7 @@ import { localEnvironment, localGit } from './local-git.ts'
 /** Only the names are kept in memory, so sizes do not matter. */
 const LIMITS: ModuleLimits = { files: 200_000, downloadBytes: Infinity, unpackedBytes: Infinity }
 
-/** As `RepositoryCopies.resolve`, for the repository in a folder. */
+/** As `RepositoryCopies.resolve`, for the repository in a directory. */
 export async function resolveCommit(copy: string, ref: string, signal: AbortSignal): Promise<string | undefined> {
   const input = [ref, findRemoteRef(ref) ?? []]
     .flat()
@@ -19,7 +19,7 @@ export async function resolveCommit(copy: string, ref: string, signal: AbortSign
   return /^([0-9a-f]+)$/m.exec(found)?.[1]
 }
 
-/** As `RepositoryCopies.open`, for the repository in a folder. */
+/** As `RepositoryCopies.open`, for the repository in a directory. */
 export async function openCommitTree(copy: string, commit: string, signal: AbortSignal): Promise<CommitTree> {
   await using opened = new AsyncDisposableStack()
   const objects = opened.use(new GitObjects({ gitDir: copy, env: localEnvironment(), signal }))

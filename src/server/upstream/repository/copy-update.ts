@@ -21,7 +21,7 @@ const STAY = ['-c', 'http.followRedirects=false'] as const
 /** What git and Gerrit say of a commit that a host does not have, or does not hand out by its id. */
 const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want \S+ not valid/
 
-/** Clones into a temporary folder, which is renamed to `copy` when it is complete. @throws GitFailed */
+/** Clones into a temporary directory, which is renamed to `copy` when it is complete. @throws GitFailed */
 export async function cloneCopy(remote: Remote, copy: string, options: UpdateOptions): Promise<UpdatedCopy> {
   const { git, url } = remote
   const cwd = join(git.folder, 'copy')

@@ -39,17 +39,17 @@ export function localEnvironment(): Environment {
   }
 }
 
-/** A git that works in a folder, and can fetch from other folders only. */
+/** A git that works in a directory, and can fetch from other directories only. */
 export function localGit(folder: string, signal: AbortSignal): ConnectedGit {
   return createConnectedGit(folder, { ...localEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
 }
 
-/** The branches and tags of the repository in a folder. @throws GitFailed */
+/** The branches and tags of the repository in a directory. @throws GitFailed */
 export async function readRefs(git: ConnectedGit, cwd: string): Promise<Refs> {
   return parseRefs(await listRefs(git, cwd))
 }
 
-/** All refs of the repository in a folder, as git prints them. @throws GitFailed */
+/** All refs of the repository in a directory, as git prints them. @throws GitFailed */
 export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> {
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)
 }

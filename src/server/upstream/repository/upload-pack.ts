@@ -10,7 +10,7 @@ const DAMAGE =
 const MAX_TAIL = 4_096
 
 /**
- * As `RepositoryCopies.answer`, from the bare repository in a folder. Calls `onDamage` before it ends if git speaks of damaged
+ * As `RepositoryCopies.answer`, from the bare repository in a directory. Calls `onDamage` before it ends if git speaks of damaged
  * files, which returns whether that is true: git also repeats what a client has sent.
  */
 export async function answerUploadPack(

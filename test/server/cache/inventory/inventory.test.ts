@@ -62,7 +62,7 @@ it('without a snapshot it is built from the records, and the next start does not
   const before = openStock({ journal })
   await before.save(A)
   await before.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
-  await before.catalogue.saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
+  await before.cachedProviders.saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
   const fresh = openStock({ records: before.records, journal: await new MemoryStateStore().journal('other') })
   expect(fresh.inventory.isComplete).toBe(false)
   await fresh.inventory.start(fresh.itemRecords, never)
@@ -224,7 +224,7 @@ it('after a failed write, the inventory has what is on disk', async () => {
   }
   await expect(stock.save(C)).rejects.toThrow('sync')
   expect(stock.inventory.all()).toEqual([itemOf(full(A), A), itemOf(full(C), C)])
-  expect((await stock.catalogue.find(packageId(C))).archives.size).toBe(1)
+  expect((await stock.cachedProviders.find(packageId(C))).archives.size).toBe(1)
 })
 
 it('a journal that cannot be written causes one log line and no other harm', async () => {

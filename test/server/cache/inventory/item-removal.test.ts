@@ -39,7 +39,7 @@ it('removes the record and the blob, and returns their size', async () => {
   await hold(A)
   expect(await remove(A)).toBe(A.length)
   expect(await holds(A)).toBe(false)
-  expect((await stock.catalogue.find(packageId(A))).archives.size).toBe(0)
+  expect((await stock.cachedProviders.find(packageId(A))).archives.size).toBe(0)
   expect(stock.inventory.count('provider')).toBe(0)
 })
 
@@ -53,7 +53,7 @@ it('a blob that two items share is deleted with the second one', async () => {
 })
 
 it('a blob that is evidence of a release stays, even if it is an archive too', async () => {
-  await stock.catalogue.saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
+  await stock.cachedProviders.saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
   await hold(A, 'sums of b')
   expect(await remove(A)).toBe(0)
   expect(await holds('sums of b')).toBe(true)

@@ -1,11 +1,11 @@
 import { expect, it } from 'vitest'
 import { Statistics as StatisticsSchema } from '../../../../src/admin-api/stock.ts'
-import { Statistics, type Traffic } from '../../../../src/server/operations/statistics.ts'
+import { Statistics, type TrafficTotals } from '../../../../src/server/operations/statistics.ts'
 import { AT, never, openStock } from './stock-fixture.ts'
 
 const space = { used: 100, reserved: 5, maxSize: 1_000, free: 900, minFree: null, evictions: { items: 2, bytes: 50 } }
 
-function create(traffic: Partial<Traffic> = {}) {
+function create(traffic: Partial<TrafficTotals> = {}) {
   const stock = openStock()
   const statistics = new Statistics({
     ...{ mode: 'online', startedAt: Date.parse(AT), inventory: stock.inventory },

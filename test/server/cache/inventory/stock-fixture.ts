@@ -2,12 +2,12 @@ import { silentLog } from '../../../../src/base/log.ts'
 import type { CachedItem } from '../../../../src/server/cache/inventory/cached-item.ts'
 import { Inventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import type { ItemRecords } from '../../../../src/server/cache/inventory/item-records.ts'
+import { CachedModules } from '../../../../src/server/mirror/modules/cached-modules.ts'
 import type { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleCatalogue } from '../../../../src/server/mirror/modules/module-catalogue.ts'
 import { ModuleItems } from '../../../../src/server/mirror/modules/module-items.ts'
 import type { ModuleRecord, ModuleState } from '../../../../src/server/mirror/modules/module-record.ts'
+import { CachedProviders } from '../../../../src/server/mirror/providers/cached-providers.ts'
 import { PackageItems } from '../../../../src/server/mirror/providers/package-items.ts'
-import { ProviderCatalogue } from '../../../../src/server/mirror/providers/provider-catalogue.ts'
 import type { ArchiveRecord, Release } from '../../../../src/server/mirror/providers/release-record.ts'
 import { describeModules } from '../../../../src/server/operations/kinds/module/module-rows.ts'
 import { describePackages } from '../../../../src/server/operations/kinds/provider/package-rows.ts'
@@ -104,7 +104,7 @@ export function moduleRecord(text: string, content = text, earlier: readonly str
   return { format: 1, address, version, spelling: version, state: state(content), earlier: earlier.map(state) }
 }
 
-/** An inventory with its catalogues, over these records. */
+/** An inventory with its providers and modules, over these records. */
 export function openStock({
   records = new MemoryRecordStore(),
   journal,
@@ -116,18 +116,18 @@ export function openStock({
   const removed: string[] = []
   const onRemoved = (name: string): void => void removed.push(name)
   const inventory = new Inventory({ log, onRemoved, ...(journal === undefined ? {} : { journal }) })
-  const catalogue = new ProviderCatalogue(records, inventory, log)
-  const modules = new ModuleCatalogue(records, inventory, log)
-  const itemRecords: ItemRecords[] = [new PackageItems(catalogue), new ModuleItems(modules)]
+  const cachedProviders = new CachedProviders(records, inventory, log)
+  const modules = new CachedModules(records, inventory, log)
+  const itemRecords: ItemRecords[] = [new PackageItems(cachedProviders), new ModuleItems(modules)]
   const save = (text: string, content?: string): Promise<void> => {
-    return catalogue.saveArchive(packageId(text), archiveRecord(text, content))
+    return cachedProviders.saveArchive(packageId(text), archiveRecord(text, content))
   }
   const remove = (text: string): Promise<void> => {
-    return catalogue.deleteArchive(packageId(text))
+    return cachedProviders.deleteArchive(packageId(text))
   }
   const saveModule = (text: string, content?: string, earlier?: readonly string[]): Promise<void> =>
     modules.save(moduleId(text), moduleRecord(text, content, earlier))
-  return { records, inventory, catalogue, modules, itemRecords, removed, save, remove, saveModule }
+  return { records, inventory, cachedProviders, modules, itemRecords, removed, save, remove, saveModule }
 }
 
 /** What the records say, read anew. */
@@ -139,10 +139,10 @@ export async function recordedItems(itemRecords: readonly ItemRecords[]): Promis
 
 /** The part of the table of kinds that `Stock` needs. */
 export function describingKinds(
-  parts: Parameters<typeof describePackages>[0] & { modules: ModuleCatalogue } & Pick<ModuleCallsReader, 'read'>,
+  parts: Parameters<typeof describePackages>[0] & { modules: CachedModules } & Pick<ModuleCallsReader, 'read'>,
 ): StockParts['kinds'] {
   return {
     provider: { describe: describePackages.bind(undefined, parts) },
-    module: { describe: describeModules.bind(undefined, { moduleCatalogue: parts.modules, calls: parts }) },
+    module: { describe: describeModules.bind(undefined, { cachedModules: parts.modules, calls: parts }) },
   }
 }

@@ -51,7 +51,7 @@ describe('a row', () => {
   it('of a package is exactly what the admin API promises', async () => {
     await parts.save(A)
     const release = { ...releaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
-    await parts.catalogue.saveRelease(packageId(A), release)
+    await parts.cachedProviders.saveRelease(packageId(A), release)
     const page = await packages()
     expect(page).toEqual({
       items: [
@@ -74,7 +74,7 @@ describe('a row', () => {
     const signer = { keyId: 'A', fingerprint: 'a', userId: 'Acme', signedAt: AT, keyExpired: false, weak: false }
     const digest = digestOf(A)
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
-    await parts.catalogue.saveArchive(packageId(A), { ...archiveRecord(A), authentication })
+    await parts.cachedProviders.saveArchive(packageId(A), { ...archiveRecord(A), authentication })
     const [row] = (await packages()).items
     expect(row?.authentication).toEqual({ rule: 'signed-checksums', signer })
     expect(row).toMatchObject({ firstSeenAt: AT })
@@ -134,7 +134,7 @@ describe('a list', () => {
 
   it('leaves out items that are removed meanwhile', async () => {
     await parts.save(A)
-    const { records } = parts.catalogue
+    const { records } = parts.cachedProviders
     const read = records.readArchive.bind(records)
     records.readArchive = async (id) => {
       await parts.remove(A)
@@ -148,7 +148,7 @@ describe('a list', () => {
       for (const platform of ['linux_amd64', 'linux_arm64']) await parts.save(`acme/widget ${version} ${platform}`)
     }
     const looks: string[] = []
-    const { records } = parts.catalogue
+    const { records } = parts.cachedProviders
     const read = records.readRelease.bind(records)
     records.readRelease = (id) => {
       looks.push(id.version)

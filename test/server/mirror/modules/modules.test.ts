@@ -89,10 +89,10 @@ describe('the use of a module', () => {
 
 describe('the archive of a module that is being recorded', () => {
   it('is not removed before its record is written', async () => {
-    const { modules, blobs, inventory, catalogue } = createModuleParts()
+    const { modules, blobs, inventory, cachedModules } = createModuleParts()
     const commits: string[] = []
-    const save = catalogue.save.bind(catalogue)
-    catalogue.save = async (address, record) => {
+    const save = cachedModules.save.bind(cachedModules)
+    cachedModules.save = async (address, record) => {
       const removed = await inventory.pending.unlessPending(record.state.digest, () =>
         blobs.delete(record.state.digest),
       )
@@ -211,8 +211,8 @@ describe('a module of a repository', () => {
 
 describe('a module whose archive was evicted', () => {
   async function evict(parts: ReturnType<typeof createModuleParts>): Promise<void> {
-    const record = await parts.catalogue.find(net)
-    await parts.catalogue.delete(net)
+    const record = await parts.cachedModules.find(net)
+    await parts.cachedModules.delete(net)
     await parts.blobs.delete(record?.state.digest ?? '')
   }
 
@@ -235,7 +235,7 @@ describe('a module whose archive was evicted', () => {
     await evict(parts)
     parts.upstream.text = '# other\n'
     expect(await failureOf(parts.modules.get(everything, net, newCall()))).toMatchObject({ code: 'RELEASE_CHANGED' })
-    await parts.catalogue.forget(net)
+    await parts.cachedModules.forget(net)
     parts.clock.advance(20_000)
     expect(await parts.modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
@@ -256,7 +256,7 @@ describe('a module whose archive was evicted', () => {
     const parts = createModuleParts()
     await parts.modules.get(everything, net, newCall())
     await evict(parts)
-    expect(await parts.catalogue.cachedVersions(net.address)).toEqual([])
+    expect(await parts.cachedModules.cachedVersions(net.address)).toEqual([])
     expect(parts.inventory.count('module')).toBe(0)
   })
 })

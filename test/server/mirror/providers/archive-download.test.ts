@@ -46,7 +46,7 @@ describe('an unsafe archive', () => {
     })
     expect(error.message).toContain('linux_amd64')
     expect(await parts.blobs.stat(digest)).toBeUndefined()
-    expect(await parts.catalogue.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
+    expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
   it('with a signature is not inspected', async () => {
@@ -62,7 +62,7 @@ describe('an unsafe archive', () => {
     }
     expect(await failureOf(open(parts, widget))).toMatchObject({ code: 'ARCHIVE_UNSAFE' })
     expect(await parts.blobs.stat(digest)).toBeDefined()
-    const { archives } = await parts.catalogue.find(widgetV1)
+    const { archives } = await parts.cachedProviders.find(widgetV1)
     expect(archives.get(formatPlatform(platform))).toBeUndefined()
   })
 
@@ -72,6 +72,6 @@ describe('an unsafe archive', () => {
     const parts = createParts({ blobs })
     await parts.upstream.publish('1.0.0')
     expect(await failureOf(open(parts, widget))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect((await parts.catalogue.find(widgetV1)).archives.size).toBe(0)
+    expect((await parts.cachedProviders.find(widgetV1)).archives.size).toBe(0)
   })
 })

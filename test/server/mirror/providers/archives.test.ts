@@ -42,8 +42,8 @@ function describeArchive({ archives }: TestParts, id = linux) {
   return archives.describe(id, newCall())
 }
 
-async function recordOf({ catalogue }: TestParts, id = linux): Promise<ArchiveRecord | undefined> {
-  return (await catalogue.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
+async function recordOf({ cachedProviders }: TestParts, id = linux): Promise<ArchiveRecord | undefined> {
+  return (await cachedProviders.find(id)).archives.get(`${id.platform.os}_${id.platform.arch}`)
 }
 
 async function published(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
@@ -62,7 +62,7 @@ describe('an archive that is not cached', () => {
       { text: '1.0.0 linux_amd64 generation 1', outcome: 'coalesced' },
     ])
     expect(parts.upstream.count('archive')).toBe(1)
-    expect((await parts.catalogue.find(widgetV1)).frozen).toMatchObject({ generation: 1 })
+    expect((await parts.cachedProviders.find(widgetV1)).frozen).toMatchObject({ generation: 1 })
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     expect(await recordOf(parts)).toMatchObject({
       digest,
@@ -124,7 +124,7 @@ describe('equal bytes', () => {
     expect(await open(parts, elsewhere)).toMatchObject({ text: 'the same provider at two registries' })
     expect(other.count('archive')).toBe(0)
     expect(await recordOf(parts, elsewhere)).toMatchObject({ address: 'other.example.test/acme/gadget' })
-    expect((await parts.catalogue.find({ address: gadget, version: v1 })).frozen).toBeDefined()
+    expect((await parts.cachedProviders.find({ address: gadget, version: v1 })).frozen).toBeDefined()
   })
 
   it('survive the removal of another item with the same bytes, or are fetched again', async () => {
@@ -135,7 +135,7 @@ describe('equal bytes', () => {
     await upstream.publish('1.0.0', { bytes })
     await other.publish('1.0.0', { bytes })
     await parts.inventory.start([], new AbortController().signal)
-    const removal = new ItemRemoval({ ...parts, itemRecords: [new PackageItems(parts.catalogue)] })
+    const removal = new ItemRemoval({ ...parts, itemRecords: [new PackageItems(parts.cachedProviders)] })
     const elsewhere = { ...linux, address: gadget }
     let kept = 0
     for (let turns = 0; turns < 40; turns++) {
@@ -194,7 +194,7 @@ describe('bytes that are not the published ones', () => {
     expect(parts.upstream.count('archive')).toBe(2)
     expect(parts.observed.filter((event) => event === 'judged CHECKSUM_MISMATCH')).toHaveLength(1)
     expect(await parts.blobs.stat(actual)).toBeUndefined()
-    expect(await parts.catalogue.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
+    expect(await parts.cachedProviders.find(widgetV1)).toMatchObject({ frozen: undefined, archives: new Map() })
   })
 
   it('are not downloaded again for five minutes, unless the release changes or the refusal is forgotten', async () => {
@@ -296,7 +296,7 @@ describe('a release that changes during the download', () => {
     }
     const error = await failureOf(open(parts))
     expect(error).toMatchObject({ code: 'UPSTREAM_INVALID', message: expect.stringContaining('keeps changing') })
-    expect((await parts.catalogue.find(widgetV1)).frozen).toBeUndefined()
+    expect((await parts.cachedProviders.find(widgetV1)).frozen).toBeUndefined()
   })
 })
 
@@ -320,7 +320,7 @@ describe('a crash', () => {
     expect((await failureOf(open(parts))).message).toBe('killed')
     records.crashAt = undefined
     const next = createParts({ ...parts, records })
-    expect(await next.catalogue.find(widgetV1)).toMatchObject({ frozen: { generation: 1 }, archives: new Map() })
+    expect(await next.cachedProviders.find(widgetV1)).toMatchObject({ frozen: { generation: 1 }, archives: new Map() })
     expect((await open(next)).text).toBe('1.0.0 linux_amd64 generation 1')
     expect(parts.upstream.count('archive')).toBe(1)
   })

@@ -50,7 +50,7 @@ async function asked(options: Parameters<typeof createParts>[0] = {}): Promise<T
 async function held(options: Parameters<typeof createParts>[0] = {}): Promise<TestParts> {
   const parts = await asked(options)
   await download(parts)
-  const { digest } = (await parts.catalogue.find(widgetV1)).archives.get('linux_amd64') ?? {}
+  const { digest } = (await parts.cachedProviders.find(widgetV1)).archives.get('linux_amd64') ?? {}
   if (digest === undefined) throw new Error('nothing is held')
   if (options?.hasher === undefined) await expect.poll(() => parts.hashes.find(digest)).toBeDefined()
   for (const ask of Object.values(questions)) await ask(parts)
@@ -126,10 +126,10 @@ describe.each(both)('an answer with %s that says that it is current', (question)
   it('is outdated when anything about the provider is recorded, even while it is being made', async () => {
     const parts = await held()
     const kept = await keep(parts, question)
-    const { release } = await parts.catalogue.find(widgetV1)
+    const { release } = await parts.cachedProviders.find(widgetV1)
     if (release === undefined) throw new Error('nothing is held')
     const answering = keep(parts, question)
-    await parts.catalogue.saveRelease(widgetV1, release)
+    await parts.cachedProviders.saveRelease(widgetV1, release)
     expect(kept.isCurrent()).toBe(false)
     expect((await answering).isCurrent()).toBe(false)
   })
@@ -231,19 +231,19 @@ it('a list is outdated when the origin says that the provider is gone', async ()
 describe('epochs', () => {
   it('one that was taken during a change ends with it', async () => {
     const parts = await held()
-    const archive = (await parts.catalogue.find(widgetV1)).archives.get('linux_amd64')
+    const archive = (await parts.cachedProviders.find(widgetV1)).archives.get('linux_amd64')
     if (archive === undefined) throw new Error('nothing is held')
-    const { catalogue, records } = createParts(parts)
+    const { cachedProviders, records } = createParts(parts)
     const children = records.children.bind(records)
     const gate = Promise.withResolvers<void>()
     records.children = async (prefix) => {
       if (prefix.at(-1) === 'versions') await gate.promise
       return children(prefix)
     }
-    const saving = catalogue.saveArchive({ ...widgetV1, platform: parsePlatform('linux_amd64') }, archive)
+    const saving = cachedProviders.saveArchive({ ...widgetV1, platform: parsePlatform('linux_amd64') }, archive)
     await settle()
     // The record is written, but the list of what can be installed is still to be changed.
-    const last = catalogue.epochs.of(formatProviderAddress(widget))
+    const last = cachedProviders.epochs.of(formatProviderAddress(widget))
     gate.resolve()
     await saving
     expect(last.isCurrent).toBe(false)

@@ -25,9 +25,9 @@ async function getPublished({ releases }: TestParts, platform = linux) {
 }
 
 /** As the first archive of a version does. */
-async function pin({ catalogue, clock }: TestParts): Promise<void> {
+async function pin({ cachedProviders, clock }: TestParts): Promise<void> {
   const pinnedAt = new Date(clock.now()).toISOString()
-  await catalogue.saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
+  await cachedProviders.saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
 }
 
 /** A version that has been asked for once. */
@@ -46,7 +46,7 @@ describe('a version that is requested for the first time', () => {
     const answers = await Promise.all([get(parts), get(parts)])
     expect(answers.map(({ outcome }) => outcome)).toEqual(['miss', 'coalesced'])
     expect(parts.upstream.asked).toEqual(['versions', ALL])
-    const { release } = await parts.catalogue.find(widgetV1)
+    const { release } = await parts.cachedProviders.find(widgetV1)
     expect(Object.keys(release?.platforms ?? {})).toEqual([...PLATFORMS])
     expect(release?.complete).toBe(true)
     const { authentication } = release?.platforms.linux_amd64 ?? {}
@@ -133,7 +133,7 @@ describe('a frozen and complete release', () => {
     await get(parts)
     await parts.releases.idle()
     expect(parts.upstream.asked).toEqual(['versions', `${ALL} windows_amd64`])
-    const { release } = await parts.catalogue.find(widgetV1)
+    const { release } = await parts.cachedProviders.find(widgetV1)
     expect(release).toMatchObject({ generation: 1, complete: true, platforms: { windows_amd64: {} } })
     expect(parts.observed).not.toContain('changed')
   })
@@ -146,7 +146,7 @@ describe('a frozen and complete release', () => {
     await get(parts)
     await parts.releases.idle()
     expect(parts.upstream.asked).toEqual(['versions', 'release linux_amd64', ALL])
-    const { release } = await parts.catalogue.find(widgetV1)
+    const { release } = await parts.cachedProviders.find(widgetV1)
     expect(release?.platforms).toHaveProperty('windows_amd64')
   })
 
@@ -166,7 +166,7 @@ describe('a frozen and complete release', () => {
       expect(reports.length).toBe(checks)
       expect(reports[0]).toMatchObject({ adopted: false, err: { code: 'RELEASE_CHANGED', held, offered } })
     }
-    expect((await parts.catalogue.find(widgetV1)).release?.generation).toBe(1)
+    expect((await parts.cachedProviders.find(widgetV1)).release?.generation).toBe(1)
   })
 
   it('is served while the origin is down, and after the version was withdrawn', async () => {
@@ -207,7 +207,7 @@ describe('a release that is not pinned', () => {
       generation: 2,
       platforms: { linux_amd64: { digest: parts.upstream.digest('1.0.0', 'linux_amd64') } },
     })
-    expect((await parts.catalogue.find(widgetV1)).release?.generation).toBe(2)
+    expect((await parts.cachedProviders.find(widgetV1)).release?.generation).toBe(2)
     expect(parts.observed.filter((each) => each === 'changed').length).toBe(1)
     expect(parts.lines.find(({ msg }) => msg === 'an origin changed a release')).toMatchObject({ adopted: true })
   })
@@ -389,7 +389,7 @@ describe('a provider that was signed once', () => {
     const parts = createParts()
     await parts.upstream.publish('1.0.0', { key })
     await get(parts)
-    expect(await parts.catalogue.findTrust(widget)).toMatchObject({ version: '1.0.0', keyId: key.keyId })
+    expect(await parts.cachedProviders.findTrust(widget)).toMatchObject({ version: '1.0.0', keyId: key.keyId })
     await parts.upstream.publish('1.1.0')
     for (const each of [parts, createParts({ ...parts })]) {
       const unsigned = each.releases.get({ address: widget, version: assertVersion('1.1.0') }, newCall())
@@ -446,14 +446,14 @@ describe('on a full disk', () => {
     blobs.full = true
     expect((await get(parts)).value.release.complete).toBe(true)
     expect((await get(parts)).value.release.complete).toBe(true)
-    expect((await parts.catalogue.find(widgetV1)).release).toBeUndefined()
+    expect((await parts.cachedProviders.find(widgetV1)).release).toBeUndefined()
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
     const enter = () => parts.releases.whileCurrent({ ...widgetV1, platform: linux }, digest, async () => 'in')
     expect(await failureOf(enter())).toMatchObject({ code: 'STORAGE_FULL' })
     blobs.full = false
     await get(parts)
     expect(await enter()).toBe('in')
-    expect((await parts.catalogue.find(widgetV1)).release?.complete).toBe(true)
+    expect((await parts.cachedProviders.find(widgetV1)).release?.complete).toBe(true)
   })
 
   it('a platform that could not be recorded beside those that were is not taken for a changed release', async () => {

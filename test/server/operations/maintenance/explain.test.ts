@@ -202,7 +202,7 @@ describe('a version is explained', () => {
     const online = await explained()
     await online.upstream.publish('1.0.0')
     const digest = await download(online)
-    await online.catalogue.read(widgetV1)
+    await online.cachedProviders.read(widgetV1)
     const { ask, blobs } = await explained(online, { isSealed: true })
     await blobs.delete(digest as never)
     const { summary, findings } = await ask('1.0.0')

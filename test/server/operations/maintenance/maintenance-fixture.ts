@@ -19,10 +19,10 @@ export const defaultHost = parseHostname('registry.example.test')
 /** The use cases of operators, over the use cases of providers and modules, which share their stores. */
 export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
   const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
-  const { records, blobs, inventory, catalogue, hashes, shutdown, log, clock } = parts
+  const { records, blobs, inventory, cachedProviders, hashes, shutdown, log, clock } = parts
   const module = createModuleParts({ records, blobs, inventory, isSealed })
-  const { catalogue: moduleCatalogue, lists: moduleLists, archives: moduleArchives } = module
-  const itemRecords = [new PackageItems(catalogue), new ModuleItems(moduleCatalogue)]
+  const { cachedModules, lists: moduleLists, archives: moduleArchives } = module
+  const itemRecords = [new PackageItems(cachedProviders), new ModuleItems(cachedModules)]
   await inventory.start(itemRecords, shutdown.signal)
   const forget = (digest: string): Promise<void> => hashes.forget(assertSha256(digest))
   const removal = new ItemRemoval({ itemRecords, inventory, blobs, forget })
@@ -32,7 +32,7 @@ export async function createMaintenance(options: PartsOptions = {}, { isSealed =
   const kinds: Kinds = {
     provider: createProviderKind({ ...parts, ...common, maxArchiveBytes: () => 1e9 }),
     module: createModuleKind({
-      ...{ ...common, moduleCatalogue, moduleLists, moduleArchives, moduleRecorder: module.recorder },
+      ...{ ...common, cachedModules, moduleLists, moduleArchives, moduleRecorder: module.recorder },
       calls: { read: async () => null },
       openPackedModule: () => Promise.reject(new Error('these tests import nothing')),
     }),
@@ -40,12 +40,15 @@ export async function createMaintenance(options: PartsOptions = {}, { isSealed =
   const refresh = new Refresh({ kinds, sources, view: everything, defaultHost })
   const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
   const purge = new Purge({ kinds, pins, removal })
-  return { ...parts, module, moduleCatalogue, itemRecords, removal, refresh, pins, purge, kinds, sources }
+  return { ...parts, module, cachedModules, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 
 /** What a client of the network mirror would be told and given of a version, by platform: the digests. */
-export async function servedBy({ catalogue, blobs }: Pick<TestParts, 'catalogue' | 'blobs'>, id: ReleaseId) {
-  const { release, archives } = await catalogue.find(id)
+export async function servedBy(
+  { cachedProviders, blobs }: Pick<TestParts, 'cachedProviders' | 'blobs'>,
+  id: ReleaseId,
+) {
+  const { release, archives } = await cachedProviders.find(id)
   const told = Object.entries(release?.platforms ?? {}).map(([name, { digest }]) => [name, digest] as const)
   const given = await Promise.all(
     [...archives].map(async ([name, { digest }]) => [name, (await blobs.stat(digest))?.digest ?? 'lost'] as const),

@@ -166,7 +166,7 @@ describe('refreshing a version', () => {
 
   it('with accept replaces the files for all clients, and deletes the old ones', async () => {
     const parts = await released()
-    const epoch = parts.catalogue.epochs.of('registry.example.test/acme/widget')
+    const epoch = parts.cachedProviders.epochs.of('registry.example.test/acme/widget')
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({
       ...{ outcome: 'replaced', added: [], changes: expect.arrayContaining([expect.anything()]) },
     })
@@ -176,7 +176,7 @@ describe('refreshing a version', () => {
     expect(await download(parts)).toBe(parts.after.linux_amd64)
     const packages = await parts.providers.listPackages(everything, widgetV1, newCall())
     expect(packages.value.map(({ hashes: [zh] }) => zh)).toEqual(Object.values(parts.after).map((each) => `zh:${each}`))
-    const { release, frozen, archives } = await parts.catalogue.find(widgetV1)
+    const { release, frozen, archives } = await parts.cachedProviders.find(widgetV1)
     expect([release?.generation, frozen?.generation, archives.get('linux_amd64')?.generation]).toEqual([2, 2, 2])
   })
 
@@ -201,7 +201,7 @@ describe('refreshing a version', () => {
       key,
     })
     expect(await parts.refresh.refresh(request, { accept: true })).toMatchObject({ outcome: 'replaced' })
-    const { release, archives } = await parts.catalogue.find(widgetV1)
+    const { release, archives } = await parts.cachedProviders.find(widgetV1)
     expect([...archives.keys()]).toEqual(['linux_arm64'])
     expect(archives.get('linux_arm64')).toMatchObject({
       ...{ digest: same, generation: 2, authentication: release?.platforms.linux_arm64?.authentication },
@@ -213,7 +213,7 @@ describe('refreshing a version', () => {
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64', 'linux_arm64'] })
     await download(parts)
     await parts.upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
-    const held = parts.catalogue
+    const held = parts.cachedProviders
     expect(await failureOf(parts.refresh.refresh(request, { accept: false }))).toMatchObject({
       fields: { changes: [{ filename: 'widget_1.0.0_linux_arm64.zip', offered: null }] },
     })
@@ -267,7 +267,7 @@ describe('refreshing a version', () => {
       ...{ code: 'ACCEPT_REQUIRED', fields: { changes: [{ held: parts.held, offered: parts.after.linux_amd64 }] } },
     })
     await again.refresh.refresh(request, { accept: true })
-    expect((await again.catalogue.find(widgetV1)).release?.generation).toBe(2)
+    expect((await again.cachedProviders.find(widgetV1)).release?.generation).toBe(2)
     expect(await download(again)).toBe(parts.after.linux_amd64)
   })
 

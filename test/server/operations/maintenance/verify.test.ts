@@ -141,8 +141,8 @@ describe('verifying', () => {
   })
 
   it('damaged evidence is fetched again', async () => {
-    const { run, catalogue } = await filled()
-    const { release } = await catalogue.find(widgetV1)
+    const { run, cachedProviders } = await filled()
+    const { release } = await cachedProviders.find(widgetV1)
     const authentication = release?.platforms.linux_amd64?.authentication
     const sums = authentication?.rule === 'unsigned-checksums' ? authentication.sums : ''
     await damage(sums)
@@ -246,7 +246,7 @@ describe('verifying', () => {
     upstream.asked.length = 0
     await folder.records.put([...version, 'archives', 'linux_arm64'], { format: 9 })
     const maintenance = await createMaintenance({ records: folder.records, blobs: before.blobs, upstream })
-    expect((await maintenance.catalogue.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
+    expect((await maintenance.cachedProviders.find(widgetV1)).archives.has('linux_arm64')).toBe(false)
     const result = await run(everythingAtAll)
     expect(result.records?.reason).toMatch(/linux_arm64 cannot be read/)
     expect(upstream.count('archive')).toBe(0)

@@ -1,9 +1,9 @@
 import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
+import { CachedModules } from '../../../../src/server/mirror/modules/cached-modules.ts'
 import { ModuleArchives } from '../../../../src/server/mirror/modules/module-archives.ts'
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
-import { ModuleCatalogue } from '../../../../src/server/mirror/modules/module-catalogue.ts'
 import { ModuleFetches } from '../../../../src/server/mirror/modules/module-fetch.ts'
 import { ModuleLists } from '../../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../../src/server/mirror/modules/module-recorder.ts'
@@ -156,11 +156,11 @@ export function createWarm(options: WarmOptions = {}) {
   const parts = createParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
   const { records, blobs, inventory, providers, log, lines, clock, shutdown } = parts
   const { now } = clock
-  const catalogue = new ModuleCatalogue(records, inventory, log)
+  const cachedModules = new CachedModules(records, inventory, log)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
   const lists = new ModuleLists({
-    catalogue,
+    cachedModules,
     upstreamFor,
     cache,
     freshness: () => freshness,
@@ -169,7 +169,7 @@ export function createWarm(options: WarmOptions = {}) {
     log,
   })
   const observer = { judged: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
-  const common = { catalogue, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
+  const common = { cachedModules, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
   const recorder = new ModuleRecorder({ ...common, pending: inventory.pending })
   const fetches = new ModuleFetches({ ...common, recorder })
   const archives = new ModuleArchives({ ...common, fetches, freshness: () => freshness })

@@ -1,7 +1,7 @@
 import type { Fact } from '../../../../admin-api/explain.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
+import type { CachedModules } from '../../../mirror/modules/cached-modules.ts'
 import type { ModuleArchives } from '../../../mirror/modules/module-archives.ts'
-import type { ModuleCatalogue } from '../../../mirror/modules/module-catalogue.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { Sources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
@@ -11,7 +11,7 @@ import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fa
 /** What a module is explained from. */
 export interface ExplainModuleParts {
   readonly sources: Sources
-  readonly moduleCatalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly moduleArchives: Pick<ModuleArchives, 'remembered'>
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly now: () => number
@@ -22,7 +22,7 @@ export async function explainModuleVersion(
   id: ModuleId,
   parts: ExplainModuleParts,
 ): Promise<Omit<ExplainedVersion, 'list'>> {
-  const record = await parts.moduleCatalogue.read(id)
+  const record = await parts.cachedModules.read(id)
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
   const facts =

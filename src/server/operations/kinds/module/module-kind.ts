@@ -35,13 +35,13 @@ export function createModuleKind(parts: ModuleKindParts): Kind<'module'> {
 }
 
 function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): AddressOperations {
-  const { moduleCatalogue: catalogue, moduleLists: lists, moduleArchives: archives, removal, upstreamFor } = parts
+  const { cachedModules: cachedProviders, moduleLists: lists, moduleArchives: archives, removal, upstreamFor } = parts
   return {
     rememberedList: () => lists.remembered(address),
     fetchList: (call) => lists.fetch(address, call),
     getListed: (version, call) => lists.getVersion({ address, version }, call),
-    cachedVersions: () => catalogue.cachedVersions(address),
-    isCached: async (version) => (await catalogue.find({ address, version })) !== undefined,
+    cachedVersions: () => cachedProviders.cachedVersions(address),
+    isCached: async (version) => (await cachedProviders.find({ address, version })) !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     explainVersion: (version) => explainModuleVersion({ address, version }, parts),
     async refresh(version, { accept }) {
@@ -54,21 +54,21 @@ function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): Addre
     },
     async purge({ version }, { forget, remove }) {
       let hasForgotten = false
-      for (const each of version === undefined ? await catalogue.recordedVersions(address) : [version]) {
+      for (const each of version === undefined ? await cachedProviders.recordedVersions(address) : [version]) {
         const id = { address, version: each }
-        const record = await catalogue.read(id)
+        const record = await cachedProviders.read(id)
         const isPinned = record !== undefined && (await remove([moduleItem(formatModuleName(id), record)]))
         if (!forget || isPinned) continue
-        hasForgotten ||= (await catalogue.recall(id)) !== undefined
-        await catalogue.forget(id)
+        hasForgotten ||= (await cachedProviders.recall(id)) !== undefined
+        await cachedProviders.forget(id)
       }
       return hasForgotten
     },
     async findRecorded(version) {
       const found = []
-      for (const spelled of await catalogue.spellings(address)) {
+      for (const spelled of await cachedProviders.spellings(address)) {
         const id = { kind: 'module', address: spelled, version } as const
-        const digests = statesOf(await catalogue.recall(id)).map(({ digest }) => digest)
+        const digests = statesOf(await cachedProviders.recall(id)).map(({ digest }) => digest)
         if (digests.length > 0) found.push({ id, digests })
       }
       return found

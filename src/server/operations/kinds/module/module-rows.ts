@@ -2,21 +2,21 @@ import type { CachedModule } from '../../../../admin-api/stock.ts'
 import { inBatches } from '../../../../base/concurrency/in-batches.ts'
 import type { CachedItem } from '../../../cache/inventory/cached-item.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../../cache/item-name.ts'
+import type { CachedModules } from '../../../mirror/modules/cached-modules.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
-import type { ModuleCatalogue } from '../../../mirror/modules/module-catalogue.ts'
 import type { ModuleRecord } from '../../../mirror/modules/module-record.ts'
 import type { UsageOf } from '../kind.ts'
 
 /** As `Kind.describe`. */
 export async function describeModules(
-  parts: { moduleCatalogue: ModuleCatalogue; calls: Pick<ModuleCallsReader, 'read'> },
+  parts: { cachedModules: CachedModules; calls: Pick<ModuleCallsReader, 'read'> },
   items: readonly CachedItem[],
   usageOf: UsageOf,
 ): Promise<CachedModule[]> {
   const rows = inBatches(items, async ({ name }): Promise<CachedModule | undefined> => {
     const id = parseItemName(name)
     if (id?.kind !== 'module') return undefined
-    const record = await parts.moduleCatalogue.read(id)
+    const record = await parts.cachedModules.read(id)
     if (record === undefined) return undefined
     const calls = await parts.calls.read(record)
     return {

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseModuleAddressText } from '../../../../terraform/protocol/module-address.ts'
 import type { ModuleId } from '../../../cache/item-name.ts'
-import { type ModuleCatalogue, recordKey } from '../../../mirror/modules/module-catalogue.ts'
+import { type CachedModules, recordKey } from '../../../mirror/modules/cached-modules.ts'
 import { assertUnchanged, type Offered } from '../../../mirror/modules/module-change.ts'
 import { ModuleRecord, type ModuleState, statesOf } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
@@ -24,7 +24,7 @@ export type OpenPackedModule = (
 ) => Promise<ModuleTree>
 
 export interface ModuleTransferParts {
-  readonly moduleCatalogue: ModuleCatalogue
+  readonly cachedModules: CachedModules
   readonly moduleRecorder: ModuleRecorder
   readonly blobs: Pick<BlobStore, 'stat'>
   readonly openPackedModule: OpenPackedModule
@@ -33,9 +33,9 @@ export interface ModuleTransferParts {
 /** As `AddressOperations.export`. Earlier states of a branch are left out. */
 export async function exportModule(
   id: ModuleId,
-  { moduleCatalogue }: ModuleTransferParts,
+  { cachedModules }: ModuleTransferParts,
 ): Promise<OutgoingItem | undefined> {
-  const record = await moduleCatalogue.read(id)
+  const record = await cachedModules.read(id)
   return record && { key: recordKey(id), record: { ...record, earlier: [] }, digest: record.state.digest }
 }
 
@@ -51,15 +51,15 @@ export function startModuleImport(run: { view: View; signal: AbortSignal }, part
 async function takeModule(
   record: ModuleRecord,
   { view, signal, bytes }: { view: View; signal: AbortSignal; bytes: BlobEntry['bytes'] },
-  { moduleCatalogue, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
+  { cachedModules, moduleRecorder, blobs, openPackedModule }: ModuleTransferParts,
 ): Promise<JobOutcome> {
   const { version, spelling, tieOrder, state: exported } = record
   const id: ModuleId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
-  const cached = await moduleCatalogue.find(id)
+  const cached = await cachedModules.find(id)
   const isStored = cached !== undefined && (await blobs.stat(cached.state.digest)) !== undefined
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
-  const before = cached ?? (await moduleCatalogue.recall(id))
+  const before = cached ?? (await cachedModules.recall(id))
   const judge = (offered: Offered): void => {
     const { tarDigest: expected, source: filename } = exported
     if (offered.tarDigest !== expected) throw damagedArchive({ filename, expected, actual: offered.tarDigest })

@@ -3,7 +3,7 @@ import { pluralize } from '../../../../base/plural.ts'
 import { parsePlatformName } from '../../../../terraform/protocol/platform.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
-import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { CachedVersion } from '../../../mirror/providers/provider-records.ts'
 import type { ChangedFile } from '../../../mirror/providers/release-growth.ts'
 import type { Release, TrustRecord } from '../../../mirror/providers/release-record.ts'
@@ -18,7 +18,7 @@ import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fa
 /** What a release is explained from. */
 export interface ExplainReleaseParts {
   readonly sources: Sources
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly releases: Pick<Releases, 'remembered'>
   readonly archives: Pick<Archives, 'failureOf'>
   readonly blobs: Pick<BlobStore, 'stat'>
@@ -31,7 +31,7 @@ export async function explainRelease(
   id: ReleaseId,
   parts: ExplainReleaseParts,
 ): Promise<Omit<ExplainedVersion, 'list'>> {
-  const cached = await parts.catalogue.read(id)
+  const cached = await parts.cachedProviders.read(id)
   const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
     facts.push({

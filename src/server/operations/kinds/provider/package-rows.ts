@@ -10,15 +10,15 @@ import {
   type PackageId,
   parseItemName,
 } from '../../../cache/item-name.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
-import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
 import type { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
 import { showAuthentication } from '../../../mirror/providers/shown-authentication.ts'
 import type { UsageOf } from '../kind.ts'
 
 /** As `Kind.describe`. Reads the record of each release once. */
 export async function describePackages(
-  { catalogue, hashes }: { catalogue: ProviderCatalogue; hashes: Pick<PackageHashes, 'find'> },
+  { cachedProviders, hashes }: { cachedProviders: CachedProviders; hashes: Pick<PackageHashes, 'find'> },
   items: readonly CachedItem[],
   usageOf: UsageOf,
 ): Promise<CachedPackage[]> {
@@ -26,9 +26,9 @@ export async function describePackages(
   const rows = inBatches(items, async ({ name }): Promise<CachedPackage | undefined> => {
     const id = asPackage(parseItemName(name))
     if (id === undefined) return undefined
-    const reading = releases.get(formatReleaseName(id)) ?? catalogue.records.readRelease(id)
+    const reading = releases.get(formatReleaseName(id)) ?? cachedProviders.records.readRelease(id)
     releases.set(formatReleaseName(id), reading)
-    const [record, release] = await Promise.all([catalogue.records.readArchive(id), reading])
+    const [record, release] = await Promise.all([cachedProviders.records.readArchive(id), reading])
     if (record === undefined) return undefined
     const row = packageRow(id, record, release)
     return { ...row, hashes: [...row.hashes, ...((await hashes.find(record.digest)) ?? [])], ...usageOf(name) }

@@ -5,8 +5,8 @@ import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/pl
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, type PackageId } from '../../../cache/item-name.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { KnownRelease } from '../../../mirror/providers/known-release.ts'
-import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
 import { archiveKey, releaseKey } from '../../../mirror/providers/provider-records.ts'
 import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
@@ -30,7 +30,7 @@ import { claimOf, type ExportedRelease, evidenceFor, withoutSecrets } from './ex
 const MAX_EVIDENCE_BYTES = 32_000_000
 
 export interface PackageTransferParts {
-  readonly catalogue: ProviderCatalogue
+  readonly cachedProviders: CachedProviders
   readonly releases: Releases
   readonly archives: Archives
   readonly blobs: BlobStore
@@ -45,9 +45,9 @@ type CollectedRelease = ExportedRelease & { readonly evidence: Map<Sha256, Uint8
 export async function exportPackage(
   id: PackageId,
   { isFirst }: { isFirst: boolean },
-  { catalogue, blobs }: PackageTransferParts,
+  { cachedProviders, blobs }: PackageTransferParts,
 ): Promise<OutgoingItem | undefined> {
-  const { release, archives } = await catalogue.read(id)
+  const { release, archives } = await cachedProviders.read(id)
   const record = archives.get(formatPlatform(id.platform))
   if (record === undefined || release === undefined) return undefined
   const before: FolderEntry[] = isFirst
@@ -104,11 +104,11 @@ async function collect(of: CollectedRelease, { digest, size, bytes }: BlobEntry)
 
 /** Returns the problems of single platforms. @throws MirrorError if the whole release is refused */
 async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
-  const { catalogue, releases } = parts
+  const { cachedProviders, releases } = parts
   const { address: name, version, spelling } = of.release
   const address = parseProviderAddressText(name)
   assertOriginAllowed(view, address.hostname)
-  const { release: cached, frozen } = await catalogue.find({ address, version })
+  const { release: cached, frozen } = await cachedProviders.find({ address, version })
   if (cached !== undefined) await restoreEvidence(cached, of, parts)
   // A release that is not frozen may be replaced as a whole.
   const claim = claimOf(of, frozen && cached)

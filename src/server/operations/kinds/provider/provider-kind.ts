@@ -38,7 +38,7 @@ export function createProviderKind(parts: ProviderKindParts): Kind<'provider'> {
 }
 
 function providerOperations(address: ProviderAddress, parts: ProviderKindParts): AddressOperations {
-  const { catalogue, providerLists, releases, archives, upstreamFor } = parts
+  const { cachedProviders, providerLists, releases, archives, upstreamFor } = parts
   const packageOf = ({ version, platform }: Part): PackageId => {
     if (platform === undefined) throw new Error('a package needs a platform')
     return { address, version, platform }
@@ -47,27 +47,27 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
     rememberedList: () => providerLists.remembered(address),
     fetchList: (call) => providerLists.fetch(address, call),
     getListed: (version, call) => providerLists.getVersion({ address, version }, call),
-    cachedVersions: () => catalogue.installableVersions(address),
-    isCached: async (version) => (await catalogue.find({ address, version })).frozen !== undefined,
+    cachedVersions: () => cachedProviders.installableVersions(address),
+    isCached: async (version) => (await cachedProviders.find({ address, version })).frozen !== undefined,
     fetchDetails: (spelling, request) => upstreamFor(address.hostname)?.details(address, spelling, request),
     getRelease: async (version, call) => (await releases.get({ address, version }, call)).value.release,
     async findReleases(versions) {
       const found = new Map<Version, Release | undefined>()
       // Of the hundreds of versions in a list, few have a record.
-      const recorded = new Set(versions.length > 1 ? await catalogue.records.versions(address) : versions)
+      const recorded = new Set(versions.length > 1 ? await cachedProviders.records.versions(address) : versions)
       for (const version of versions) {
-        if (recorded.has(version)) found.set(version, (await catalogue.find({ address, version })).release)
+        if (recorded.has(version)) found.set(version, (await cachedProviders.find({ address, version })).release)
       }
       return found
     },
-    explainAddress: async () => explainTrust(await catalogue.findTrust(address)),
+    explainAddress: async () => explainTrust(await cachedProviders.findTrust(address)),
     explainVersion: (version) => explainRelease({ address, version }, parts),
     forgetRefusals: (version) => archives.forgetRefusals({ address, ...(version && { version }) }),
     refresh: (version, options) => refreshRelease({ address, version }, options, parts),
     purge: (scope, purging) => purgeProvider({ ...scope, address }, purging, parts),
     async findRecorded(version) {
       const id = { kind: 'provider', address, version } as const
-      const { release, frozen, archives } = await catalogue.read(id)
+      const { release, frozen, archives } = await cachedProviders.read(id)
       const files = [...Object.values(release?.platforms ?? {}), ...archives.values()]
       return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
     },

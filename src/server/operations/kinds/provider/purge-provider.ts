@@ -2,7 +2,7 @@ import type { ItemScope } from '../../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import { formatReleaseName } from '../../../cache/item-name.ts'
-import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import { packageItem } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
 import type { Purging } from '../kind.ts'
@@ -11,13 +11,13 @@ import type { Purging } from '../kind.ts'
 export async function purgeProvider(
   { address, version, platform }: Omit<ItemScope, 'kind' | 'address'> & { address: ProviderAddress },
   { forget, remove }: Purging,
-  { catalogue, releases }: { catalogue: ProviderCatalogue; releases: Releases },
+  { cachedProviders, releases }: { cachedProviders: CachedProviders; releases: Releases },
 ): Promise<boolean> {
   let hasEvidence = false
   let keepsAny = false
-  for (const each of version === undefined ? await catalogue.records.versions(address) : [version]) {
+  for (const each of version === undefined ? await cachedProviders.records.versions(address) : [version]) {
     const id = { address, version: each }
-    const { release, frozen, archives } = await catalogue.read(id)
+    const { release, frozen, archives } = await cachedProviders.read(id)
     const items = [...archives]
       .filter(([name]) => platform === undefined || name === formatPlatform(platform))
       .map(([name, archive]) => packageItem(`${formatReleaseName(id)} ${name}`, archive))
@@ -25,10 +25,10 @@ export async function purgeProvider(
     keepsAny ||= keepsSome
     hasEvidence ||= release !== undefined || frozen !== undefined
     if (platform !== undefined || keepsSome) continue
-    const deleteVersion = () => catalogue.deleteVersion(id, { forget })
+    const deleteVersion = () => cachedProviders.deleteVersion(id, { forget })
     await (forget ? releases.forget(id, deleteVersion) : deleteVersion())
   }
-  const isTrusted = forget && version === undefined && (await catalogue.findTrust(address)) !== undefined
-  if (isTrusted && !keepsAny) await catalogue.deleteTrust(address)
+  const isTrusted = forget && version === undefined && (await cachedProviders.findTrust(address)) !== undefined
+  if (isTrusted && !keepsAny) await cachedProviders.deleteTrust(address)
   return forget && (hasEvidence || isTrusted)
 }

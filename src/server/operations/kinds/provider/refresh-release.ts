@@ -2,16 +2,16 @@ import type { RefreshResult } from '../../../../admin-api/changes.ts'
 import { MirrorError } from '../../../../base/errors.ts'
 import { formatProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { ReleaseId } from '../../../cache/item-name.ts'
-import type { ProviderCatalogue } from '../../../mirror/providers/provider-catalogue.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
 
 /** As `AddressOperations.refresh`. */
 export async function refreshRelease(
   id: ReleaseId,
   { accept }: { accept: boolean },
-  { catalogue, releases }: { catalogue: ProviderCatalogue; releases: Releases },
+  { cachedProviders, releases }: { cachedProviders: CachedProviders; releases: Releases },
 ): Promise<Omit<RefreshResult, 'address' | 'version'>> {
-  const { release: before } = await catalogue.find(id)
+  const { release: before } = await cachedProviders.find(id)
   const { known, changed, unsaved } = await reviewed(releases.review(id, { hops: [], replace: accept }))
   if (unsaved !== undefined) throw unsaved.error
   const changes = changed?.files.map(({ filename, held, offered = null }) => ({ filename, held, offered })) ?? []

@@ -20,9 +20,9 @@ import {
 
 /**
  * What is recorded of each version of each provider, with a bounded number of copies in memory. This process is the only
- * one that writes to its data folder, so a copy is never older than the disk.
+ * one that writes to its data directory, so a copy is never older than the disk.
  */
-export class ProviderCatalogue {
+export class CachedProviders {
   /** Every change of a record ends the epoch of its provider. */
   readonly epochs = new Epochs()
   /** The records on disk, for code that reads many of them: reading here replaces no copy in memory. */

@@ -43,7 +43,7 @@ export interface UseCaseParts {
 }
 
 /** What the use cases of providers and those of modules share. */
-export interface SharedParts extends UseCaseParts {
+export interface KindParts extends UseCaseParts {
   readonly inventory: Inventory
   readonly removal: ItemRemoval
   readonly usage: Usage

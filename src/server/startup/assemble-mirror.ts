@@ -8,8 +8,8 @@ import type { Repositories } from '../mirror/repositories/repositories.ts'
 import type { View } from '../mirror/view.ts'
 import type { Catalog } from '../operations/catalog/catalog.ts'
 import { OriginStates } from '../upstream/origin-states.ts'
-import { Access } from './access.ts'
 import { createOperations, type RunningOperations } from './admin-operations.ts'
+import { ConfiguredAccess } from './configured-access.ts'
 import { InHouseOrigins } from './in-house-origins.ts'
 import { OriginUpstreams } from './origin-upstreams.ts'
 import type { ServerParts } from './server-parts.ts'
@@ -18,7 +18,7 @@ import { openStorage, type Storage } from './storage.ts'
 import { createUseCases, type UseCases } from './use-cases.ts'
 
 /** Everything of a mirror except its listeners. Disposing of it ends all running work. */
-export interface OpenMirror extends AsyncDisposable {
+export interface AssembledMirror extends AsyncDisposable {
   readonly metrics: Metrics
   readonly storage: Storage
   readonly origins: OriginStates
@@ -32,7 +32,7 @@ export interface OpenMirror extends AsyncDisposable {
   catalog(): Promise<Catalog>
   isRepositoryServed(address: RepositoryAddress): boolean
   readonly now: () => number
-  readonly access: Access
+  readonly access: ConfiguredAccess
   /** The name of this mirror in the hop header. */
   readonly instanceId: string
   /**
@@ -45,10 +45,10 @@ export interface OpenMirror extends AsyncDisposable {
 }
 
 /**
- * Opens the folders and puts the use cases together. The caller disposes of the result.
+ * Opens the directories and puts the use cases together. The caller disposes of the result.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then
  */
-export async function openMirror(parts: ServerParts): Promise<OpenMirror> {
+export async function assembleMirror(parts: ServerParts): Promise<AssembledMirror> {
   const { config, version, wrapBlobs, onFatal, now = Date.now, log } = parts
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
@@ -87,7 +87,7 @@ export async function openMirror(parts: ServerParts): Promise<OpenMirror> {
   const stored = { folder, state, blobs, checked, space, workspaces, pins, sharedStore }
   const shared = { ...stored, config, upstreams, sources, origins, metrics, shutdown, now, log }
   const useCases = await createUseCases(shared, (...list) => access.observeList(...list))
-  const access: Access = new Access(shared, useCases, view)
+  const access: ConfiguredAccess = new ConfiguredAccess(shared, useCases, view)
   const git =
     Object.keys(config.git).length === 0
       ? undefined

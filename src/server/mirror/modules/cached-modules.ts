@@ -20,7 +20,7 @@ import { ModuleRecord, moduleItem } from './module-record.ts'
  * On disk: `modules/HOST/NAMESPACE/NAME/SYSTEM/VERSION`. When an archive is removed, its record moves to `module-pins/…`: if
  * the version is fetched again, it must be the same.
  */
-export class ModuleCatalogue {
+export class CachedModules {
   readonly #records: RecordStore
   readonly #inventory: Inventory
   readonly #log: Log

@@ -11,14 +11,14 @@ import type { Issuers } from './issuers.ts'
 import { openLinkKey } from './link-key.ts'
 import { policiesOf } from './policies.ts'
 import type { PolicyView, PolicyViews } from './policy-views.ts'
-import type { UseCaseParts } from './shared-parts.ts'
+import type { UseCaseParts } from './use-case-parts.ts'
 import type { UseCases } from './use-cases.ts'
 
 /** The view of each named policy, and under `undefined` that of callers without one. */
 export type Views = ReadonlyMap<string | undefined, PolicyView>
 
 /** Who may ask and what they see, by the current configuration. Code for what is not configured is not loaded. */
-export class Access {
+export class ConfiguredAccess {
   readonly #parts: UseCaseParts
   readonly #useCases: UseCases
   readonly #everything: View

@@ -2,7 +2,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { Inventory } from '../../../../src/server/cache/inventory/inventory.ts'
-import { ProviderCatalogue } from '../../../../src/server/mirror/providers/provider-catalogue.ts'
+import { CachedProviders } from '../../../../src/server/mirror/providers/cached-providers.ts'
 import type {
   ArchiveRecord,
   FreezeRecord,
@@ -105,79 +105,81 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
   afterEach(() => close())
 
-  function openCatalogue(): ProviderCatalogue {
+  function openCached(): CachedProviders {
     const recording = recordingLog()
     lines = recording.lines
-    return new ProviderCatalogue(records, new Inventory(recording), recording.log)
+    return new CachedProviders(records, new Inventory(recording), recording.log)
   }
 
   it('replaces a lost trust record by a signed release: unsigned ones stay refused', async () => {
-    await openCatalogue().saveRelease(widgetV1, release)
-    expect(await openCatalogue().findTrust(widget)).toBeUndefined()
+    await openCached().saveRelease(widgetV1, release)
+    expect(await openCached().findTrust(widget)).toBeUndefined()
     const signer = { keyId: 'ABCD', fingerprint: 'abcd', userId: '', signedAt: at, keyExpired: false, weak: false }
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
     const platforms = Object.entries(release.platforms).map(([name, entry]) => [name, { ...entry, authentication }])
-    await openCatalogue().saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
-    expect(await openCatalogue().findTrust(widget)).toEqual(trust)
-    expect(await openCatalogue().findTrust(gadget)).toBeUndefined()
+    await openCached().saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
+    expect(await openCached().findTrust(widget)).toEqual(trust)
+    expect(await openCached().findTrust(gadget)).toBeUndefined()
   })
 
   it('returns what was saved, at once and in the next process', async () => {
-    const before = openCatalogue()
+    const before = openCached()
     expect(await before.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
     expect(await before.findTrust(widget)).toBeUndefined()
     await before.saveTrust(widget, trust)
     await before.saveRelease(widgetV1, release)
     await before.saveFreeze(widgetV1, frozen)
     await before.saveArchive({ ...widgetV1, platform: linux }, archive())
-    for (const catalogue of [before, openCatalogue()]) {
-      expect(await catalogue.find(widgetV1)).toEqual({
+    for (const cachedProviders of [before, openCached()]) {
+      expect(await cachedProviders.find(widgetV1)).toEqual({
         release,
         frozen,
         archives: new Map([['linux_amd64', archive()]]),
       })
-      expect(await catalogue.findTrust(widget)).toEqual(trust)
-      expect(await catalogue.installableVersions(widget)).toEqual(['1.0.0'])
+      expect(await cachedProviders.findTrust(widget)).toEqual(trust)
+      expect(await cachedProviders.installableVersions(widget)).toEqual(['1.0.0'])
     }
     expect(lines).toEqual([])
   })
 
   it('keeps versions and origins apart', async () => {
-    const catalogue = openCatalogue()
-    await catalogue.saveArchive({ ...widgetV1, platform: linux }, archive())
-    expect(await catalogue.find({ address: gadget, version: v1 })).toEqual({
+    const cachedProviders = openCached()
+    await cachedProviders.saveArchive({ ...widgetV1, platform: linux }, archive())
+    expect(await cachedProviders.find({ address: gadget, version: v1 })).toEqual({
       release: undefined,
       frozen: undefined,
       archives: new Map(),
     })
-    expect(await catalogue.installableVersions(gadget)).toEqual([])
-    expect((await catalogue.find({ address: widget, version: assertVersion('1.0.1') })).archives.size).toBe(0)
+    expect(await cachedProviders.installableVersions(gadget)).toEqual([])
+    expect((await cachedProviders.find({ address: widget, version: assertVersion('1.0.1') })).archives.size).toBe(0)
   })
 
   it('a version is installable when its first archive is cached; versions are sorted', async () => {
-    const catalogue = openCatalogue()
+    const cachedProviders = openCached()
     const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+build'].map(assertVersion)
     for (const version of versions) {
-      await catalogue.saveRelease({ address: widget, version }, { ...release, version })
-      await catalogue.saveFreeze({ address: widget, version }, frozen)
-      expect(await catalogue.installableVersions(widget)).not.toContain(version)
-      await catalogue.saveArchive({ address: widget, version, platform: linux }, archive(version))
+      await cachedProviders.saveRelease({ address: widget, version }, { ...release, version })
+      await cachedProviders.saveFreeze({ address: widget, version }, frozen)
+      expect(await cachedProviders.installableVersions(widget)).not.toContain(version)
+      await cachedProviders.saveArchive({ address: widget, version, platform: linux }, archive(version))
     }
     const expected = ['1.9.0-beta.1', '1.9.0', '1.9.0+build', '1.10.0']
-    expect(await catalogue.installableVersions(widget)).toEqual(expected)
-    expect(await openCatalogue().installableVersions(widget)).toEqual(expected)
+    expect(await cachedProviders.installableVersions(widget)).toEqual(expected)
+    expect(await openCached().installableVersions(widget)).toEqual(expected)
   })
 
   it('simultaneous changes of one version are all kept', async () => {
-    const catalogue = openCatalogue()
-    await catalogue.find(widgetV1)
+    const cachedProviders = openCached()
+    await cachedProviders.find(widgetV1)
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64'].map(parsePlatform)
     await Promise.all([
-      ...platforms.map((platform) => catalogue.saveArchive({ ...widgetV1, platform: platform }, archive(v1, platform))),
-      catalogue.saveFreeze(widgetV1, frozen),
-      catalogue.saveRelease(widgetV1, release),
+      ...platforms.map((platform) =>
+        cachedProviders.saveArchive({ ...widgetV1, platform: platform }, archive(v1, platform)),
+      ),
+      cachedProviders.saveFreeze(widgetV1, frozen),
+      cachedProviders.saveRelease(widgetV1, release),
     ])
-    for (const each of [catalogue, openCatalogue()]) {
+    for (const each of [cachedProviders, openCached()]) {
       const held = await each.find(widgetV1)
       expect([...held.archives.keys()].sort()).toEqual(platforms.map(formatPlatform).sort())
       expect([held.frozen, held.release]).toEqual([frozen, release])
@@ -185,25 +187,25 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('a read that runs during a change does not hide the change', async () => {
-    await openCatalogue().saveRelease(widgetV1, release)
-    const catalogue = openCatalogue()
-    const [, held] = await Promise.all([catalogue.saveFreeze(widgetV1, frozen), catalogue.find(widgetV1)])
+    await openCached().saveRelease(widgetV1, release)
+    const cachedProviders = openCached()
+    const [, held] = await Promise.all([cachedProviders.saveFreeze(widgetV1, frozen), cachedProviders.find(widgetV1)])
     expect(held.release).toEqual(release)
-    expect((await catalogue.find(widgetV1)).frozen).toEqual(frozen)
+    expect((await cachedProviders.find(widgetV1)).frozen).toEqual(frozen)
   })
 
   it('an unreadable record is ignored and logged', async () => {
-    const good = openCatalogue()
+    const good = openCached()
     await good.saveArchive({ ...widgetV1, platform: linux }, archive())
     await good.saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
     await records.put([...VERSION_KEY, 'release'], { ...release, format: 2 })
     await records.put([...VERSION_KEY, 'archives', 'linux_amd64'], { ...archive(), digest: 'not a digest' })
     await records.put(['providers', 'registry.example.test', 'acme', 'widget', 'trust'], [])
-    const catalogue = openCatalogue()
-    const held = await catalogue.find(widgetV1)
+    const cachedProviders = openCached()
+    const held = await cachedProviders.find(widgetV1)
     expect(held.release).toBeUndefined()
     expect([...held.archives.keys()]).toEqual(['darwin_arm64'])
-    expect(await catalogue.findTrust(widget)).toBeUndefined()
+    expect(await cachedProviders.findTrust(widget)).toBeUndefined()
     // The release is looked at twice: it might stand for the trust record.
     const told = new Set(lines.map(({ level, record }) => `${level} ${record}`))
     expect([...told].map((line) => line.split(' '))).toEqual([
@@ -214,15 +216,15 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('an archive replaces its lost freeze record', async () => {
-    const good = openCatalogue()
+    const good = openCached()
     await good.saveFreeze(widgetV1, frozen)
     await good.saveArchive({ ...widgetV1, platform: linux }, archive())
     await records.put([...VERSION_KEY, 'pin'], { format: 'damaged' })
-    expect((await openCatalogue().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
+    expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
   it('a deleted archive is gone, at once and in the next process; evidence and freeze stay', async () => {
-    const before = openCatalogue()
+    const before = openCached()
     await before.saveRelease(widgetV1, release)
     await before.saveFreeze(widgetV1, frozen)
     await before.saveArchive({ ...widgetV1, platform: linux }, archive())
@@ -231,25 +233,25 @@ describe.each(stores)('over records in $name', ({ open }) => {
     await before.deleteArchive({ ...widgetV1, platform: linux })
     await before.deleteArchive({ ...widgetV1, platform: linux })
     expect(epoch.isCurrent).toBe(false)
-    for (const catalogue of [before, openCatalogue()]) {
-      expect([...(await catalogue.find(widgetV1)).archives.keys()]).toEqual(['darwin_arm64'])
-      expect(await catalogue.installableVersions(widget)).toEqual(['1.0.0'])
+    for (const cachedProviders of [before, openCached()]) {
+      expect([...(await cachedProviders.find(widgetV1)).archives.keys()]).toEqual(['darwin_arm64'])
+      expect(await cachedProviders.installableVersions(widget)).toEqual(['1.0.0'])
     }
     await before.deleteArchive({ ...widgetV1, platform: darwin })
-    for (const catalogue of [before, openCatalogue()]) {
-      expect(await catalogue.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
-      expect(await catalogue.installableVersions(widget)).toEqual([])
+    for (const cachedProviders of [before, openCached()]) {
+      expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
+      expect(await cachedProviders.installableVersions(widget)).toEqual([])
     }
   })
 
   it('a version stays frozen if its freeze record was lost and its archive is deleted', async () => {
-    await openCatalogue().saveArchive({ ...widgetV1, platform: linux }, archive())
-    await openCatalogue().deleteArchive({ ...widgetV1, platform: linux })
-    expect((await openCatalogue().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
+    await openCached().saveArchive({ ...widgetV1, platform: linux }, archive())
+    await openCached().deleteArchive({ ...widgetV1, platform: linux })
+    expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
   it('a deleted version keeps its evidence and stays frozen, unless it is to be forgotten', async () => {
-    const before = openCatalogue()
+    const before = openCached()
     const other = assertVersion('2.0.0')
     for (const version of [v1, other]) {
       await before.saveRelease({ address: widget, version }, { ...release, version })
@@ -258,31 +260,35 @@ describe.each(stores)('over records in $name', ({ open }) => {
     }
     await records.put([...VERSION_KEY, 'archives', 'plan9_mips'], 'unreadable')
     await before.deleteVersion(widgetV1, { forget: false })
-    for (const catalogue of [before, openCatalogue()]) {
-      expect(await catalogue.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
-      expect(await catalogue.installableVersions(widget)).toEqual([other])
+    for (const cachedProviders of [before, openCached()]) {
+      expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
+      expect(await cachedProviders.installableVersions(widget)).toEqual([other])
     }
     expect(await records.children([...VERSION_KEY, 'archives'])).toEqual([])
     await before.deleteVersion(widgetV1, { forget: true })
-    for (const catalogue of [before, openCatalogue()]) {
-      expect(await catalogue.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
-      expect((await catalogue.find({ address: widget, version: other })).archives.size).toBe(1)
+    for (const cachedProviders of [before, openCached()]) {
+      expect(await cachedProviders.find(widgetV1)).toEqual({
+        release: undefined,
+        frozen: undefined,
+        archives: new Map(),
+      })
+      expect((await cachedProviders.find({ address: widget, version: other })).archives.size).toBe(1)
     }
     expect(await records.children(VERSION_KEY)).toEqual([])
   })
 
   it('simultaneous saves and deletions take effect in the order of the calls, in memory and on disk', async () => {
-    const catalogue = openCatalogue()
+    const cachedProviders = openCached()
     const [saved, deleted] = [assertVersion('1.1.0'), assertVersion('1.2.0')]
     await Promise.all([
-      catalogue.deleteArchive({ address: widget, version: saved, platform: linux }),
-      catalogue.saveArchive({ address: widget, version: saved, platform: linux }, archive(saved)),
-      catalogue.saveArchive({ address: widget, version: deleted, platform: linux }, archive(deleted)),
-      catalogue.saveArchive({ address: widget, version: deleted, platform: darwin }, archive(deleted, darwin)),
-      catalogue.deleteVersion({ address: widget, version: deleted }, { forget: true }),
-      catalogue.find({ address: widget, version: deleted }),
+      cachedProviders.deleteArchive({ address: widget, version: saved, platform: linux }),
+      cachedProviders.saveArchive({ address: widget, version: saved, platform: linux }, archive(saved)),
+      cachedProviders.saveArchive({ address: widget, version: deleted, platform: linux }, archive(deleted)),
+      cachedProviders.saveArchive({ address: widget, version: deleted, platform: darwin }, archive(deleted, darwin)),
+      cachedProviders.deleteVersion({ address: widget, version: deleted }, { forget: true }),
+      cachedProviders.find({ address: widget, version: deleted }),
     ])
-    for (const each of [catalogue, openCatalogue()]) {
+    for (const each of [cachedProviders, openCached()]) {
       expect(await each.installableVersions(widget)).toEqual([saved])
       expect([...(await each.find({ address: widget, version: saved })).archives.keys()]).toEqual(['linux_amd64'])
       expect((await each.find({ address: widget, version: deleted })).archives.size).toBe(0)
@@ -290,19 +296,19 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('reading a version keeps no copy in memory', async () => {
-    await openCatalogue().saveRelease(widgetV1, release)
-    const catalogue = openCatalogue()
-    expect((await catalogue.read(widgetV1)).release).toEqual(release)
+    await openCached().saveRelease(widgetV1, release)
+    const cachedProviders = openCached()
+    expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
     await records.delete([...VERSION_KEY, 'release'])
-    expect((await catalogue.read(widgetV1)).release).toBeUndefined()
-    await catalogue.saveRelease(widgetV1, release)
+    expect((await cachedProviders.read(widgetV1)).release).toBeUndefined()
+    await cachedProviders.saveRelease(widgetV1, release)
     await records.delete([...VERSION_KEY, 'release'])
-    expect((await catalogue.read(widgetV1)).release).toEqual(release)
+    expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
   })
 
   it('names that are not versions are ignored', async () => {
     await records.put([...VERSION_KEY.slice(0, -1), 'latest', 'archives', 'linux_amd64'], archive())
-    expect(await openCatalogue().installableVersions(widget)).toEqual([])
+    expect(await openCached().installableVersions(widget)).toEqual([])
   })
 })
 
@@ -324,30 +330,30 @@ class FailingRecordStore extends MemoryRecordStore {
 describe('when the store fails', () => {
   it('a failed read is not remembered', async () => {
     const records = new FailingRecordStore()
-    const catalogue = new ProviderCatalogue(records, new Inventory(recordingLog()), recordingLog().log)
+    const cachedProviders = new CachedProviders(records, new Inventory(recordingLog()), recordingLog().log)
     records.failures = 1
-    expect(await failureOf(catalogue.find(widgetV1))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect((await catalogue.find(widgetV1)).release).toBeUndefined()
+    expect(await failureOf(cachedProviders.find(widgetV1))).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect((await cachedProviders.find(widgetV1)).release).toBeUndefined()
     records.failures = 1
-    expect(await failureOf(catalogue.installableVersions(widget))).toMatchObject({ code: 'STORAGE_FAILED' })
-    expect(await catalogue.installableVersions(widget)).toEqual([])
+    expect(await failureOf(cachedProviders.installableVersions(widget))).toMatchObject({ code: 'STORAGE_FAILED' })
+    expect(await cachedProviders.installableVersions(widget)).toEqual([])
   })
 
   it('what could not be written does not count as cached', async () => {
     const records = new FailingRecordStore()
-    const catalogue = new ProviderCatalogue(records, new Inventory(recordingLog()), recordingLog().log)
-    await catalogue.find(widgetV1)
+    const cachedProviders = new CachedProviders(records, new Inventory(recordingLog()), recordingLog().log)
+    await cachedProviders.find(widgetV1)
     for (const save of [
-      () => catalogue.saveArchive({ ...widgetV1, platform: linux }, archive()),
-      () => catalogue.saveFreeze(widgetV1, frozen),
-      () => catalogue.saveRelease(widgetV1, release),
-      () => catalogue.saveTrust(widget, trust),
+      () => cachedProviders.saveArchive({ ...widgetV1, platform: linux }, archive()),
+      () => cachedProviders.saveFreeze(widgetV1, frozen),
+      () => cachedProviders.saveRelease(widgetV1, release),
+      () => cachedProviders.saveTrust(widget, trust),
     ]) {
       records.failures = 1
       expect(await failureOf(save())).toMatchObject({ code: 'STORAGE_FULL' })
     }
-    expect(await catalogue.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
-    expect(await catalogue.installableVersions(widget)).toEqual([])
-    expect(await catalogue.findTrust(widget)).toBeUndefined()
+    expect(await cachedProviders.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
+    expect(await cachedProviders.installableVersions(widget)).toEqual([])
+    expect(await cachedProviders.findTrust(widget)).toBeUndefined()
   })
 })
