@@ -152,7 +152,7 @@ describe('the bundle', () => {
     const failed = run(process.execPath, [...args, '--set', `dataDir=${folder}/bug`], { env: PROCESS_ENV })
     await expect(failed).rejects.toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(/TypeError: broken\n(.*\n)*.*\bsrc\/server\/listener\.ts:\d+:\d+/),
+      stderr: expect.stringMatching(/TypeError: broken\n(.*\n)*.*\bsrc\/server\/listener\/listener\.ts:\d+:\d+/),
     })
   })
 })

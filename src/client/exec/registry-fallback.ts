@@ -1,6 +1,8 @@
 import type { OutgoingHttpHeaders } from 'node:http'
 import { unescape as decodePath } from 'node:querystring'
 import { parseJsonObject } from '../../base/json.ts'
+import { DIRECT_DOWNLOAD_PATH } from '../../terraform/protocol/client-profile.ts'
+import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
 import { fetchWhole, type HttpRequest } from '../http-request.ts'
@@ -14,7 +16,7 @@ const REGISTRY = /^v1\/(?:providers|modules)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
 /** The mirror lacks a means, such as credentials or space. It has no objection to the item. */
-const INCAPABLE = /^(?:UPSTREAM_\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
+const INCAPABLE = /^(?:UPSTREAM_(?!TOO_LARGE)\w+|STORAGE_\w+|MODULE_SOURCE_REFUSED|PROGRAM_MISSING)$/
 /** Clients give up a registry request after 10 seconds. */
 const ORIGIN_LIMIT_MS = 5_000
 
@@ -39,19 +41,15 @@ export class RegistryFallback implements Disposable {
   }
 
   /**
-   * As `MirrorConnection.request`. If the built-in mirror fails and the client has a token for the registry, a process of
-   * the built-in mirror with that token takes over the registry. A team's mirror never gets the token.
+   * As `MirrorConnection.request`. If the client sends a token for a private registry, a process of the built-in mirror with
+   * that token takes over the registry, whose answers may depend on it. A team's mirror never gets the token.
    */
   async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
-    const { connection, isBuiltIn } = this.#mirror
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
-    const [, token] = /^Bearer (.+)/.exec(authorization) ?? []
-    if (host && token) this.#tokens.set(host, token)
-    if (!this.#withToken.has(host)) {
-      const response = await connection.request(path, request)
-      if (!isBuiltIn || !host || !token || (response.statusCode ?? 0) < 400) return response
-      response.destroy()
-    }
+    // Terragrunt's provider cache sets tokens of its own for all registries.
+    const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
+    if (host && token && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
+    if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
     const found = this.#withToken.get(host) ?? this.#connectWithToken(host)
     this.#withToken.set(host, found)
     return await (await found).request(path, request)
@@ -59,11 +57,10 @@ export class RegistryFallback implements Disposable {
 
   /**
    * Asks the origin where the files are, after the mirror has failed with `code`. Only downloads take a detour: the version
-   * still comes from the mirror's list, so its policy applies. Undefined if the mirror's error stands.
+   * still comes from the mirror's list, and the mirror must agree. Undefined if the mirror's error stands.
    */
   async findDetour(path: string, code: string): Promise<Detour | undefined> {
-    // A team's operator has chosen which hosts are allowed.
-    if (!INCAPABLE.test(code) || (code === 'UPSTREAM_REFUSED' && !this.#mirror.isBuiltIn)) return undefined
+    if (!INCAPABLE.test(code)) return undefined
     const [, label, item, version, os, arch] = MODULE_LOCATION.exec(path) ?? PROVIDER_ARCHIVE.exec(path) ?? []
     if (label === undefined) return undefined
     const host = decodePath(label)
@@ -71,6 +68,9 @@ export class RegistryFallback implements Disposable {
     const [service, rest] = os === undefined ? ['modules.v1', ''] : ['providers.v1', `/${os}/${arch}`]
     try {
       const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
+      const query = new URLSearchParams({ address: decodePath(name), version: decodePath(version ?? '') })
+      const verdict = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_PATH}?${query}`, signal)
+      if (parseJsonObject(verdict)?.allowed !== true) return undefined
       const base = (await discoverServices(host, signal))[service]?.replace(/\/?$/, '/')
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined

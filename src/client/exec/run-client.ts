@@ -51,10 +51,9 @@ export async function runClient(client: Client, words: readonly string[], parts:
     const ending = await runInit(init, { ...parts, env })
     const { interrupted: signal } = runner
     if (signal.aborted) return ending
-    await restoreLfsFiles(init, { env: direct, signal }).then(
-      (sources) => session.addReport({ withLfs: sources }),
-      (error: Error) => warn(error.message),
-    )
+    await restoreLfsFiles(init, { env: direct, signal, warn })
+      .then((withLfs) => session.addReport({ withLfs }))
+      .catch((error: Error) => warn(error.message))
     return (signal.reason as NodeJS.Signals | undefined) ?? ending
   } finally {
     await rm(file, { force: true })

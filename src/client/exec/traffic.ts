@@ -26,7 +26,7 @@ export interface ClientReport {
   readonly installed?: readonly string[]
   /** The part of `installed` that was not there before. */
   readonly added?: readonly string[]
-  /** Registry modules that were installed again from their origin, for their Git LFS files. */
+  /** Registry modules whose Git LFS files came from their origin. */
   readonly withLfs?: readonly string[]
 }
 

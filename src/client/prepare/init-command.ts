@@ -14,6 +14,8 @@ export interface InitCommand {
   /** True if `TF_DATA_DIR` starts with `..` and `PWD` has a symbolic link. Clients then resolve it in two different ways. */
   readonly isDataDirectoryAmbiguous: boolean
   readonly installsProviders: boolean
+  /** The source of `-from-module`. */
+  readonly fromModule: string | undefined
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
   /** False with an option that changes where providers come from, or that is not known here. */
@@ -42,7 +44,8 @@ export function parseInitCommand(
   const all = [...fromVariables, ...given]
   for (const [index, word] of all.entries()) {
     const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(word) ?? []
-    if (name !== undefined) options.set(name, value ?? (name === 'lockfile' ? (all[index + 1] ?? '') : 'true'))
+    if (name !== undefined)
+      options.set(name, value ?? (/^(?:lockfile|from-module)$/.test(name) ? (all[index + 1] ?? '') : 'true'))
   }
   const directory = resolveLinks(chdir ?? '.')
   const data = normalize(env.TF_DATA_DIR || '.terraform')
@@ -54,6 +57,7 @@ export function parseInitCommand(
     dataDirectory: resolve(directory, data),
     isDataDirectoryAmbiguous: data.startsWith('..') && resolveLinks(shellDirectory) !== shellDirectory,
     installsProviders: subcommand === 'init',
+    fromModule: options.get('from-module'),
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),

@@ -16,7 +16,7 @@ const ModuleManifest = z.object({
   Modules: z.array(z.object({ Key: z.string(), Source: z.string(), Version: z.string().optional() })),
 })
 /** Only a registry module has a version. */
-export type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
+type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
 
 /**
  * What a successful `init` relies on and the mirror serves, as lines for `warm --from-file`. The client requests nothing

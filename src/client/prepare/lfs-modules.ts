@@ -1,63 +1,101 @@
 import { execFile } from 'node:child_process'
-import { existsSync } from 'node:fs'
-import { readdir, readFile, rename, stat, writeFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { createHash } from 'node:crypto'
+import { createReadStream, existsSync } from 'node:fs'
+import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
+import { join, relative, sep } from 'node:path'
 import { promisify } from 'node:util'
+import { writeAtomically } from '../../base/files/replace-file.ts'
 import { queryGit } from '../exec/git-configuration.ts'
 import type { InitCommand } from './init-command.ts'
-import { type InstalledModule, listInstalledModules } from './installed-items.ts'
+import { listInstalledModules } from './installed-items.ts'
 import { createStaging, settleStaging } from './installed-providers.ts'
 
 const MAX_POINTER_BYTES = 1024
+const POINTER = /^version https:\/\/git-lfs\.github\.com\/spec\/.*^oid sha256:(\w{64})$/ms
 const FETCH_LIMIT_MS = 30 * 60_000
+
+/** One version of a registry module, and the directories in which it is installed. */
+interface Package {
+  readonly source: string
+  /** Undefined for `-from-module`. */
+  readonly version: string | undefined
+  readonly directories: readonly string[]
+}
+
+interface Pointer {
+  readonly directory: string
+  /** From the top of the package. */
+  readonly path: string
+  readonly digest: string
+}
+
+interface Fetching {
+  /** What the client would get without `exec`. */
+  readonly env: NodeJS.ProcessEnv
+  readonly signal: AbortSignal
+}
 
 /**
  * The mirror's archive of a registry module has pointers where the user's git would check out Git LFS files. This has the
- * client install the same versions from their origin, and puts them in place. `env` is what it would get without `exec`.
- * @returns the sources that bypassed the mirror
- * @throws Error that tells the user which modules still have pointers
+ * client download the module from its origin, and takes from there only the files whose SHA-256 the pointers state.
+ * @returns the sources that got their files
  */
 export async function restoreLfsFiles(
   init: InitCommand,
-  { env, signal }: { env: NodeJS.ProcessEnv; signal: AbortSignal },
+  { warn, ...fetching }: Fetching & { readonly warn: (text: string) => void },
 ): Promise<string[]> {
-  const modules = await listModulesWithPointers(init.dataDirectory)
-  if (modules.length === 0 || !checksOutLfsFiles(env)) return []
-  const sources = [...new Set(modules.map(({ Source }) => Source))]
-  try {
-    await reinstall(modules, init, { env, signal })
-    return sources
-  } catch (error) {
-    const problem = `the mirror has only pointers for the Git LFS files of ${sources.join(', ')}, and the files cannot be fetched directly`
-    const fix = 'Run the command without exec to see why, or set GIT_LFS_SKIP_SMUDGE=1 if you do not need them'
-    throw new Error(`${problem}. ${fix}`, { cause: error })
-  } finally {
-    await settleStaging(init.dataDirectory)
+  const restored: string[] = []
+  for (const each of await listPackages(init)) {
+    const pointers = await listPointers(each, init).catch(() => [])
+    if (pointers.length === 0 || !checksOutLfsFiles(fetching.env)) continue
+    try {
+      const download = await downloadPackage(each, init, fetching)
+      for (const pointer of pointers) await replacePointer(pointer, download)
+      restored.push(each.source)
+    } catch {
+      if (fetching.signal.aborted) break
+      const problem = `the mirror has only pointers for the Git LFS files of ${each.source}, and its origin did not provide those files`
+      warn(`${problem}. Run the command without exec to see why, or set GIT_LFS_SKIP_SMUDGE=1 if you do not need them`)
+    } finally {
+      await settleStaging(init.dataDirectory)
+    }
   }
+  return restored
 }
 
-async function listModulesWithPointers(dataDirectory: string): Promise<InstalledModule[]> {
-  const modules = (await listInstalledModules(dataDirectory)).filter(({ Version }) => Version)
-  const nameOf = ({ Source, Version }: InstalledModule): string => `${Source.replace(/\/\/.*/, '')} ${Version}`
-  const affected = new Set<string>()
-  for (const module of modules) {
-    if (await hasPointers(join(dataDirectory, 'modules', module.Key)).catch(() => false)) affected.add(nameOf(module))
-  }
-  // Terraform installs a package once, and copies it for further calls without its hidden files.
-  return modules.filter((module) => affected.has(nameOf(module)))
+async function listPackages({ directory, dataDirectory, fromModule }: InitCommand): Promise<Package[]> {
+  const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Key, Source, Version: version }) =>
+    version ? [{ source: Source.replace(/\/\/.*/, ''), version, path: join(dataDirectory, 'modules', Key) }] : [],
+  )
+  const alike = Map.groupBy(modules, ({ source, version }) => `${source} ${version}`).values()
+  return [
+    ...Array.from(alike).flatMap(([first, ...others]) =>
+      first ? [{ ...first, directories: [first, ...others].map(({ path }) => path) }] : [],
+    ),
+    ...(fromModule ? [{ source: fromModule, version: undefined, directories: [directory] }] : []),
+  ]
 }
 
-async function hasPointers(directory: string): Promise<boolean> {
-  if (existsSync(join(directory, '.git'))) return false
-  const files = (await readdir(directory, { recursive: true, withFileTypes: true })).filter((entry) => entry.isFile())
-  const read = ({ parentPath, name }: (typeof files)[number]) => readFile(join(parentPath, name), 'latin1')
-  const attributes = await Promise.all(files.filter(({ name }) => name === '.gitattributes').map(read))
-  if (!attributes.some((text) => /^[^#\n]*\sfilter=lfs\b/m.test(text))) return false
-  for (const file of files) {
-    if ((await stat(join(file.parentPath, file.name))).size >= MAX_POINTER_BYTES) continue
-    if ((await read(file)).startsWith('version https://git-lfs.github.com/spec/')) return true
+async function listPointers({ version, directories }: Package, { dataDirectory }: InitCommand): Promise<Pointer[]> {
+  const files: { directory: string; file: string }[] = []
+  for (const directory of directories) {
+    if (existsSync(join(directory, '.git'))) return []
+    for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
+      const file = join(entry.parentPath, entry.name)
+      if (entry.isFile() && (version || !file.startsWith(dataDirectory + sep))) files.push({ directory, file })
+    }
   }
-  return false
+  // Clients leave out hidden files when they copy a package, for `-from-module` or for a second call.
+  const attributes = files.filter(({ file }) => file.endsWith(`${sep}.gitattributes`))
+  const rules = await Promise.all(attributes.map(({ file }) => readFile(file, 'latin1')))
+  if (version && !rules.some((text) => /^[^#\n]*\sfilter=lfs\b/m.test(text))) return []
+  const pointers: Pointer[] = []
+  for (const { directory, file } of files) {
+    const text = (await stat(file)).size < MAX_POINTER_BYTES ? await readFile(file, 'latin1') : ''
+    const [, digest] = POINTER.exec(text) ?? []
+    if (digest !== undefined) pointers.push({ directory, path: relative(directory, file), digest })
+  }
+  return pointers
 }
 
 function checksOutLfsFiles(env: NodeJS.ProcessEnv): boolean {
@@ -66,28 +104,31 @@ function checksOutLfsFiles(env: NodeJS.ProcessEnv): boolean {
   return filters !== '' && !filters.includes('--skip')
 }
 
-async function reinstall(
-  modules: readonly InstalledModule[],
+/** Returns the directory that has the package if the download worked. */
+async function downloadPackage(
+  { source, version }: Package,
   { words: [program = ''], dataDirectory }: InitCommand,
-  { env, signal }: { env: NodeJS.ProcessEnv; signal: AbortSignal },
-): Promise<void> {
+  { env, signal }: Fetching,
+): Promise<string> {
   const root = await createStaging(dataDirectory)
-  const calls = modules.map(({ Source: source, Version: version }, index) => [`m${index}`, { source, version }])
-  await writeFile(join(root, 'main.tf.json'), JSON.stringify({ module: Object.fromEntries(calls) }))
-  const data = join(root, '.terraform')
-  const variables = { ...env, TF_DATA_DIR: data, TF_CLI_ARGS: '', TF_CLI_ARGS_get: '' }
-  // The calls lack their arguments, so the client may fail although it has installed them.
-  await promisify(execFile)(program, [`-chdir=${root}`, 'get'], {
-    env: variables,
-    signal,
-    timeout: FETCH_LIMIT_MS,
-  }).catch(() => undefined)
-  const installed = await listInstalledModules(data)
-  for (const [index, { Key: key }] of modules.entries()) {
-    const [fresh, target] = [join(data, 'modules', `m${index}`), join(dataDirectory, 'modules', key)]
-    if (!installed.some(({ Key }) => Key === `m${index}`) || (await hasPointers(fresh)))
-      throw new Error(`${key} failed`)
-    await rename(target, join(root, `replaced-${index}`))
-    await rename(fresh, target)
+  // The client fails at the missing subdirectory, before it downloads the modules that this one calls.
+  const call = { source: `${source}//terramirror-none`, version }
+  await writeFile(join(root, 'main.tf.json'), JSON.stringify({ module: { lfs: call } }))
+  const variables = { ...env, TF_DATA_DIR: join(root, '.terraform'), TF_CLI_ARGS: '', TF_CLI_ARGS_get: '' }
+  const options = { env: variables, signal, timeout: FETCH_LIMIT_MS }
+  await promisify(execFile)(program, [`-chdir=${root}`, 'get'], options).catch(() => undefined)
+  return join(root, '.terraform', 'modules', 'lfs')
+}
+
+async function replacePointer({ directory, path, digest }: Pointer, download: string): Promise<void> {
+  async function* verified(): AsyncGenerator<Buffer> {
+    const hash = createHash('sha256')
+    for await (const chunk of createReadStream(join(download, path))) {
+      hash.update(chunk)
+      yield chunk
+    }
+    if (hash.digest('hex') !== digest) throw new Error(`${path} does not match its pointer`)
   }
+  const file = join(directory, path)
+  await writeAtomically(file, verified(), { mode: (await stat(file)).mode })
 }

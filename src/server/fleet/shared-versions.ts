@@ -87,10 +87,11 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
     }
   }
 
-  /** Makes sure that a sealed replica has a complete list for the next outage. @throws MirrorError `BUCKET_*` */
-  async remember(address: Address): Promise<void> {
+  /** Makes sure that a sealed replica has a complete list for the next outage; with `renew`, a current one. @throws MirrorError `BUCKET_*` */
+  async remember(address: Address, { renew = false } = {}): Promise<void> {
     const key = this.#source.keyOf(address)
-    if (this.#parts.sources.isSealed(address.hostname) && !(await this.#findLast(key))?.length) await this.#load(key)
+    if (this.#parts.sources.isSealed(address.hostname) && (renew || !(await this.#findLast(key))?.length))
+      await this.#load(key)
   }
 
   /** The last complete listing, also from before a restart. */

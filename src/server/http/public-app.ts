@@ -4,6 +4,7 @@ import { getPath } from 'hono/utils/url'
 import { MirrorError } from '../../base/errors.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Modules } from '../mirror/modules/modules.ts'
 import type { Delivery } from '../mirror/providers/archive-download.ts'
@@ -27,6 +28,7 @@ export interface PublicAppParts extends PageParts {
   /** All configured origins. Only for what is the same for every caller; routes ask `viewOf`. */
   readonly everything: View
   readonly profileOf: (view: View) => ClientProfile
+  readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
   readonly login: () => LoginOffer | undefined
   readonly instanceId: string
   readonly delivery: Delivery

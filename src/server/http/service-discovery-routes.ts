@@ -1,8 +1,13 @@
 import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import type { JsonObject } from '../../base/json.ts'
-import { CLIENT_PROFILE_PATH, type ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import {
+  CLIENT_PROFILE_PATH,
+  type ClientProfile,
+  DIRECT_DOWNLOAD_PATH,
+} from '../../terraform/protocol/client-profile.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
+import { assertItemVersion, type ItemVersion, parseFullAddress } from '../../terraform/protocol/item-address.ts'
 import { LOGIN_PATH, type LoginSettings } from '../../terraform/protocol/login.ts'
 import { discoveryDocument } from '../../terraform/protocol/provider-registry.ts'
 import { assertOriginAllowed, type View } from '../mirror/view.ts'
@@ -28,6 +33,7 @@ export interface ServiceDiscoveryParts {
   readonly originOf: (incoming: IncomingMessage) => Hostname
   readonly publicUrl: string | undefined
   readonly profileOf: (view: View) => ClientProfile
+  readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
 }
 
 /**
@@ -61,6 +67,16 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono
     const { issuer, caller } = exchangeOf(context.env.incoming).caller?.fields ?? {}
     const value = { ...parts.profileOf(viewOf(context)), identity: issuer && caller }
     return sendDocument(context, { value, outcome: 'hit' })
+  })
+  routes.get(`/${DIRECT_DOWNLOAD_PATH}`, async (context) => {
+    accountForRoute(context)
+    const { address = '', version = '' } = context.req.query()
+    const item = parseFullAddress(address)
+    const allowed = await parts.allowsDirectDownload(viewOf(context), {
+      ...item,
+      version: assertItemVersion(item.kind, version),
+    })
+    return sendDocument(context, { value: { allowed }, outcome: 'hit' })
   })
   routes.get(`/${LOGIN_PATH}`, (context) => {
     accountForRoute(context)

@@ -37,7 +37,8 @@ import type { KindParts } from './use-case-parts.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
-const DAY_MS = 24 * 3_600_000
+/** How old the version lists may get that a sealed replica keeps for an outage of the bucket. */
+const RENEW_LISTS_MS = 3_600_000
 const LIST_VERSIONS = 'list the versions in the bucket'
 
 /** The parts of this replica that the fleet keeps up to date. */
@@ -126,9 +127,10 @@ export function createFleet(
       store.repeat('report usage to the bucket', store.scanEveryMs / 2, () => usage.flush())
       store.repeat('update the index of the bucket', store.scanEveryMs, () => indexCache.maintain())
       if (config.mode === 'sealed') {
-        store.repeat(LIST_VERSIONS, DAY_MS, async () => {
-          for await (const address of cachedProviders.records.providers()) await remember({ kind: 'provider', address })
-          for await (const address of cachedModules.modules()) await remember({ kind: 'module', address })
+        store.repeat(LIST_VERSIONS, RENEW_LISTS_MS, async () => {
+          for await (const address of cachedProviders.records.providers())
+            await versions.provider.remember(address, { renew: true })
+          for await (const address of cachedModules.modules()) await versions.module.remember(address, { renew: true })
         })
       }
       if (limits !== undefined)

@@ -13,7 +13,7 @@ import { findPublicRefusal } from '../http/request-listener.ts'
 import { fitOpenFiles } from '../listener/connections.ts'
 import { KEEP_ALIVE_MS, type Listener, type ListenerOptions, openListener } from '../listener/listener.ts'
 import type { AssembledMirror } from './assemble-mirror.ts'
-import { createClientProfile } from './client-profile.ts'
+import { allowsDirectDownload, createClientProfile } from './client-profile.ts'
 import { createPageParts } from './page-parts.ts'
 import type { ServerParts } from './server-parts.ts'
 
@@ -57,6 +57,7 @@ export async function openPublicServer(parts: PublicServerParts): Promise<Listen
     modules,
     everything: view,
     profileOf: (callerView) => createClientProfile(config, callerView),
+    allowsDirectDownload: (callerView, item) => allowsDirectDownload(callerView, item, { config, ...useCases }),
     login: () => access.login,
     instanceId,
     delivery: config.archives.delivery,

@@ -3,6 +3,9 @@ import { z } from 'zod'
 /** Where a mirror describes itself to a caller, below its base URL. */
 export const CLIENT_PROFILE_PATH = 'v1/client'
 
+/** Says for `?address=…&version=…` whether `exec` may download the files from their origin if the mirror fails to serve them. */
+export const DIRECT_DOWNLOAD_PATH = 'v1/client/direct'
+
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 

@@ -3,8 +3,10 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients } from '../../clients.ts'
+import { itemOf, operate } from '../../fixtures/git-stage.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { moduleCalls } from '../../fixtures/module-client.ts'
+import { fetchModule, moduleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { commandOf, type Laptop, LOCK_FILE, requireProviders } from '../laptop.ts'
@@ -14,6 +16,8 @@ const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find((
 const TOKEN = 'for-the-origin'
 const WIDGET = requireProviders({ widget: '1.0.0' })
 const callModule = (name: string) => moduleCalls({ m: { source: `${HOST}/acme/${name}/aws`, version: '1.0.0' } })
+const mayGoDirect = async (mirror: TestMirror, address: string) =>
+  (await mirror.ask(`/v1/client/direct?address=${address}&version=1.0.0`)).json().allowed
 
 describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch under exec', () => {
   let world: World
@@ -37,6 +41,26 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location })
   })
   afterAll(() => world?.[Symbol.asyncDispose]())
+
+  test.each([
+    ['allowedHosts', { origins: { [HOST]: { allowedHosts: [] } } }],
+    ['an in-house origin', { origins: { 'own.example.test': { filesystem: './none' } } }, 'own.example.test'],
+    ['a sealed mirror', { mode: 'sealed' }],
+    ['a policy', { policy: { modules: { exclude: [`${HOST}/acme/*/*`] } } }],
+  ])('may not come from the origin with %s', async (_, config, host = HOST) => {
+    await using mirror = await world.stage.start(config)
+    expect(await mayGoDirect(mirror, `${host}/acme/local/aws`)).toBe(false)
+  })
+
+  test('may not come from the origin if it is a module whose files the mirror has seen', async () => {
+    await world.stage.publish('seen')
+    world.stage.origin.publishModule({ module: 'acme/seen/aws', version: '1.0.0', location: `${itemOf('seen')}.git` })
+    await using mirror = await world.stage.start({ origins: { [HOST]: { token: TOKEN } } })
+    expect(await mayGoDirect(mirror, `${HOST}/acme/seen/aws`)).toBe(true)
+    await fetchModule(mirror, 'acme/seen/aws', '1.0.0')
+    expect((await operate(mirror, 'purge', `${HOST}/acme/seen/aws`, '--yes')).code).toBe(0)
+    expect(await mayGoDirect(mirror, `${HOST}/acme/seen/aws`)).toBe(false)
+  })
 
   describe.each(clients)('$name', (client) => {
     const init = [commandOf(client), 'init']

@@ -43,6 +43,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   let world: World
   let laptop: Laptop
   let live: GitRepository
+  let large: GitRepository
 
   beforeAll(async () => {
     world = await World.open({ policy: { git: { exclude: [`${HOST}/git/acme/banned`] } } })
@@ -72,7 +73,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     live.git('config', 'http.receivepack', 'true')
 
     const pointer = `version https://git-lfs.github.com/spec/v1\noid sha256:${hash('sha256', ARCHIVE)}\nsize ${ARCHIVE.length}\n`
-    const large = await stage.publish('large', {
+    large = await stage.publish('large', {
       'main.tf': '',
       '.gitattributes': '*.zip filter=lfs -text\n',
       'code.zip': pointer,
@@ -166,9 +167,25 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
 
   test.runIf(hasPrograms('git-lfs'))('gets the LFS files of a registry module, or warns that it cannot', async () => {
     const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo'
-    const { observed, summary } = await compareModules(await callRegistryModule('large'), script)
+    const cwd = await callRegistryModule('large')
+    const observe = () =>
+      Promise.all(
+        globSync('**/code.zip', { cwd: join(cwd, '.terraform') }).map((file) =>
+          readFile(join(cwd, '.terraform', file), 'utf8'),
+        ),
+      )
+    const { observed, summary } = await world.compare(laptop, ['sh', '-ec', `${script}; ${name} get`], { cwd, observe })
     expect(observed.filter((each) => each === ARCHIVE)).toHaveLength(2)
     expect(summary).toContain(`Bypassed the mirror: ${HOST}/acme/large/aws (for its Git LFS files)`)
+
+    const copy = `${script}; mkdir copy; ${name} -chdir=copy init -from-module=${HOST}/acme/large/aws >&2; cat copy/code.zip`
+    expect((await laptop.exec(['sh', '-ec', copy], { cwd })).stdout).toContain(ARCHIVE)
+
+    await large.commit({ 'main.tf': '# not reviewed' })
+    large.git('tag', '--force', 'v1.0.0')
+    const moved = `${script}; ${name} get >&2; cd .terraform/modules/first; cat code.zip main.tf`
+    const { stdout } = await laptop.exec(['sh', '-ec', moved], { cwd: await callRegistryModule('large') })
+    expect([stdout.includes(ARCHIVE), stdout.includes('not reviewed')]).toEqual([true, false])
 
     const offline = async (script: string) => {
       const options = { cwd: await callRegistryModule('large'), env: { https_proxy: 'http://127.0.0.1:1' } }
