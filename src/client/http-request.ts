@@ -16,6 +16,7 @@ const CONNECT_LIMIT_MS = 10_000
 /** A mirror sends nothing until it has fetched and verified an archive. */
 const SILENCE_LIMIT_MS = 20 * 60_000
 const MAX_TEXT_BYTES = 16_000_000
+const MAX_REDIRECTS = 3
 
 export interface HttpRequest {
   readonly method?: string | undefined
@@ -105,13 +106,27 @@ export interface WholeResponse {
  * Fetches a small response, whatever its status, from a server with a publicly trusted certificate.
  * @throws MirrorError as `sendRequest` and `readBody`
  */
-export async function fetchWhole(url: URL, request: HttpRequest): Promise<WholeResponse> {
+async function fetchWhole(url: URL, request: HttpRequest): Promise<WholeResponse> {
   const agent = createAgent(url, url.protocol === 'http:' ? {} : { ca: listPublicRoots() })
   try {
     const response = await sendRequest(url, agent, request)
     return { status: response.statusCode ?? 0, headers: response.headers, body: await readBody(response, url) }
   } finally {
     agent.destroy()
+  }
+}
+
+/** As `fetchWhole`, following redirects to https. The headers go to the first host alone. `url` is that of the last request. */
+export async function fetchFollowing(
+  first: URL,
+  { headers = {}, signal }: HttpRequest,
+): Promise<WholeResponse & { url: URL }> {
+  for (let url = first, redirects = 0; ; redirects++) {
+    const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal })
+    const { location } = response.headers
+    const next = response.status >= 300 && location ? URL.parse(location, url) : undefined
+    if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return { ...response, url }
+    url = next
   }
 }
 

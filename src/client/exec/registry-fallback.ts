@@ -5,7 +5,7 @@ import { DIRECT_DOWNLOAD_PATH } from '../../terraform/protocol/client-profile.ts
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
-import { fetchWhole, type HttpRequest } from '../http-request.ts'
+import { fetchFollowing, type HttpRequest } from '../http-request.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { nameTokenVariable } from '../registry-tokens.ts'
@@ -74,7 +74,7 @@ export class RegistryFallback implements Disposable {
       const base = (await discoverServices(host, signal))[service]?.replace(/\/?$/, '/')
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
-      const response = await fetchWhole(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })
+      const response = await fetchFollowing(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })
       if (response.status >= 300) return undefined
       const document = parseJsonObject(response.body) ?? {}
       const link = os === undefined ? document.location || response.headers['x-terraform-get'] : document.download_url

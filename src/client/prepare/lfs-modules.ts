@@ -115,7 +115,7 @@ async function downloadPackage(
   const call = { source: `${source}//terramirror-none`, version }
   await writeFile(join(root, 'main.tf.json'), JSON.stringify({ module: { lfs: call } }))
   const variables = { ...env, TF_DATA_DIR: join(root, '.terraform'), TF_CLI_ARGS: '', TF_CLI_ARGS_get: '' }
-  const options = { env: variables, signal, timeout: FETCH_LIMIT_MS }
+  const options = { env: variables, signal, timeout: FETCH_LIMIT_MS, killSignal: 'SIGKILL' as const }
   await promisify(execFile)(program, [`-chdir=${root}`, 'get'], options).catch(() => undefined)
   return join(root, '.terraform', 'modules', 'lfs')
 }
