@@ -94,6 +94,7 @@ async function serve(options: ConfigOptions): Promise<void> {
   const warnings: string[] = []
   const files: { path: string; text: string }[] = []
   const config = await loadConfigFor(options, {
+    isForServer: true,
     onWarning: (text) => warnings.push(text),
     onFile: (file) => files.push(file),
   })

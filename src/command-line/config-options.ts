@@ -26,7 +26,7 @@ export function addConfigOptions(command: Command): Command {
  */
 export function loadConfigFor(
   { config: file, set }: ConfigOptions,
-  more: Pick<LoadOptions, 'only' | 'skipsFile' | 'onWarning' | 'onFile'> = {},
+  more: Pick<LoadOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
 ): Promise<Config> {
   return loadConfig({ ...(file === undefined ? {} : { file }), ...more, set, cwd: process.cwd(), env: process.env })
 }

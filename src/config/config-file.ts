@@ -5,22 +5,26 @@ import { findNearestWord } from './nearest-word.ts'
 import { createSections } from './schema.ts'
 
 /** The names of the configuration files in a directory. Without `--config`, the first one is read. */
-export function listConfigFiles(directory: string): string[] {
+export function listConfigFiles(directory: string, isForServer = false): string[] {
   return [
     ...(existsSync(join(directory, 'config.yaml')) ? ['config.yaml'] : []),
-    ...(hasOurSettings(directory, 'config.yml') ? ['config.yml'] : []),
+    ...(hasOurSettings(directory, 'config.yml', isForServer) ? ['config.yml'] : []),
   ]
 }
 
 /** The name of the file that is read without `--config`. It may not exist. */
-export function findConfigFile(directory: string): string {
-  return listConfigFiles(directory)[0] ?? 'config.yaml'
+export function findConfigFile(directory: string, isForServer = false): string {
+  return listConfigFiles(directory, isForServer)[0] ?? 'config.yaml'
 }
 
-/** Many other programs have a `config.yml`. It counts only if most of its top-level keys are settings, even misspelled ones. */
-function hasOurSettings(directory: string, name: string): boolean {
+/**
+ * Many other programs have a `config.yml`. It counts only if most of its top-level keys are settings, even misspelled ones. For a
+ * server, one such key is enough, because the defaults could open a mirror that was meant to be sealed or private.
+ */
+function hasOurSettings(directory: string, name: string, isForServer: boolean): boolean {
   const keys = readKeys(join(directory, name))
   const settings = keys.length === 0 ? [] : Object.keys(createSections(directory).shape)
+  if (isForServer) return keys.some((key) => findNearestWord(key, settings) !== undefined)
   // Between short words, two edits are no typo.
   const isSetting = (key: string) => settings.includes(key) || (key.length > 5 && findNearestWord(key, settings))
   return keys.filter(isSetting).length > keys.length / 2

@@ -29,6 +29,8 @@ export interface LoadOptions {
   readonly file?: string
   /** True to read no file at all. */
   readonly skipsFile?: boolean
+  /** True if a server is to run with it. A `config.yml` is then read whenever it may be meant for the mirror. */
+  readonly isForServer?: boolean
   /** The values of `--set`, in order; they win over the file. */
   readonly set: readonly string[]
   readonly cwd: string
@@ -115,10 +117,10 @@ interface Source {
   readonly folder: string
 }
 
-async function openDocument({ file, skipsFile, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
+async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
   const defaults = { document: parseConfigDocument('', 'defaults'), folder: cwd }
   if (skipsFile) return defaults
-  const name = file ?? findConfigFile(cwd)
+  const name = file ?? findConfigFile(cwd, isForServer)
   const path = resolve(cwd, name)
   const [, ignored] = file === undefined ? listConfigFiles(cwd) : []
   if (ignored !== undefined) onWarning?.(`${ignored} is ignored, because ${name} exists too; delete one of them`)

@@ -23,6 +23,7 @@ export function addConfig(program: Command): void {
     .action(async (options: ConfigOptions & { json: boolean; quiet: boolean }) => {
       let source = options.config ?? 'the defaults; there is no configuration file'
       const config = await loadConfigFor(options, {
+        isForServer: true,
         onWarning: (text) => note(`warning: ${text}`),
         onFile: ({ path }) => {
           source = path

@@ -65,7 +65,12 @@ export async function readConfigurationFolder(
     const where = options.recursive ? 'in it or below it' : 'in it'
     throw wrongUse(`${folder} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`)
   }
-  for (const { path, variables } of roots) {
+  // Terragrunt files that name variable files also say which of them init gets.
+  const namesVariableFiles = [...recorded.texts].some(
+    ([path, text]) => /\.hcl(?:\.json)?$/.test(path) && /vars?[-_]file/.test(text),
+  )
+  for (const { path, kinds, variables } of roots) {
+    if (namesVariableFiles && kinds.has('terragruntUnit')) continue
     const unset = variables.filter((name) => !Object.hasOwn(environment, `TF_VAR_${name}`))
     notCovered.push(...reportOtherVariableFiles(local, path, unset))
   }

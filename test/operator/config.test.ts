@@ -62,9 +62,9 @@ describe('terramirror config', () => {
   })
 
   test.each([
-    ['other keys', 'version: 0.1\nlog: { level: loud }\nstorage: {}\nhttp: {}\nauth: { htpasswd: x }\n'],
+    ['other keys', 'version: 0.1\nplugins: []\n'],
     ['a list', '- auth\n- listen\n'],
-    ['a template', '{{ range .x }}\nname: {{ . }}\n{{ end }}\n'],
+    ['a template', '{{ range .x }}\ntitle: {{ . }}\n{{ end }}\n'],
   ])("ignores another program's config.yml with %s, and says so only where it validates", async (_, text) => {
     const files = { 'config.yml': text }
     const warning = expect.stringContaining('config.yml is ignored')
@@ -74,6 +74,7 @@ describe('terramirror config', () => {
 
   test.each([
     ['typos', `${AUTH}orgins: {}\npolicys: {}\n`],
+    ['a short typo', 'mode: sealed\nlisen: {}\n'],
     ['a syntax error', `${AUTH}origins: [\n`],
     ['UTF-16', [...AUTH].join('\0')],
   ])('does not take its own config.yml with %s for that of another program', async (_, text) => {
@@ -81,6 +82,12 @@ describe('terramirror config', () => {
       code: 1,
       stderr: expect.stringMatching(/^config.yml/),
     })
+  })
+
+  test('a config.yml with a few of our keys stops a server, but no command that can use the defaults', async () => {
+    const files = { 'config.yml': 'version: 0.1\nlog: { level: loud }\nstorage: {}\nhttp: {}\nauth: { htpasswd: x }\n' }
+    expect(await runIn(files, 'config')).toMatchObject({ code: 1, stderr: expect.stringMatching(/^config.yml/) })
+    expect(await runIn(files, 'client-config')).toEqual(await runIn({}, 'client-config'))
   })
 
   test('a command with --server and a token needs no valid file in its directory', async () => {

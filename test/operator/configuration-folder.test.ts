@@ -307,3 +307,61 @@ test('a Terragrunt unit brings the files above the directory that decide what it
   expect(configuration['../../pins.hcl']).toContain('5.1.0')
   expect(JSON.stringify(configuration)).not.toContain('hush')
 })
+
+describe('a variable of a Terragrunt unit', () => {
+  const common = {
+    'net/main.tf': `variable "v" {\n  default = "default"\n}\n${call('a/b/#{var.v}')}`,
+  }
+  const unit = (setting: string, rest = '') => ({
+    'live/terragrunt.hcl': `terraform {\n  source = "../net"\n  ${setting}\n}\n${rest}\n`,
+  })
+
+  test.each<[string, Files, string[]]>([
+    ['x.auto.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/default']],
+    ['terraform.tfvars', { 'net/terraform.tfvars': 'v = "file"' }, ['a/b/default']],
+    ['terraform.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/file']],
+    ['x.*', { 'live/x.auto.tfvars': 'v = "file"', 'live/terraform.tfvars': '' }, []],
+  ])('does not come from a file that exclude_from_copy = %j leaves out of %j', async (pattern, files, calls) => {
+    await write({ ...common, ...unit(`exclude_from_copy = ["${pattern}"]`), ...files })
+    const problems = calls.length > 0 ? [] : [expect.stringContaining('exclude_from_copy')]
+    expect(await read()).toMatchObject({ calls, problems })
+  })
+
+  test.each([
+    ['read_tfvars_file', unit('', 'inputs = jsondecode(read_tfvars_file("prod.tfvars"))'), 'a/b/file', []],
+    [
+      'plan',
+      unit('extra_arguments "a" {\ncommands = ["plan"]\nrequired_var_files = ["prod.tfvars"]\n}'),
+      'a/b/default',
+      [],
+    ],
+    ['nothing', unit(''), 'a/b/default', ['live/prod.tfvars']],
+  ])('in a file for %s is reported only if its use is unknown', async (_, files, source, skipped) => {
+    await write({ ...common, ...files, 'live/prod.tfvars': 'v = "file"' })
+    expect(await read()).toMatchObject({ calls: [source], problems: [], skipped })
+  })
+
+  test('from an unknown -var is replaced by -var in --env, and not by the weaker TF_VAR', async () => {
+    await write({
+      ...common,
+      ...unit('extra_arguments "a" {\ncommands = ["init"]\narguments = ["-var", "v=#{run_cmd("x")}"]\n}'),
+    })
+    expect(await read('', { environment: { TF_VAR_v: 'weak' } })).toMatchObject({
+      calls: [],
+      problems: [expect.any(String)],
+    })
+    expect(await read('', { environment: { TF_CLI_ARGS: '-var v=b' } })).toMatchObject({
+      calls: ['a/b/b'],
+      problems: [],
+    })
+  })
+
+  test('follows TG_FEATURE, and TG_SOURCE is reported', async () => {
+    const feature = 'feature "on" {\n  default = false\n}\ninputs = { v = feature.on.value == true ? "on" : "off" }'
+    await write({ ...common, ...unit('', feature) })
+    expect(await read('', { environment: { TG_FEATURE: 'other=1,on=true', TG_SOURCE: '../other' } })).toMatchObject({
+      calls: ['a/b/on'],
+      problems: [expect.stringContaining('TG_SOURCE')],
+    })
+  })
+})

@@ -168,6 +168,13 @@ function createWarm(parts: OperationsParts): Warm {
     inventory: useCases.fleet === undefined ? inventory : { has: () => true, whenReconciled: async () => undefined },
     calls,
     defaultOrigin: config.defaultOrigin,
+    isOwnHost: (written) => {
+      const inHouse = Object.entries(config.origins).flatMap(([name, { filesystem }]) =>
+        filesystem ? `https://${name}` : [],
+      )
+      const nameOf = (url: unknown) => URL.parse(String(url))?.hostname
+      return [...inHouse, config.publicUrl].some((url) => url && nameOf(url) === nameOf(`https://${written}`))
+    },
     view,
     clientView: () => parts.access.views.get(undefined),
     findHiding: async (name, how) => config.policy && (await loadPolicyReview(parts)).findHiding(name, how),

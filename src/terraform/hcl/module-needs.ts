@@ -10,9 +10,19 @@ import { blocksOf, type HclBody } from './hcl-body.ts'
 import type { JsonSchema } from './json-syntax.ts'
 import { LOCK_FILE, type LockedProvider, readLockedProviders } from './lock-file.ts'
 import { type Inputs, moduleScope, type TypedInputs } from './module-scope.ts'
-import { evaluateString, mayVisit, type Origin, originAt, orReport, orUnknown, pause, type Reading } from './needs.ts'
+import {
+  evaluateString,
+  mayVisit,
+  type Origin,
+  originAt,
+  orReport,
+  orUnknown,
+  pause,
+  type Reading,
+  readSeparately,
+} from './needs.ts'
 import { type Directory, joinPath, type SourceTree } from './source-tree.ts'
-import { findVariableArgument } from './variable-arguments.ts'
+import { findVariableArgument, isUpgrade, listArguments } from './variable-arguments.ts'
 import { VariableFiles } from './variable-files.ts'
 
 /** How a module is called. */
@@ -114,12 +124,15 @@ export function readLock({ tree, path: directory }: Directory, reading: Reading)
   const providers = orReport(file, reading, () => readLockedProviders(tree.parse(file.path, {}))) ?? []
   addLocked(
     providers.map((locked) => ({ ...locked, ...originAt(file, locked.line, reading) })),
+    tree,
     reading,
   )
 }
 
 /** Adds the providers of a lock file. Their registry tells which client wrote it. */
-export function addLocked(providers: readonly (LockedProvider & Origin)[], { needs }: Reading): void {
+export function addLocked(providers: readonly (LockedProvider & Origin)[], tree: SourceTree, reading: Reading): void {
+  // With `-upgrade`, the locked versions are still fetched, but do not decide what the configuration gets.
+  const { needs } = listArguments(tree.files.environment).some(isUpgrade) ? readSeparately(reading) : reading
   needs.locked.push(...providers)
   const [client] = providers.flatMap(({ address }) => clientOfRegistry(address.hostname) ?? [])
   if (client !== undefined) needs.clients.add(client)

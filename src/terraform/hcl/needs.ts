@@ -18,6 +18,8 @@ export interface Place {
 /** The place that needs something. If it is `optional`, a failure to fetch that does not fail the job. */
 export interface Origin extends Place {
   readonly optional: boolean
+  /** Only the state could need it, so it is no gap if its registry does not have it. */
+  readonly isUnused?: boolean
 }
 
 /**
@@ -34,6 +36,8 @@ export interface Problem extends Place {
   readonly remedy?: string | undefined
   /** The path of the missing directory. */
   readonly directory?: string
+  /** The registry that Terragrunt contacts directly. That is no problem if it is the mirror itself. */
+  readonly directHost?: string
 }
 
 /** A call of something that must be fetched before its own needs can be read. */

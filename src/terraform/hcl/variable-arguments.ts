@@ -1,7 +1,7 @@
 import { NotConstant } from './value.ts'
 
 /** In the order in which clients put their arguments on the command line. */
-const ARGUMENT_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
+export const ARGUMENT_VARIABLES = ['TF_CLI_ARGS_init', 'TF_CLI_ARGS']
 const WORD = /(?:'[^']*'|"(?:\\.|[^"\\])*"|\\.|[^\s'"\\])+/gs
 const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
 
@@ -10,7 +10,7 @@ const QUOTED = /'([^']*)'|"((?:\\.|[^"\\])*)"|\\(.)/gs
  * @throws NotConstant if a `-var-file` could override it
  */
 export function findVariableArgument(name: string, environment?: ReadonlyMap<string, string>): string | undefined {
-  const words = ARGUMENT_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
+  const words = listArguments(environment)
   for (const [index, word] of [...words.entries()].reverse()) {
     const [, option, value = words[index + 1] ?? ''] = /^--?(var|var-file)(?:=(.*))?$/s.exec(word) ?? []
     if (option === 'var-file')
@@ -18,6 +18,16 @@ export function findVariableArgument(name: string, environment?: ReadonlyMap<str
     if (option === 'var' && value.startsWith(`${name}=`)) return value.slice(name.length + 1)
   }
   return undefined
+}
+
+/** True for the argument with which `init` ignores the versions in the lock file. */
+export function isUpgrade(argument: unknown): boolean {
+  return typeof argument === 'string' && /^--?upgrade(?:=true)?$/.test(argument)
+}
+
+/** The arguments that `init` gets from its environment. */
+export function listArguments(environment?: ReadonlyMap<string, string>): string[] {
+  return ARGUMENT_VARIABLES.flatMap((each) => splitWords(environment?.get(each) ?? ''))
 }
 
 /** As a shell does, without any expansion. */

@@ -1,3 +1,4 @@
+import { posix } from 'node:path'
 import { evaluate } from './evaluation.ts'
 import { FileFault } from './file-fault.ts'
 import { kindOfFile } from './file-names.ts'
@@ -7,6 +8,8 @@ import { isObject, lazy, NotConstant, type Value } from './value.ts'
 
 /** Stands for a value that was not sent to the mirror. */
 const WITHHELD = 'withheld'
+/** Begins the line of a redacted file that names the files it stands for. Terragrunt may leave some of them out. */
+const STANDS_FOR = '# stands for: '
 
 /** The values in `terraform.tfvars` and `*.auto.tfvars` of one directory. The files are parsed on first use. */
 export class VariableFiles {
@@ -42,13 +45,17 @@ export class VariableFiles {
     return [...this.#requested]
   }
 
-  /** Undefined if no file sets the variable. @throws NotConstant */
-  get(name: string): Value | undefined {
+  /** Undefined if no file sets the variable. `isExcluded` is true for the names of files that do not count. @throws NotConstant */
+  get(name: string, isExcluded?: (file: string) => boolean): Value | undefined {
     this.#requested.add(name)
+    const excluded = isExcluded && this.#originalNames().map(isExcluded)
+    if (excluded?.every(Boolean)) return undefined
     const items = this.#parse()
     if (items instanceof NotConstant) throw items
     const item = items.get(name)
     if (item === undefined) return undefined
+    if (excluded?.includes(true))
+      throw new NotConstant(`var.${name} may come from a variable file that exclude_from_copy leaves out`)
     const withheld = (): never => {
       throw new NotConstant(`var.${name} is set in a .tfvars file, and its value was not sent to the mirror`)
     }
@@ -64,9 +71,20 @@ export class VariableFiles {
   redacted(): string | undefined {
     if (this.#paths.length === 0) return undefined
     const items = this.#parse()
-    if (items instanceof NotConstant) return 'invalid\n'
+    const files = this.#paths.map((path) => posix.basename(path).replace(/\p{Cc}/gu, '?')).join('/')
+    const head = files === 'terraform.tfvars' ? '' : `${STANDS_FOR}${files}\n`
+    if (items instanceof NotConstant) return `${head}invalid\n`
     const names = [...items.keys()].filter((name) => /^[\p{ID_Start}_][\p{ID_Continue}-]*$/u.test(name))
-    return names.map((name) => `${name} = ${this.#format(this.#used.get(name))}\n`).join('')
+    return head + names.map((name) => `${name} = ${this.#format(this.#used.get(name))}\n`).join('')
+  }
+
+  #originalNames(): string[] {
+    return this.#directory.tree.once(`variable files ${this.#directory.path}`, () =>
+      this.#paths.flatMap((path) => {
+        const [head = ''] = this.#directory.tree.files.read(path)?.split('\n', 1) ?? []
+        return head.startsWith(STANDS_FOR) ? head.slice(STANDS_FOR.length).split('/') : posix.basename(path)
+      }),
+    )
   }
 
   #track(value: Value): Value {

@@ -45,7 +45,10 @@ export class VariableType {
     const type = this.#type
     const isLiteral = type === undefined || (isKind(type, 'name') && PRIMITIVES.has(type.name))
     if (isLiteral && given !== null && typeof given === 'object')
-      throw new NotConstant(`var.${this.#name} gets a list or an object as JSON text, because it has no such type`)
+      throw new NotConstant(
+        `var.${this.#name} gets its input as JSON text, which is not computed because unused members may be secret`,
+        `Give the variable an object or list type, or pass --env TF_VAR_${this.#name}=JSON with the members that sources need.`,
+      )
     if (isLiteral) return given === null ? null : String(given)
     return typeof given === 'string' ? this.#guard(() => evaluate(this.#parse(given, 'value'), EMPTY_SCOPE)) : given
   }

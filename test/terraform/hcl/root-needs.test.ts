@@ -81,7 +81,8 @@ describe('a Terragrunt unit', () => {
     ['#{get_path_to_repo_root()}//modules/net/', 'acme/local/aws'],
   ])('with the source %s calls %s', async (source, call) => {
     const needs = await read(unit(source), { 'modules/net/main.tf': block('module "m"', 'source = "acme/local/aws"') })
-    expect([callsOf(needs), needs.problems]).toEqual([[call], []])
+    const bypasses = source.startsWith('tfr://other') ? [{ directHost: 'other.example.test' }] : []
+    expect([callsOf(needs), needs.problems]).toMatchObject([[call], bypasses])
   })
 
   it('uses the locals of included files and of files that these read', async () => {

@@ -274,6 +274,16 @@ describe('a variable of a Terragrunt unit', () => {
       { ...wrong, [UNIT]: source(extra('e', '["init"]', `arguments = ["-var", "v=${text}"]`)) },
     ],
     [
+      '-var in env_vars rather than a file',
+      { ...wrong, [UNIT]: source(extra('e', '["init"]', `env_vars = { TF_CLI_ARGS_init = "-var 'v=${text}'" }`)) },
+    ],
+    [
+      '-var beside unknown arguments that begin differently',
+      {
+        [UNIT]: source(extra('e', '["init"]', `arguments = ["-var=v=${text}", "-backend-config=path=#{${UNKNOWN}}"]`)),
+      },
+    ],
+    [
       '-var-file',
       { ...wrong, [UNIT]: source(extra('e', '["init"]', 'arguments = ["-var=v=1", "-var-file=right.tfvars"]')) },
     ],

@@ -33,7 +33,7 @@ export async function readConfigurations(
     const optional = isGuess || tree.files.isOptional?.(path) === true
     const reading = startReading({ client, defaultOrigin, optional, signal })
     const { needs } = reading
-    if (roots.length === 1 || path === '') addLocked(locked, reading)
+    if (roots.length === 1 || path === '') addLocked(locked, tree, reading)
     if ((await tree.files.list(path)) !== undefined) await readRoot({ tree, path }, reading)
     else needs.problems.push({ file: path || '.', line: 1, optional, kind: 'syntax', reason: 'this root has no files' })
     if (named.join() === 'terraform') await reportTofuOnly(tree, path, reading)

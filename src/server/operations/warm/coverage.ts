@@ -30,7 +30,8 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
 
 /** Of two origins of one item, the one to report: a required one, else the first. */
 export function strongerOrigin(earlier: Origin | undefined, later: Origin): Origin {
-  return earlier === undefined || (earlier.optional && !later.optional) ? later : earlier
+  const weakness = ({ isUnused, optional }: Origin) => Number(optional) + (isUnused ? 2 : 0)
+  return earlier === undefined || weakness(later) < weakness(earlier) ? later : earlier
 }
 
 /** Collects what a warm request needs and what it cannot provide, to report it with file and line. */
@@ -83,8 +84,9 @@ export class Coverage {
     let optionalFailures = 0
     for (const [item, result] of failures) {
       const origin = this.#origins.get(item) ?? NAMED
-      if (origin.optional) optionalFailures += 1
-      if (origin.file !== NAMED.file) this.#addFailure(item, origin, result)
+      const isHarmless = origin.isUnused && result.outcome === 'notPublished'
+      if (origin.optional || isHarmless) optionalFailures += 1
+      if (origin.file !== NAMED.file && !isHarmless) this.#addFailure(item, origin, result)
     }
     const gaps = [...this.#gaps.values()].sort(
       (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),

@@ -35,6 +35,8 @@ export interface ModuleWalkParts {
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'openFiles'> | undefined
+  /** True for a host name under which clients reach this mirror. */
+  readonly isOwnHost?: (host: string) => boolean
 }
 
 /** One call to visit. Like clients, the walk visits every call, because its arguments can change what the module calls. */
@@ -182,7 +184,10 @@ export class ModuleWalk {
   }
 
   #take(needs: Needs, caller: Caller): Step[] {
-    for (const problem of needs.problems) this.#work.coverage.addProblem(problem)
+    for (const problem of needs.problems) {
+      if (problem.directHost === undefined || !this.#parts.isOwnHost?.(problem.directHost))
+        this.#work.coverage.addProblem(problem)
+    }
     caller.providers.add(needs)
     const separate = needs.separate.flatMap((each) => {
       const providers = new TreeProviders(caller.reading.client, true)
@@ -213,7 +218,9 @@ export class ModuleWalk {
     if (Object.hasOwn(hosts, host)) {
       // The user name is not shown, because it may be a token.
       const reason = `${repository.source} bypasses the mirror: no insteadOf rule matches the scheme, user and port of its URL`
-      const remedy = `Write it as ${formatRepositoryAddress(repository.address)}, or add the start of its URL to git.${host}.aliases and run client-config --git again.`
+      const { subfolder, ref } = repository
+      const rest = `${subfolder ? `//${subfolder}` : ''}${ref ? `?ref=${ref}` : ''}`
+      const remedy = `Write it as ${formatRepositoryAddress(repository.address)}${rest}, or add the start of its URL to git.${host}.aliases and run client-config --git again.`
       this.#work.coverage.add({ file, line, reason, remedy })
     }
     return repository

@@ -54,7 +54,21 @@ export class TreeProviders {
     const carried = (this.#client === 'tofu' ? carryOverLocks(this.#written) : []).filter(
       ({ address }) => isRequired(address) || !isRequired({ ...address, hostname: DEFAULT_REGISTRIES.terraform }),
     )
-    return [...written, ...carried]
+    return [...written, ...carried.map((lock) => (isRequired(lock.address) ? lock : { ...lock, isUnused: true }))]
+  }
+
+  /** The entries of the lock file for required providers, and whether each satisfies the constraints. */
+  checkLocks(): { lock: Lock; wanted: WantedVersion; isSatisfied: boolean }[] {
+    return this.locked().flatMap((lock) => {
+      const required = this.#required.get(formatProviderAddress(lock.address))
+      if (required === undefined) return []
+      const wanted = wantedByAll(Array.from(required.constraints, (text) => parseWantedVersion(text, 'provider')))
+      return {
+        lock,
+        wanted,
+        isSatisfied: required.constraints.size === 0 || satisfies(lock.version, wanted.constraint),
+      }
+    })
   }
 
   /** The providers whose version must be chosen. As for clients, a locked version counts if it satisfies every constraint. */

@@ -6,7 +6,9 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import type { NotCovered } from '../jobs/job.ts'
 import { findRepository } from './call-target.ts'
 import { carryOverLocks } from './carried-locks.ts'
 import { readConfigurations } from './configuration-tree.ts'
@@ -69,6 +71,7 @@ export async function parseWarmRequest(
     await pause({ signal })
   }
   const locked = byFile.flat()
+  const lacksConstraints = clients.includes('tofu') && Object.keys(request.configuration).length === 0
   return {
     providers: named.flatMap(({ providers }) => providers),
     locked: clients.includes('tofu') ? [...locked, ...byFile.flatMap(carryOverLocks)] : locked,
@@ -77,10 +80,26 @@ export async function parseWarmRequest(
       ...(await readConfigurations(request, { locked, defaultOrigin }, signal)),
       ...named.flatMap(({ trees }) => trees),
     ],
-    notCovered: request.checkout?.notCovered ?? [],
+    notCovered: [
+      ...(request.checkout?.notCovered ?? []),
+      ...(lacksConstraints ? byFile.flatMap(reportDroppedLocks) : []),
+    ],
     platforms: all,
     followModules: request.followModules,
   }
+}
+
+/** The entries of a lock file of Terraform for which OpenTofu chooses a new version. */
+function reportDroppedLocks(locks: readonly Lock[]): NotCovered[] {
+  if (locks.some(({ address }) => address.hostname === DEFAULT_REGISTRIES.tofu)) return []
+  return locks
+    .filter(({ address }) => address.hostname === DEFAULT_REGISTRIES.terraform && address.namespace !== 'hashicorp')
+    .map(({ address, file, line }) => ({
+      file,
+      line,
+      reason: `OpenTofu ignores the entry for ${formatProviderAddress(address)}, and chooses a version from its own registry`,
+      remedy: 'Warm the directory of the lock file, which has the version constraints.',
+    }))
 }
 
 function parseProvider(

@@ -47,10 +47,25 @@ class WarmWalk {
     for (const { item, file, reason } of this.#wanted.notCovered)
       if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
     const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules }).walk(trees)
+    this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) => this.#want({ ...lock, platforms, origin: lock }, lock))
     await this.#work.each(this.#choices(walked), (choice) => this.#choose(choice))
     await this.#work.packages(Array.from(this.#packages, ([name, wanted]) => ({ name, ...wanted })))
+  }
+
+  /** A root has a tree for each client and each outcome of unknown conditions, so one tree that fits is enough. */
+  #reportOutdatedLocks(trees: readonly TreeProviders[]): void {
+    const checks = trees.flatMap((tree) => tree.checkLocks())
+    for (const alike of Map.groupBy(checks, ({ lock }) => `${lock.file}:${lock.line}`).values()) {
+      if (alike.some(({ isSatisfied }) => isSatisfied)) continue
+      for (const { lock, wanted } of alike.slice(0, 1)) {
+        const reason = `init fails without -upgrade: ${formatReleaseName(lock)} is locked, but the configuration requires ${wanted.text}`
+        const remedy =
+          'Run init -upgrade to update the lock file, or pass --env TF_CLI_ARGS_init=-upgrade if init always gets that option.'
+        this.#work.coverage.add({ file: lock.file, line: lock.line, reason, remedy })
+      }
+    }
   }
 
   /** The distinct provider requirements of the whole request. */

@@ -33,6 +33,8 @@ export interface WarmParts {
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** The origin of addresses without a host, except in files and if the request names the client. */
   readonly defaultOrigin: Hostname
+  /** True for a host name under which clients reach this mirror. */
+  readonly isOwnHost?: (host: string) => boolean
   readonly inventory: Pick<Inventory, 'has' | 'whenReconciled'>
   /** Items that it hides are not warmed. */
   readonly view: View

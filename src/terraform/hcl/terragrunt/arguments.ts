@@ -1,8 +1,9 @@
-import { evaluate } from '../evaluation.ts'
-import { type Expression, isKind } from '../hcl-body.ts'
+import { evaluate, findDefinition } from '../evaluation.ts'
+import { type Expression, type HclBlock, isKind } from '../hcl-body.ts'
 import { originAt, orUnknown, type Reading } from '../needs.ts'
 import type { Directory } from '../source-tree.ts'
 import { asList, asObject, asString, attempt, memberOrNull, NotConstant, type Value } from '../value.ts'
+import { ARGUMENT_VARIABLES, isUpgrade, listArguments } from '../variable-arguments.ts'
 import type { VariableType } from '../variable-types.ts'
 import { argumentOf, argumentsOf, type Layer, terraformBlocksOf } from './layers.ts'
 import { readVariableFile } from './variable-file.ts'
@@ -35,18 +36,18 @@ export class InitArguments {
       const values = isComputed
         ? attempt(() => asList(evaluate(written, layer.scope) ?? []))
         : written.items.map(({ value }) => value)
-      return (
-        values instanceof NotConstant ||
-        values.some((each) => typeof each === 'string' && /^--?upgrade(?:=true)?$/.test(each))
-      )
+      const more = attempt(() => listArguments(new Map(argumentVariablesOf(argumentsOf(block, layer)))))
+      return [values, more].some((words) => words instanceof NotConstant || words.some(isUpgrade))
     })
   }
 
   /** The value from the last `-var` or variable file that sets it. @throws NotConstant */
   variable(name: string, type: VariableType): Value | undefined {
-    for (const settings of this.#settings()) {
+    for (const { settings, layer, block } of this.#settings()) {
       const list = (setting: string) => asList(memberOrNull(settings, setting) ?? []).map(asString)
-      const words = list('arguments').flatMap((word) => /^(--?var(?:-file)?)=(.*)$/s.exec(word)?.slice(1) ?? word)
+      const words = argumentsFor(name, layer, block).flatMap(
+        (word) => /^(--?var(?:-file)?)=(.*)$/s.exec(word)?.slice(1) ?? word,
+      )
       const files = [
         ...list('required_var_files'),
         ...list('optional_var_files').filter((path) => this.#mayExist(path)),
@@ -64,18 +65,24 @@ export class InitArguments {
 
   /** The value that `env_vars` gives a variable. @throws NotConstant */
   environmentVariable(name: string): string | undefined {
-    for (const settings of this.#settings()) {
+    for (const { settings } of this.#settings()) {
       const value = memberOrNull(memberOrNull(settings, 'env_vars'), `TF_VAR_${name}`)
       if (value !== null) return asString(value)
     }
     return undefined
   }
 
+  /** The environment of `init`, with the `TF_CLI_ARGS` variables that `env_vars` sets. @throws NotConstant */
+  environment(): ReadonlyMap<string, string> {
+    const added = [...this.#settings()].reverse().flatMap(({ settings }) => argumentVariablesOf(settings))
+    return new Map([...(this.#unit.tree.files.environment ?? []), ...added])
+  }
+
   /** The last block first. */
-  *#settings(): Generator<Value> {
+  *#settings(): Generator<{ settings: Value; layer: Layer; block: HclBlock }> {
     for (const { layer, block } of this.#blocks.toReversed()) {
       const settings = asObject(argumentsOf(block, layer))
-      if (asList(memberOrNull(settings, 'commands')).includes('init')) yield settings
+      if (asList(memberOrNull(settings, 'commands')).includes('init')) yield { settings, layer, block }
     }
   }
 
@@ -105,6 +112,29 @@ export function reportHooks({ tree }: Directory, layers: readonly Layer[], readi
       )
     }
   }
+}
+
+/** The `arguments` of a block. One whose literal beginning shows that it cannot set `variable` is not evaluated further. */
+function argumentsFor(variable: string, layer: Layer, { body }: HclBlock): string[] {
+  const { expression, scope } = findDefinition({
+    expression: body.attributes.get('arguments')?.value ?? null,
+    scope: layer.scope,
+  })
+  if (!isKind(expression, 'list')) return asList(evaluate(expression, scope) ?? []).map(asString)
+  return expression.items.map(({ value }) => {
+    const [start] = isKind(value, 'template') ? value.parts : []
+    const [literal, key = variable] = (typeof start === 'string' && /^(?:--?var=)?([\w-]+)=/.exec(start)) || []
+    return literal === undefined || key === variable || /^--?var(?:-file)?$/.test(key)
+      ? asString(evaluate(value, scope))
+      : literal
+  })
+}
+
+function argumentVariablesOf(settings: Value): [string, string][] {
+  return ARGUMENT_VARIABLES.flatMap((name) => {
+    const value = memberOrNull(memberOrNull(settings, 'env_vars'), name)
+    return value === null ? [] : [[name, asString(value)]]
+  })
 }
 
 function mayRunFor(commands: readonly string[], listed: () => Value): boolean {

@@ -8,6 +8,8 @@ import type { JsonSchema } from '../json-syntax.ts'
 import { fileFunctions } from '../module-scope.ts'
 import { type Directory, joinPath, parentOf, type SourceTree } from '../source-tree.ts'
 import {
+  asBoolean,
+  asNumber,
   asObject,
   asString,
   EvaluationError,
@@ -183,10 +185,22 @@ export class TerragruntFile implements Layer {
       files.flatMap((file) =>
         blocksOf(file.body, 'feature').map(({ labels: [name = ''], body }) => [
           name,
-          () => objectOf({ value: () => argumentOf(file, 'default', body) }),
+          () => objectOf({ value: () => this.#feature(name, argumentOf(file, 'default', body)) }),
         ]),
       ),
     )
+  }
+
+  /** A value from the environment gets the type of the default. */
+  #feature(name: string, fallback: Value): Value {
+    const { environment } = this.#tree.files
+    const flags = (environment?.get('TG_FEATURE') ?? environment?.get('TERRAGRUNT_FEATURE'))?.split(',') ?? []
+    const given = flags
+      .findLast((flag) => flag.trim().startsWith(`${name}=`))
+      ?.replace(/^[^=]*=/, '')
+      .trim()
+    if (given === undefined) return fallback
+    return typeof fallback === 'boolean' ? asBoolean(given) : typeof fallback === 'number' ? asNumber(given) : given
   }
 
   #functions(): Functions {

@@ -13,6 +13,8 @@ import { type GeneratedFiles, generateFiles } from './generate.ts'
 import { findInput, type Layer } from './layers.ts'
 import type { VisibleFiles } from './visible-files.ts'
 
+type VariableSource = Directory & { readonly isExcluded?: (file: string) => boolean }
+
 /** How Terragrunt runs `init` for a unit: in which files, and with which variables. */
 export class UnitInit {
   readonly #unit: Directory
@@ -91,16 +93,26 @@ export class UnitInit {
     }
     const copy = copyUnit({ module, unit, generated, isExcluded })
     const given: Inputs = (name) => this.#arguments.environmentVariable(name) ?? findInput(this.#layers, name)
+    const sources: VariableSource[] = [
+      { ...module, isExcluded: (file) => isExcluded(file, 'module') },
+      { ...unit, isExcluded: (file) => isExcluded(file, 'unit') },
+      copy,
+    ]
     const inFiles = await readVariableFiles(
-      module.tree === unit.tree && module.path === unit.path ? [unit, copy] : [module, unit, copy],
+      sources.slice(module.tree === unit.tree && module.path === unit.path ? 1 : 0),
     )
     const { environment } = unit.tree.files
     const forced: TypedInputs = (name, type) => {
-      const unlessArgument = () => (findVariableArgument(name, environment) === undefined ? inFiles(name) : undefined)
-      const value = attempt(() => this.#arguments.variable(name, type) ?? unlessArgument())
+      const weaker = () => {
+        const argument = findVariableArgument(name, this.#arguments.environment())
+        return argument === undefined ? inFiles(name) : type.read(argument)
+      }
+      const value = attempt(() => this.#arguments.variable(name, type) ?? weaker())
       if (!(value instanceof NotConstant)) return value
-      const stated = environment?.get(`TF_VAR_${name}`)
-      if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? `Pass --env TF_VAR_${name}=VALUE.`)
+      // Not `TF_VAR_…`: arguments and variable files override that.
+      const stated = findVariableArgument(name, environment)
+      const remedy = `Pass --env 'TF_CLI_ARGS=-var ${name}=VALUE' with the value that init gets.`
+      if (stated === undefined) throw new NotConstant(value.message, value.remedy ?? remedy)
       return type.read(stated)
     }
     const { called } = reading.needs
@@ -126,11 +138,13 @@ export class UnitInit {
 }
 
 /** The mirror gets the variable files of a directory as one, so it cannot tell which directory has the last word. */
-async function readVariableFiles(directories: readonly Directory[]): Promise<Inputs> {
+async function readVariableFiles(directories: readonly VariableSource[]): Promise<Inputs> {
   const all: VariableFiles[] = []
   for (const each of directories) all.push(VariableFiles.of(each, (await each.tree.files.list(each.path)) ?? []))
   return (name) => {
-    const [value, ...others] = all.map((files) => files.get(name)).filter((each) => each !== undefined)
+    const [value, ...others] = all
+      .map((files, n) => files.get(name, directories[n]?.isExcluded))
+      .filter((each) => each !== undefined)
     if (others.every((other) => other === value)) return value
     throw new NotConstant(
       `var.${name} differs between the variable files of the unit and those that it replaces or adds to`,

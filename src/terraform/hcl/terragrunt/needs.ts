@@ -14,6 +14,7 @@ import { VisibleFiles } from './visible-files.ts'
 
 const STACK_DIRECTORY = '.terragrunt-stack'
 const MAX_STACK_DEPTH = 10
+const SOURCE_VARIABLES = ['TG_SOURCE', 'TG_SOURCE_MAP', 'TERRAGRUNT_SOURCE', 'TERRAGRUNT_SOURCE_MAP']
 
 /** How a stack generates a unit or another stack. */
 interface Generated {
@@ -42,7 +43,13 @@ export async function readUnit(unit: Directory, reading: Reading, generated?: Ge
     }),
   )
   const layers = [...included.flatMap((each) => each ?? []), own, ...(generated?.overrides ?? [])]
-  const binary = attempt(() => findSetting(layers, 'terraform_binary'))
+  const given = (name: string) => tree.files.environment?.get(name)
+  for (const name of SOURCE_VARIABLES.filter(given)) {
+    const reason = `${name} can replace the source of this unit, and is not applied`
+    reading.needs.problems.push({ ...at(own, 1), kind: 'unknown', reason })
+  }
+  const binary =
+    given('TG_TF_PATH') || given('TERRAGRUNT_TFPATH') || attempt(() => findSetting(layers, 'terraform_binary'))
   if (binary instanceof NotConstant) reading.needs.clients.add('terraform').add('tofu')
   else if (typeof binary === 'string')
     reading.needs.clients.add(posix.basename(binary).includes('tofu') ? 'tofu' : 'terraform')
@@ -150,6 +157,12 @@ async function followSource(call: Call, reading: Reading, follow: Follow, genera
   if (address !== undefined) {
     const version = new URLSearchParams(query).get('version') ?? call.version
     const source = `${host || reading.defaultOrigin}/${address.replace(/\/+\.?$/, '')}`
+    // A user name in the host may be a token, and such a source is rejected anyway.
+    if (host && !host.includes('@')) {
+      const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`
+      const remedy = `Write tfr:/// without the host, and set TG_TF_DEFAULT_REGISTRY_HOST to a mirror whose defaultOrigin is ${host}.`
+      reading.needs.problems.push({ ...call.origin, kind: 'unknown', reason, remedy, directHost: host })
+    }
     return await followCall({ ...call, source, version }, reading, follow)
   }
   const written = call.source.replace(/^(?:file::?(?:\/\/)?)/, '')

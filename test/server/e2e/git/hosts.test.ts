@@ -97,6 +97,7 @@ describe.runIf(gitHttpBackend())('git hosts', () => {
       '3',
       '4',
     ])
+    expect(report).toContain(`Write it as git::https://${HOST}/scm/acme/net?ref=v1.0.0,`)
     expect(report).not.toContain('planted')
     expect(await listItems(mirror)).toEqual([`git::https://${HOST}/scm/acme/net`])
   })

@@ -112,6 +112,17 @@ describe('both clients', () => {
       { configuration: { 'a/a.tf': text, 'b/b.tofu': '' }, configurationRoots: ['a', 'b'] },
     ],
     ['nothing shows which one Terragrunt runs', { configuration: { 'a.tf': text, 'terragrunt.hcl': '' } }],
+    [
+      'TG_TF_PATH names the one that did not write the lock file',
+      {
+        configuration: {
+          'a.tf': text,
+          'terragrunt.hcl': '',
+          '.terraform.lock.hcl': 'provider "registry.terraform.io/hashicorp/widget" { version = "1.0.0" }',
+        },
+        checkout: { environment: { TG_TF_PATH: '/bin/tofu' } },
+      },
+    ],
     ['both are named for a configuration', { configuration: { 'a.tf': text }, clients: ['terraform', 'tofu'] }],
     [
       'both are named for a provider',
@@ -189,6 +200,25 @@ describe('a lock file that Terraform wrote', () => {
     const { outcomes } = await warmed(parts, { ...wanted, client: 'tofu' })
     expect(outcomes).toEqual(Object.fromEntries(releases.map((release) => [`${release} linux_amd64`, 'done'])))
   })
+
+  it.each([
+    ['acme/a', 0],
+    ['hashicorp/a', 1],
+  ])('with an entry that the registry of OpenTofu lacks, code that requires %s has %i gaps', async (source, gaps) => {
+    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    await parts.providersUpstream.publish(`${TOFU}/acme/a`, '1.0.0')
+    const { job } = await warmed(parts, { ...root(source, written), client: 'tofu' })
+    expect(job.coverage).toMatchObject({ notCoveredCount: gaps, optionalFailures: 1 - gaps })
+  })
+
+  it('is reported on its own for the providers that OpenTofu chooses anew', async () => {
+    const lockFiles = [written + lock(`${TERRAFORM}/acme/a`)]
+    const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
+    for (const provider of [`${TERRAFORM}/acme/a`, `${TERRAFORM}/hashicorp/a`, `${TOFU}/hashicorp/a`])
+      await parts.providersUpstream.publish(provider, '1.0.0')
+    const { job } = await warmed(parts, { lockFiles, client: 'tofu' })
+    expect(job.coverage?.notCovered).toMatchObject([{ line: 5, reason: expect.stringContaining('OpenTofu ignores') }])
+  })
 })
 
 it('a registry module that calls itself is reported', async () => {
@@ -197,4 +227,43 @@ it('a registry module that calls itself is reported', async () => {
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', configuration)
   const { job } = await warmed(parts, { configuration })
   expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringContaining('leads back') }])
+})
+
+describe('a locked provider', () => {
+  const lock = { '.terraform.lock.hcl': `provider "${HOST}/acme/widget" {\n  version = "1.0.0"\n}\n` }
+  const warmBoth = async (files: Record<string, string>, environment = {}) => {
+    const parts = createWarm()
+    for (const version of ['1.0.0', '2.0.0']) await parts.providersUpstream.publish('acme/widget', version)
+    const configuration = { 'main.tf': needs('widget'), ...lock, ...files }
+    const { job, outcomes } = await warmed(parts, { configuration, checkout: { environment }, client: 'terraform' })
+    expect(Object.values(outcomes)).toEqual(['done', 'done'])
+    return job.coverage?.notCovered
+  }
+  const extra = 'extra_arguments "u" {\ncommands = ["init"]\nenv_vars = { TF_CLI_ARGS = "-upgrade" }\n}'
+
+  it.each([
+    ['the environment', {}, { TF_CLI_ARGS_init: '-no-color -upgrade' }],
+    ['the environment of a unit', { 'terragrunt.hcl': '' }, { TF_CLI_ARGS: '-upgrade' }],
+    ['env_vars', { 'terragrunt.hcl': `terraform {\n${extra}\n}\n` }, {}],
+  ])('is fetched in its newest version too with -upgrade in %s', async (_, files, environment) => {
+    expect(await warmBoth(files, environment)).toEqual([])
+  })
+
+  it('is reported if it contradicts a constraint, unless init upgrades', async () => {
+    const files = { 'more.tf': 'provider "widget" { version = ">= 2" }' }
+    const gap = { file: '.terraform.lock.hcl', line: 1, reason: expect.stringContaining('requires >= 2') }
+    expect(await warmBoth(files)).toMatchObject([gap])
+    expect(await warmBoth(files, { TF_CLI_ARGS: '-upgrade' })).toEqual([])
+  })
+})
+
+it.each([
+  [false, [{ file: 'terragrunt.hcl', line: 2, reason: expect.stringContaining('bypasses the mirror') }]],
+  [true, []],
+])('a tfr:// source with a host is fetched, and reported unless that is the mirror: %s', async (isOwn, notCovered) => {
+  const parts = createWarm({ isOwnHost: (host) => isOwn && host === HOST })
+  parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': '' })
+  const configuration = { 'terragrunt.hcl': `terraform {\n  source = "tfr://${HOST}/acme/net/aws?version=1.0.0"\n}\n` }
+  const { job } = await warmed(parts, { configuration })
+  expect(job).toMatchObject({ outcomes: { done: 1, failed: 0 }, coverage: { notCovered } })
 })

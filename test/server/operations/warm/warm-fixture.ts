@@ -143,6 +143,7 @@ export interface WarmOptions extends Pick<PartsOptions, 'hasher' | 'records' | '
   readonly sealed?: boolean
   readonly planLimitMs?: number
   readonly view?: View
+  readonly isOwnHost?: (host: string) => boolean
   /** What was evicted since it came. */
   readonly isGone?: (name: string) => boolean
   readonly store?: MemoryStateStore
@@ -178,6 +179,7 @@ export function createWarm(options: WarmOptions = {}) {
   const warm = new Warm({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },
     ...{ providers, modules, view, log },
+    ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {
       has: (name) => options.isGone?.(name) !== true,
