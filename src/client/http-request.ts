@@ -96,7 +96,8 @@ export async function readBody(response: Readable, url: URL): Promise<Buffer> {
   return Buffer.concat(chunks)
 }
 
-export interface WholeResponse {
+interface WholeResponse {
+  readonly url: URL
   readonly status: number
   readonly headers: IncomingMessage['headers']
   readonly body: Buffer
@@ -110,36 +111,42 @@ async function fetchWhole(url: URL, request: HttpRequest): Promise<WholeResponse
   const agent = createAgent(url, url.protocol === 'http:' ? {} : { ca: listPublicRoots() })
   try {
     const response = await sendRequest(url, agent, request)
-    return { status: response.statusCode ?? 0, headers: response.headers, body: await readBody(response, url) }
+    return { url, status: response.statusCode ?? 0, headers: response.headers, body: await readBody(response, url) }
   } finally {
     agent.destroy()
   }
 }
 
-/** As `fetchWhole`, following redirects to https. The headers go to the first host alone. `url` is that of the last request. */
-export async function fetchFollowing(
-  first: URL,
-  { headers = {}, signal }: HttpRequest,
-): Promise<WholeResponse & { url: URL }> {
+/** As `fetchWhole`, following redirects to https. The headers go to the first host alone. */
+export async function fetchFollowing(first: URL, { headers = {}, signal }: HttpRequest): Promise<WholeResponse> {
   for (let url = first, redirects = 0; ; redirects++) {
     const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal })
     const { location } = response.headers
     const next = response.status >= 300 && location ? URL.parse(location, url) : undefined
-    if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return { ...response, url }
+    if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return response
     url = next
   }
 }
 
-/** Fetches one JSON object. @throws MirrorError as `fetchWhole` and `parseJsonResponse` */
+/** Fetches one JSON object. @throws MirrorError `UPSTREAM_STATUS` for any other response; as `fetchWhole` */
 export async function fetchJson(url: URL, request: HttpRequest): Promise<JsonObject> {
-  return parseJsonResponse(await fetchWhole(url, request), url)
+  const response = await fetchWhole(url, request)
+  assertOk(response)
+  const document = parseJsonObject(response.body)
+  if (document === undefined) throw unexpected(response, 'something other than JSON')
+  return document
 }
 
-/** @throws MirrorError `UPSTREAM_STATUS` unless it is a JSON object with status 200 */
-export function parseJsonResponse({ status: upstreamStatus, body }: WholeResponse, url: URL): JsonObject {
-  const document = parseJsonObject(body)
-  if (upstreamStatus === 200 && document !== undefined) return document
+/** @throws MirrorError `UPSTREAM_STATUS` unless the status is 200 */
+export function assertOk(response: WholeResponse): void {
+  if (response.status !== 200) throw unexpected(response, `HTTP ${response.status}`)
+}
+
+function unexpected({ url, status: upstreamStatus }: WholeResponse, found: string): MirrorError {
   const upstreamUrl = redactUrl(url)
-  const message = `${upstreamUrl} responded with ${upstreamStatus === 200 ? 'something other than JSON' : `HTTP ${upstreamStatus}`}`
-  throw new MirrorError('UPSTREAM_STATUS', message, { host: url.host, upstreamUrl, upstreamStatus })
+  return new MirrorError('UPSTREAM_STATUS', `${upstreamUrl} responded with ${found}`, {
+    host: url.host,
+    upstreamUrl,
+    upstreamStatus,
+  })
 }

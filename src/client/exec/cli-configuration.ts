@@ -118,7 +118,8 @@ async function findOtherServices(
 
 async function discoverOtherServices(origin: Hostname, warn: Redirection['warn']): Promise<Record<string, string>> {
   try {
-    const { 'providers.v1': _, ...others } = await discoverServices(origin, AbortSignal.timeout(DISCOVERY_LIMIT_MS))
+    const { services } = await discoverServices(origin, AbortSignal.timeout(DISCOVERY_LIMIT_MS))
+    const { 'providers.v1': _, ...others } = services
     return others
   } catch (error) {
     warn(

@@ -4,6 +4,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { DIRECT_DOWNLOAD_PATH } from '../../terraform/protocol/client-profile.ts'
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { findService } from '../../terraform/protocol/service-discovery.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
 import { fetchFollowing, type HttpRequest } from '../http-request.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
@@ -65,13 +66,14 @@ export class RegistryFallback implements Disposable {
     if (label === undefined) return undefined
     const host = decodePath(label)
     const name = `${host}/${item}`
-    const [service, rest] = os === undefined ? ['modules.v1', ''] : ['providers.v1', `/${os}/${arch}`]
+    const [service, rest] =
+      os === undefined ? (['modules.v1', ''] as const) : (['providers.v1', `/${os}/${arch}`] as const)
     try {
       const signal = AbortSignal.timeout(ORIGIN_LIMIT_MS)
       const query = new URLSearchParams({ address: decodePath(name), version: decodePath(version ?? '') })
       const verdict = await this.#mirror.connection.fetch(`${DIRECT_DOWNLOAD_PATH}?${query}`, signal)
       if (parseJsonObject(verdict)?.allowed !== true) return undefined
-      const base = (await discoverServices(host, signal))[service]?.replace(/\/?$/, '/')
+      const base = findService(await discoverServices(host as Hostname, signal), service)
       const url = new URL(`${item}/${version}/download${rest}`, base)
       const token = url.protocol === 'https:' ? this.#tokens.get(host) : undefined
       const response = await fetchFollowing(url, { signal, headers: token ? { authorization: `Bearer ${token}` } : {} })

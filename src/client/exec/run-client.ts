@@ -53,7 +53,7 @@ export async function runClient(client: Client, words: readonly string[], parts:
     if (signal.aborted) return ending
     await restoreLfsFiles(init, { env: direct, signal, warn })
       .then((withLfs) => session.addReport({ withLfs }))
-      .catch((error: Error) => warn(error.message))
+      .catch((error: Error) => warn(`cannot check the modules for Git LFS pointers: ${error.message}`))
     return (signal.reason as NodeJS.Signals | undefined) ?? ending
   } finally {
     await rm(file, { force: true })

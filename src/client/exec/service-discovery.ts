@@ -1,13 +1,14 @@
-import { fetchFollowing, parseJsonResponse } from '../http-request.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { type DiscoveryDocument, parseDiscoveryDocument } from '../../terraform/protocol/service-discovery.ts'
+import { assertOk, fetchFollowing } from '../http-request.ts'
 
 /**
- * The services of a registry host as absolute URLs, asked of the host itself.
- * @throws MirrorError as `fetchJson`
+ * Fetches the service discovery document from a registry host itself.
+ * @throws MirrorError as `fetchFollowing`, `assertOk` and `parseDiscoveryDocument`
  */
-export async function discoverServices(host: string, signal: AbortSignal): Promise<Record<string, string>> {
-  const { url, ...response } = await fetchFollowing(new URL(`https://${host}/.well-known/terraform.json`), { signal })
-  const services = Object.entries(parseJsonResponse(response, url)).flatMap(([name, link]) =>
-    typeof link === 'string' ? [[name, URL.parse(link, url)?.href ?? link]] : [],
-  )
-  return Object.fromEntries(services)
+export async function discoverServices(hostname: Hostname, signal: AbortSignal): Promise<DiscoveryDocument> {
+  const response = await fetchFollowing(new URL(`https://${hostname}/.well-known/terraform.json`), { signal })
+  assertOk(response)
+  const mediaType = (response.headers['content-type'] ?? '').replace(/;.*/, '').trim().toLowerCase()
+  return parseDiscoveryDocument(response.body, { hostname, url: response.url, mediaType })
 }

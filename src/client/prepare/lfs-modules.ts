@@ -46,7 +46,7 @@ export async function restoreLfsFiles(
 ): Promise<string[]> {
   const restored: string[] = []
   for (const each of await listPackages(init)) {
-    const pointers = await listPointers(each, init).catch(() => [])
+    const pointers = await listPointers(each, init)
     if (pointers.length === 0 || !checksOutLfsFiles(fetching.env)) continue
     try {
       const download = await downloadPackage(each, init, fetching)
@@ -78,7 +78,7 @@ async function listPackages({ directory, dataDirectory, fromModule }: InitComman
 
 async function listPointers({ version, directories }: Package, { dataDirectory }: InitCommand): Promise<Pointer[]> {
   const files: { directory: string; file: string }[] = []
-  for (const directory of directories) {
+  for (const directory of directories.filter((each) => existsSync(each))) {
     if (existsSync(join(directory, '.git'))) return []
     for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
       const file = join(entry.parentPath, entry.name)

@@ -4,10 +4,10 @@ import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.t
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { matchesRepository, narrowToPath } from '../../terraform/protocol/repository-patterns.ts'
-import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import { findVisible, type View } from '../mirror/view.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
 import { policiesOf } from './policies.ts'
+import type { UseCases } from './use-cases.ts'
 
 /** The origins and repositories that a caller may use, by the current configuration. */
 export function createClientProfile(config: Config, view: View): ClientProfile {
@@ -37,16 +37,21 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
  * Whether a caller may get the files of a version from their origin when the mirror fails to serve them. That must not bypass a
  * decision of the operator, or a check that only the mirror can make: clients check a provider against the mirror's checksums,
  * but cannot tell that a module has changed.
- * @throws MirrorError `STORAGE_FAILED`
+ * @throws MirrorError `STORAGE_FAILED`, `BUCKET_*`
  */
 export async function allowsDirectDownload(
   view: View,
   item: ItemVersion,
-  { config, cachedModules }: { config: Config; cachedModules: CachedModules },
+  { config, cachedModules, fleet }: { config: Config } & Pick<UseCases, 'cachedModules' | 'fleet'>,
 ): Promise<boolean> {
   const { filesystem, networkMirror, allowedHosts } = findOriginConfig(config.origins, item.address.hostname) ?? {}
   if (config.mode === 'sealed' || (filesystem ?? networkMirror ?? allowedHosts) !== undefined) return false
   const isUnknown = async () =>
-    item.kind === 'provider' || !((await cachedModules.recall(item)) ?? (await cachedModules.recallOtherSpelling(item)))
+    item.kind === 'provider' ||
+    !(
+      (await cachedModules.recall(item)) ??
+      (await cachedModules.recallOtherSpelling(item)) ??
+      (await fleet?.modules.find(item))
+    )
   return (await findVisible(view, item, isUnknown)) === true
 }

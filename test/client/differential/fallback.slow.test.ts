@@ -26,7 +26,6 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
     const config = {
       origins: { [HOST]: { token: TOKEN } },
       archives: { maxSize: '100kB' },
-      policy: { modules: { exclude: [`${HOST}/acme/banned/*`] } },
     }
     world = await World.open(config, { tokens: { [HOST]: TOKEN } })
     const { origin } = world.stage
@@ -37,8 +36,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       archiveBytes: 200_000,
     })
     const location = `git::file://${(await world.stage.publish('local')).path}`
-    for (const name of ['local', 'banned'])
-      origin.publishModule({ module: `acme/${name}/aws`, version: '1.0.0', location })
+    origin.publishModule({ module: 'acme/local/aws', version: '1.0.0', location })
   })
   afterAll(() => world?.[Symbol.asyncDispose]())
 
@@ -88,9 +86,17 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       expect(summary).toContain(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`)
     })
 
-    test('stays denied if the policy hides it', async () => {
-      const cwd = await laptop.project({ 'main.tf': callModule('banned') })
-      expect((await laptop.exec(init, { cwd })).code).toBe(1)
+    test('does not come from the origin if the mirror does not agree', async () => {
+      await using strict = await world.stage.start({ origins: { [HOST]: { token: TOKEN, allowedHosts: [] } } })
+      await using other = await world.addUser(client)
+      await other.use(strict)
+      const env = { [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
+      expect(
+        await other.exec(init, { cwd: await other.project({ 'main.tf': callModule('local') }), env }),
+      ).toMatchObject({
+        code: 1,
+        summary: expect.stringMatching(/Rejected: .*MODULE_SOURCE_REFUSED/),
+      })
     })
 
     test("is fetched by the built-in mirror with the client's token", async () => {

@@ -190,3 +190,13 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
     expect(await fetchModule(late, NET, '1.0.0')).toHaveProperty(['main.tf'])
   })
 })
+
+test('a replica allows no direct download of a module that only another replica has cached', async () => {
+  await using fleet = await openFleet()
+  publishNet(fleet.origin, '1.0.0')
+  const [first, second] = [await fleet.start({ shared: DEAF }), await fleet.start({ shared: DEAF })]
+  const ask = async () => (await second.ask(`/v1/client/direct?address=${HOST}/${NET}&version=1.0.0`)).json().allowed
+  expect(await ask()).toBe(true)
+  await fetchModule(first, NET, '1.0.0')
+  expect(await ask()).toBe(false)
+})

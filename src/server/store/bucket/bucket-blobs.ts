@@ -163,7 +163,7 @@ export class BucketBlobs {
 
   /**
    * Deletes those of `objects` that are not needed, and spares that have become redundant. `findNeeded` must read the records
-   * anew. Returns the names of the deleted objects. Waits for a bucket that is down.
+   * again. Returns the names of the deleted objects. Waits for a bucket that is down.
    */
   async delete<T extends Pick<BlobObject, 'name' | 'digest'>>(
     objects: readonly T[],

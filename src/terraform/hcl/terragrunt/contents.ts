@@ -4,7 +4,7 @@ import { joinWithinLimit, sortedMembers } from '../functions.ts'
 import { type Expression, isKind } from '../hcl-body.ts'
 import { asString, attempt, isObject, NotConstant, type Value } from '../value.ts'
 import type { Assumptions } from './assumptions.ts'
-import { openTemplate } from './file.ts'
+import { openTemplate } from './functions.ts'
 import { Outline, type Position } from './outline.ts'
 
 /** Stands for an unknown value. No scope has this name, so whatever refers to the value is unknown too. */
@@ -68,7 +68,7 @@ export class GeneratedContents {
     return hasStatements ? 'needed' : position
   }
 
-  /** The parts that a text is made of, so that an unknown part costs nothing else. @throws NotConstant */
+  /** Splits a text into its parts, so that an unknown part costs nothing else. @throws NotConstant */
   #partsOf({ expression, scope }: Definition): Definition[] {
     const only = (part: Expression) => [{ expression: part, scope }]
     if (isKind(expression, 'template')) return only(expression)

@@ -1,27 +1,22 @@
-import { posix } from 'node:path'
-import { type Definition, evaluate, lazyObject, type Scope } from '../evaluation.ts'
-import { parseTemplate } from '../expression-syntax.ts'
-import { FileFault, withinLimits } from '../file-fault.ts'
-import { type Functions, PURE_FUNCTIONS } from '../functions.ts'
+import { lazyObject, type Scope } from '../evaluation.ts'
+import { FileFault } from '../file-fault.ts'
 import { blocksOf, type HclBlock, type HclBody } from '../hcl-body.ts'
 import type { JsonSchema } from '../json-syntax.ts'
 import { fileFunctions } from '../module-scope.ts'
-import { type Directory, joinPath, parentOf, type SourceTree } from '../source-tree.ts'
+import { joinPath, parentOf, type SourceTree } from '../source-tree.ts'
 import {
   asBoolean,
   asNumber,
   asObject,
   asString,
-  EvaluationError,
-  isObject,
   lazy,
   NotConstant,
   type ObjectValue,
   objectOf,
   type Value,
 } from '../value.ts'
+import { exists, fail, MISSING_FILE, type TerragruntContext, terragruntFunctions, unavailable } from './functions.ts'
 import { argumentOf, argumentsOf, findInput, findSetting, generateSettingsOf, type Layer } from './layers.ts'
-import { readVariableFile } from './variable-file.ts'
 
 const SCHEMA: JsonSchema = {
   terraform: {
@@ -59,21 +54,6 @@ const OTHER_SETTINGS = [
   'stack',
   'unit',
 ]
-const MISSING_FILE = 'Add the missing file, or skip the unit with --exclude.'
-
-/** The unit or stack that a file is evaluated for. */
-export interface TerragruntContext {
-  /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
-  readonly directory: Directory
-  /** The files of the same tree, as functions see them. */
-  readonly visible: SourceTree
-  /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
-  readonly original: string
-  /** What the stack gives the unit. */
-  readonly values: () => Value
-  /** True in a file that the unit includes. */
-  readonly isIncluded?: boolean
-}
 
 /** A Terragrunt configuration file. Only functions without side effects are evaluated: nothing is ever run. */
 export class TerragruntFile implements Layer {
@@ -92,6 +72,11 @@ export class TerragruntFile implements Layer {
     this.#context = context
     this.#tree = tree
     const locals = blocksOf(this.body, 'locals').flatMap(({ body }) => [...body.attributes])
+    const own = terragruntFunctions(context, {
+      scope: () => this.scope,
+      parentDirectory: (name) => this.#parentDirectory(name),
+      readConfig: (named, fallback) => this.#readConfig(named, fallback),
+    })
     this.scope = {
       names: objectOf({
         local: lazy(() => lazyObject(locals, () => this.scope)),
@@ -99,7 +84,7 @@ export class TerragruntFile implements Layer {
         feature: lazy(() => this.#features()),
         values: context.values,
       }),
-      functions: { ...fileFunctions({ tree: context.visible, path: parentOf(path) }), ...this.#functions() },
+      functions: { ...fileFunctions({ tree: context.visible, path: parentOf(path) }), ...own },
     }
   }
 
@@ -203,79 +188,6 @@ export class TerragruntFile implements Layer {
     return typeof fallback === 'boolean' ? asBoolean(given) : typeof fallback === 'number' ? asNumber(given) : given
   }
 
-  #functions(): Functions {
-    const tree = this.#tree
-    const { directory, original } = this.#context
-    const own = tree.absolute(directory.path)
-    const relative = (from: string, to: string) => posix.relative(from, to) || '.'
-    const workTree = () => tree.files.location?.workTree ?? fail('the directory is not in a git work tree')
-    return {
-      abspath: (path) => posix.resolve(own, asString(path)),
-      find_in_parent_folders: (name = '', fallback) =>
-        this.#findAbove(asString(name) || 'terragrunt.hcl') ??
-        fallback ??
-        fail('find_in_parent_folders() does not find its file', MISSING_FILE),
-      get_env(name, fallback) {
-        const value = tree.files.environment?.get(asString(name)) ?? fallback
-        if (value !== undefined) return value
-        throw new NotConstant(
-          `it needs the environment variable ${asString(name)}`,
-          `Pass --env ${asString(name)}=VALUE.`,
-        )
-      },
-      get_original_terragrunt_dir: () => tree.absolute(original),
-      get_parent_terragrunt_dir: (name) => this.#parentDirectory(name),
-      get_path_from_repo_root: () => relative(workTree(), own),
-      get_path_to_repo_root: () => relative(own, workTree()),
-      get_repo_root: workTree,
-      get_terraform_commands_that_need_input: () => ['apply', 'import', 'init', 'plan', 'refresh'],
-      get_terraform_commands_that_need_locking: () => [
-        'apply',
-        'destroy',
-        'import',
-        'plan',
-        'refresh',
-        'taint',
-        'untaint',
-      ],
-      get_terraform_commands_that_need_parallelism: () => ['apply', 'plan', 'destroy'],
-      get_terraform_commands_that_need_vars: () => ['apply', 'console', 'destroy', 'import', 'plan', 'push', 'refresh'],
-      get_terragrunt_dir: () => own,
-      jsondecode: (text) => (isObject(text) ? text : (PURE_FUNCTIONS.jsondecode?.(text) ?? null)),
-      mark_as_read: asString,
-      path_relative_from_include: (name) => relative(own, this.#parentDirectory(name)),
-      path_relative_to_include: (name) => relative(this.#parentDirectory(name), own),
-      read_terragrunt_config: (path, fallback) => this.#readConfig(asString(path), fallback),
-      // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
-      read_tfvars_file: (written) => {
-        const path = tree.resolve(directory.path, asString(written))
-        if (!this.#exists(path)) fail('read_tfvars_file() does not find its file', MISSING_FILE)
-        return readVariableFile(tree.files, path)
-      },
-      templatefile: (path = null, variables = null) => {
-        const { expression, scope } = openTemplate(this.scope, path, variables)
-        return evaluate(expression, scope)
-      },
-    }
-  }
-
-  #findAbove(name: string): string | undefined {
-    const tree = this.#tree
-    let isCertain = true
-    for (let directory = tree.absolute(this.#context.directory.path); directory !== posix.dirname(directory); ) {
-      directory = posix.dirname(directory)
-      const candidate = posix.join(directory, name)
-      const exists = this.#context.visible.files.exists?.(tree.resolve('', candidate))
-      if (exists) return candidate
-      isCertain &&= exists === false
-    }
-    return isCertain ? undefined : unavailable()
-  }
-
-  #exists(path: string): boolean {
-    return this.#context.visible.files.exists?.(path) ?? unavailable()
-  }
-
   /** The directory of the included file: this one, or the one that the block `name` includes. */
   #parentDirectory(name: Value | undefined): string {
     const { directory, isIncluded } = this.#context
@@ -288,7 +200,7 @@ export class TerragruntFile implements Layer {
     const tree = this.#tree
     const { directory, visible } = this.#context
     const named = tree.resolve(directory.path, written)
-    if (!this.#exists(named)) {
+    if (!exists(this.#context, named)) {
       return fallback === undefined ? fail('read_terragrunt_config() does not find its file', MISSING_FILE) : fallback
     }
     const inside = joinPath(named, 'terragrunt.hcl')
@@ -297,27 +209,4 @@ export class TerragruntFile implements Layer {
     const file = this.#open(path, { ...this.#context, directory: { tree, path: parentOf(path) }, isIncluded: false })
     return path.endsWith('terragrunt.values.hcl') ? lazyObject(file.body.attributes, () => file.scope) : file.#asValue()
   }
-}
-
-/** The template that `templatefile()` evaluates in `scope`, with its variables. @throws NotConstant */
-export function openTemplate({ functions = {} }: Scope, path: Value, variables: Value): Definition {
-  const text = asString(functions.file?.(path))
-  try {
-    return {
-      expression: withinLimits(text, () => parseTemplate(text)),
-      scope: { names: asObject(variables), functions },
-    }
-  } catch (error) {
-    throw error instanceof FileFault
-      ? new NotConstant(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
-      : error
-  }
-}
-
-function unavailable(): never {
-  throw new NotConstant('it needs a file that was not sent to the mirror')
-}
-
-function fail(reason: string, remedy?: string): never {
-  throw new EvaluationError(reason, remedy)
 }

@@ -211,7 +211,7 @@ describe('a lock file that Terraform wrote', () => {
     expect(job.coverage).toMatchObject({ notCoveredCount: gaps, optionalFailures: 1 - gaps })
   })
 
-  it('is reported on its own for the providers that OpenTofu chooses anew', async () => {
+  it('is reported on its own for the providers whose versions OpenTofu chooses again', async () => {
     const lockFiles = [written + lock(`${TERRAFORM}/acme/a`)]
     const parts = createWarm({ view: { id: 'all', allowsOrigin: () => true } })
     for (const provider of [`${TERRAFORM}/acme/a`, `${TERRAFORM}/hashicorp/a`, `${TOFU}/hashicorp/a`])

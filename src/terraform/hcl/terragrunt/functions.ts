@@ -1,0 +1,128 @@
+import { posix } from 'node:path'
+import { type Definition, evaluate, type Scope } from '../evaluation.ts'
+import { parseTemplate } from '../expression-syntax.ts'
+import { FileFault, withinLimits } from '../file-fault.ts'
+import { type Functions, PURE_FUNCTIONS } from '../functions.ts'
+import type { Directory, SourceTree } from '../source-tree.ts'
+import { asObject, asString, EvaluationError, isObject, NotConstant, type Value } from '../value.ts'
+import { readVariableFile } from './variable-file.ts'
+
+export const MISSING_FILE = 'Add the missing file, or skip the unit with --exclude.'
+
+/** The unit or stack that a file is evaluated for. */
+export interface TerragruntContext {
+  /** What `get_terragrunt_dir()` returns, and where the search in parent directories begins. */
+  readonly directory: Directory
+  /** The files of the same tree, as functions see them. */
+  readonly visible: SourceTree
+  /** The directory of the unit, also in files that `read_terragrunt_config()` reads. */
+  readonly original: string
+  /** What the stack gives the unit. */
+  readonly values: () => Value
+  /** True in a file that the unit includes. */
+  readonly isIncluded?: boolean
+}
+
+/** What functions need of the file that calls them. */
+interface CallingFile {
+  readonly scope: () => Scope
+  readonly parentDirectory: (include: Value | undefined) => string
+  readonly readConfig: (path: string, fallback: Value | undefined) => Value
+}
+
+/** Terragrunt's own functions, as far as they have no side effects. */
+export function terragruntFunctions(context: TerragruntContext, file: CallingFile): Functions {
+  const { directory, original } = context
+  const { tree } = directory
+  const own = tree.absolute(directory.path)
+  const relative = (from: string, to: string) => posix.relative(from, to) || '.'
+  const workTree = () => tree.files.location?.workTree ?? fail('the directory is not in a git work tree')
+  return {
+    abspath: (path) => posix.resolve(own, asString(path)),
+    find_in_parent_folders: (name = '', fallback) =>
+      findAbove(context, asString(name) || 'terragrunt.hcl') ??
+      fallback ??
+      fail('find_in_parent_folders() does not find its file', MISSING_FILE),
+    get_env(name, fallback) {
+      const value = tree.files.environment?.get(asString(name)) ?? fallback
+      if (value !== undefined) return value
+      throw new NotConstant(
+        `it needs the environment variable ${asString(name)}`,
+        `Pass --env ${asString(name)}=VALUE.`,
+      )
+    },
+    get_original_terragrunt_dir: () => tree.absolute(original),
+    get_parent_terragrunt_dir: (name) => file.parentDirectory(name),
+    get_path_from_repo_root: () => relative(workTree(), own),
+    get_path_to_repo_root: () => relative(own, workTree()),
+    get_repo_root: workTree,
+    get_terraform_commands_that_need_input: () => ['apply', 'import', 'init', 'plan', 'refresh'],
+    get_terraform_commands_that_need_locking: () => [
+      'apply',
+      'destroy',
+      'import',
+      'plan',
+      'refresh',
+      'taint',
+      'untaint',
+    ],
+    get_terraform_commands_that_need_parallelism: () => ['apply', 'plan', 'destroy'],
+    get_terraform_commands_that_need_vars: () => ['apply', 'console', 'destroy', 'import', 'plan', 'push', 'refresh'],
+    get_terragrunt_dir: () => own,
+    jsondecode: (text) => (isObject(text) ? text : (PURE_FUNCTIONS.jsondecode?.(text) ?? null)),
+    mark_as_read: asString,
+    path_relative_from_include: (name) => relative(own, file.parentDirectory(name)),
+    path_relative_to_include: (name) => relative(file.parentDirectory(name), own),
+    read_terragrunt_config: (path, fallback) => file.readConfig(asString(path), fallback),
+    // Terragrunt returns JSON text, which would need every value of the file. `jsondecode` takes the object instead.
+    read_tfvars_file: (written) => {
+      const path = tree.resolve(directory.path, asString(written))
+      if (!exists(context, path)) fail('read_tfvars_file() does not find its file', MISSING_FILE)
+      return readVariableFile(tree.files, path)
+    },
+    templatefile: (path = null, variables = null) => {
+      const { expression, scope } = openTemplate(file.scope(), path, variables)
+      return evaluate(expression, scope)
+    },
+  }
+}
+
+function findAbove({ directory: { tree, path }, visible }: TerragruntContext, name: string): string | undefined {
+  let isCertain = true
+  for (let directory = tree.absolute(path); directory !== posix.dirname(directory); ) {
+    directory = posix.dirname(directory)
+    const candidate = posix.join(directory, name)
+    const found = visible.files.exists?.(tree.resolve('', candidate))
+    if (found) return candidate
+    isCertain &&= found === false
+  }
+  return isCertain ? undefined : unavailable()
+}
+
+/** @throws NotConstant if the file may exist without having been sent */
+export function exists({ visible }: TerragruntContext, path: string): boolean {
+  return visible.files.exists?.(path) ?? unavailable()
+}
+
+/** The template that `templatefile()` evaluates in `scope`, with its variables. @throws NotConstant */
+export function openTemplate({ functions = {} }: Scope, path: Value, variables: Value): Definition {
+  const text = asString(functions.file?.(path))
+  try {
+    return {
+      expression: withinLimits(text, () => parseTemplate(text)),
+      scope: { names: asObject(variables), functions },
+    }
+  } catch (error) {
+    throw error instanceof FileFault
+      ? new NotConstant(`its template is invalid at line ${error.line ?? 1}: ${error.message}`)
+      : error
+  }
+}
+
+export function unavailable(): never {
+  throw new NotConstant('it needs a file that was not sent to the mirror')
+}
+
+export function fail(reason: string, remedy?: string): never {
+  throw new EvaluationError(reason, remedy)
+}
