@@ -102,7 +102,8 @@ describe.skipIf(gitHttpBackend() === undefined)('a purge at one replica', () => 
       await fleet.bucket.delete(blob)
       await use(await startSealed(fleet))
       await purgeAt(cleaner)
-      expect(await fleet.objects('blobs/')).toEqual([])
+      // The new replica may still be uploading the missing object, and then deletes it itself.
+      await expect.poll(() => fleet.objects('blobs/')).toEqual([])
     })
 
     test('whose upload ends later: the archive does not stay in the bucket', async () => {
