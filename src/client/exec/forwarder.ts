@@ -82,6 +82,8 @@ async function forward(
   outgoing.once('close', () => outgoing.writableFinished || left.abort())
   const { method } = incoming
   const headers = pick(incoming.headers, REQUEST_HEADERS)
+  // Only version lists are large, and they are passed on unread.
+  if (path.endsWith('/versions')) Object.assign(headers, pick(incoming.headers, /^accept-encoding$/))
   const body = method === 'POST' ? incoming : undefined
   const response = await fallback.request(
     path,

@@ -5,10 +5,7 @@ import { exchangeOf, type HttpEnv } from './exchange.ts'
 import type { HotDocuments } from './hot-documents.ts'
 import { acceptedBy, RenderedDocument } from './rendered-document.ts'
 
-/**
- * Sends a document. With `hot`, it is also kept for repeated requests while it is current, and compressed for clients that
- * accept gzip.
- */
+/** Sends a document, compressed if the client accepts gzip. With `hot`, it is kept for repeated requests while it is current. */
 export function sendDocument(context: Context<HttpEnv>, answer: Answer<unknown>, hot?: HotDocuments): Response {
   const { outcome, reason, staleForMs, isCurrent } = answer
   const { incoming } = context.env
@@ -24,7 +21,7 @@ export function sendDocument(context: Context<HttpEnv>, answer: Answer<unknown>,
   const { headers, bytes } = document
   const { ifNoneMatch, gzip } = acceptedBy(incoming)
   if (document.matches(ifNoneMatch)) return context.body(null, 304, headers)
-  const compressed = hot !== undefined && gzip ? document.compressed : undefined
+  const compressed = gzip ? document.compressed : undefined
   const encoding = compressed === undefined ? {} : { 'Content-Encoding': 'gzip' }
   const body = compressed ?? bytes
   return context.body(body, 200, { ...headers, ...encoding, 'Content-Length': String(body.length) })
