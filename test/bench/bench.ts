@@ -10,6 +10,7 @@ import { measureDocuments, measureToken } from './documents.ts'
 import { measureGit } from './git.ts'
 import { measureH1 } from './h1.ts'
 import { measureInit } from './init.ts'
+import { measureManyRoots } from './many-roots.ts'
 import { measureMemory } from './memory.ts'
 import { measureMorning } from './morning.ts'
 import {
@@ -31,7 +32,7 @@ const USAGE = `npm run bench -- [--only NAME,NAME] [--rounds N] [--write]
 Measures terraform init and the server against their peers on this machine, and prints each figure with its target.
 
   --only     some of: SECTIONS
-  --rounds   how often each comparison runs; default 5. One round of init takes up to 2 minutes
+  --rounds   how often each comparison runs; default 5. One round of init or roots takes up to 2 minutes
   --write    put the measured sections into docs/performance-figures.md, and write docs/performance.md from it
   --help     this text
 `
@@ -39,6 +40,7 @@ const DOCS = new URL('../../docs/', import.meta.url)
 
 const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stage: Stage) => Promise<Section> }>> = {
   init: { tools: ['terraform', 'terragrunt'], measure: measureInit },
+  roots: { tools: ['terraform', 'terragrunt'], measure: measureManyRoots },
   documents: { tools: ['wrk', 'taskset'], measure: measureDocuments },
   archives: { tools: ['taskset'], measure: measureArchives },
   cold: { tools: [], measure: measureCold },

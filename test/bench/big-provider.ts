@@ -8,38 +8,39 @@ import { archiveFile } from './archives.ts'
 import type { Stage } from './stage.ts'
 
 /** A provider of the size of hashicorp/aws: 700 MB that pack to about 150 MB. */
-export const BIG = { provider: 'bench/big', version: '1.0.0', program: 'terraform-provider-big_v1.0.0' } as const
+export const BIG = { provider: 'bench/big', version: '1.0.0', program: 'terraform-provider-big_v1.0.0', blocks: 100 }
+/** The same with 400 MB. */
+export const MEDIUM = { ...BIG, provider: 'medium/big', blocks: 57 }
 
-const PROGRAM_BYTES = 700_000_000
 const BLOCK_BYTES = 7_000_000
 const WORDS = 256
 /** Every so many words, as many random bytes as the last word had: it makes the whole pack as a real program does. */
 const RANDOM_EVERY = 24
 
-let made: Promise<string> | undefined
+const made = new Map<string, Promise<string>>()
 
-/** Publishes the big provider once; gives the path of its archive. */
-export function publishBig(stage: Stage): Promise<string> {
-  made ??= makeBig(stage)
-  return made
+/** Publishes a provider once; gives the path of its archive. */
+export function publishBig(stage: Stage, big = BIG): Promise<string> {
+  const archive = made.get(big.provider) ?? makeBig(stage, big)
+  made.set(big.provider, archive)
+  return archive
 }
 
-async function makeBig(stage: Stage): Promise<string> {
-  const path = join(stage.folder, 'big.zip')
+async function makeBig(stage: Stage, { provider, version, program, blocks }: typeof BIG): Promise<string> {
+  const path = join(stage.folder, `big-${blocks}.zip`)
   const zip = new ZipFile()
-  const options = { mode: 0o100755, compressionLevel: 1, size: PROGRAM_BYTES }
-  zip.addReadStream(Readable.from(programBytes()), BIG.program, options)
+  const options = { mode: 0o100755, compressionLevel: 1, size: blocks * BLOCK_BYTES }
+  zip.addReadStream(Readable.from(programBytes(blocks)), program, options)
   zip.end()
   await pipeline(zip.outputStream, createWriteStream(path))
-  const { provider, version } = BIG
   await stage.publishOnce({ provider, version, platforms: ['linux_amd64'], archive: () => ({ path }) })
   return archiveFile(stage, provider)
 }
 
 /** One block again and again: it is too long for a packer to see that. */
-function* programBytes(): Generator<Buffer> {
+function* programBytes(blocks: number): Generator<Buffer> {
   const block = programBlock()
-  for (let count = 0; count < PROGRAM_BYTES / BLOCK_BYTES; count++) yield block
+  for (let count = 0; count < blocks; count++) yield block
 }
 
 /** Words of 6 to 21 bytes in any order, with noise in between. The same each time. */

@@ -13,11 +13,11 @@ import { atLeast, below, quantity, type Section, told } from './row.ts'
 import type { Stage } from './stage.ts'
 import { pathOf } from './tools.ts'
 
-const TERRAMIRROR = [process.execPath, fileURLToPath(new URL('../../dist/terramirror.js', import.meta.url))]
+export const TERRAMIRROR = [process.execPath, fileURLToPath(new URL('../../dist/terramirror.js', import.meta.url))]
 const INIT = ['terraform', 'init']
 const EXEC = [...TERRAMIRROR, 'exec', '--', ...INIT]
 
-const METHOD = `The real \`terraform init\` runs in a new directory with a complete lock file. The provider has 700 MB in a zip of about 150 MB, like
+const METHOD = `The real \`terraform init\` runs in a new directory, with a complete lock file unless a row says otherwise. The provider has 700 MB in a zip of about 150 MB, like
 hashicorp/aws.
 
 - The origin is nginx, limited to 50 MB/s.
@@ -81,12 +81,17 @@ export async function measureInit(stage: Stage): Promise<Section> {
     ]
     return time([pathOf('terragrunt'), 'run', '--tf-path=terraform', ...flags, '--', 'init'], using('origin'))
   }
+  async function timeUnlocked(command: readonly string[], env: Record<string, string>): Promise<number> {
+    const cwd = await laptop.project({ 'main.tf': files['main.tf'] ?? '' })
+    return await time(command, env, cwd).finally(() => rm(cwd, { recursive: true }))
+  }
+  const unpacked = { ...team, TERRAMIRROR_CACHE_DIR: join(home, 'unpacked') }
   const installed = await laptop.project(files)
   const warm = {
     installed: () => time(INIT, using('origin'), installed),
     pluginCache: () => time(INIT, { ...using('mirror'), TF_PLUGIN_CACHE_DIR: join(home, 'plugins') }),
     terragruntWarm: () => terragrunt('warm'),
-    unpacked: () => time(EXEC, { ...team, TERRAMIRROR_CACHE_DIR: join(home, 'unpacked') }),
+    unpacked: () => time(EXEC, unpacked),
     nothing: () => time([...TERRAMIRROR, 'exec', '--', 'true'], team),
   }
   // The first run also writes the lock file.
@@ -96,6 +101,8 @@ export async function measureInit(stage: Stage): Promise<Section> {
     ...warm,
     origin: () => time(INIT, using('origin')),
     mirror: () => time(INIT, using('mirror')),
+    mirrorUnlocked: () => timeUnlocked(INIT, using('mirror')),
+    unpackedUnlocked: () => timeUnlocked(EXEC, unpacked),
     terragruntCold: () => timeCold(join(home, 'cold'), () => terragrunt('cold')),
     emptyRunner: () => timeCold(cache, () => time(EXEC, team)),
     cold: () => timeCold(cache, () => time(EXEC, {})),
@@ -112,7 +119,10 @@ export async function measureInit(stage: Stage): Promise<Section> {
     took('`exec`, empty runner', 'emptyRunner'),
     took('`exec`, already unpacked', 'unpacked'),
     took('already installed (the lower limit)', 'installed'),
+    took('no lock file, through the network mirror', 'mirrorUnlocked'),
+    took('no lock file, `exec`, already unpacked', 'unpackedUnlocked'),
     atLeast('speedup if already unpacked, over the network mirror', 5, seconds.ratio('mirror', 'unpacked')),
+    atLeast('the same without a lock file', 5, seconds.ratio('mirrorUnlocked', 'unpackedUnlocked')),
     atLeast(
       "speedup if already unpacked, over Terragrunt's warm cache",
       1,

@@ -22,6 +22,11 @@ provider. On a CPU without SHA extensions, that hashing takes about four times a
 shown here. The [method](performance-figures.md#terraform-init) names the CPU.
 `
 
+const MANY_ROOTS = `## Many root modules
+
+Terragrunt initializes twelve units that share a provider of 400 MB, on an empty runner.
+`
+
 /** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
 const EXPECTED: readonly (readonly [what: string, section: string, row: string])[] = [
   ['metadata responses from one core', 'Metadata', '`VERSION.json`, mirror'],
@@ -70,13 +75,15 @@ export function formatSummary(sections: readonly Section[]): string {
     titled(title).map((section) => `| ${what} | ${findMeasured(section, start)} |`),
   )
   const table = (lines: readonly string[]): string => ['| | |', '|---|---|', ...lines, ''].join('\n')
-  const init = titled('terraform init').flatMap((section) => [
-    INIT,
-    table(section.rows.map(({ what, measured }) => `| ${what} | ${measured} |`)),
-  ])
+  const whole = (title: string, introduction: string): string[] =>
+    titled(title).flatMap((section) => [
+      introduction,
+      table(section.rows.map(({ what, measured }) => `| ${what} | ${measured} |`)),
+    ])
   return [
     SUMMARY,
-    ...init,
+    ...whole('terraform init', INIT),
+    ...whole('Many root modules', MANY_ROOTS),
     '## The server\n',
     table(rows),
     AFTER_SUMMARY,

@@ -1,0 +1,91 @@
+import { execFile } from 'node:child_process'
+import { readFile, rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { finish, Laptop, LOCK_FILE } from '../client/laptop.ts'
+import { hostConfig, networkMirrorConfig } from '../fixtures/terraform-cli.ts'
+import { waitForH1 } from './bench-mirror.ts'
+import { BIG, MEDIUM, publishBig } from './big-provider.ts'
+import { TERRAMIRROR } from './init.ts'
+import { HOST } from './origin-files.ts'
+import { Rounds } from './rounds.ts'
+import { atLeast, below, quantity, type Section, told } from './row.ts'
+import type { Stage } from './stage.ts'
+import { pathOf } from './tools.ts'
+
+const UNITS = 12
+const MAIN = `terraform {\n  required_providers {\n    big = { source = "${HOST}/${MEDIUM.provider}" }\n  }\n}\n`
+
+const METHOD = `\`terragrunt run --all init\` initializes ${UNITS} units that share a provider of 400 MB. The runner is empty, and the mirror has the provider cached.
+Terragrunt's provider cache downloads from the same mirror. Disk space includes the cache, and counts hard links once.`
+
+/** What the pipeline of a repository with many root modules waits for. */
+export async function measureManyRoots(stage: Stage): Promise<Section> {
+  await publishBig(stage, MEDIUM)
+  await using mirror = await stage.startMirror({ tls: true })
+  await using laptop = await Laptop.create()
+  const { caFile } = stage
+  await laptop.write({
+    'registry.tfrc': hostConfig(HOST, { 'providers.v1': `${mirror.url}v1/providers/${HOST}/` }),
+    'mirror.tfrc': networkMirrorConfig(`${mirror.url}providers/`),
+  })
+  const using = (name: string) => ({ TF_CLI_CONFIG_FILE: join(laptop.home, `${name}.tfrc`), SSL_CERT_FILE: caFile })
+  const first = await laptop.project({ 'main.tf': MAIN })
+  await finish(laptop.start(['terraform', 'init'], { cwd: first, env: using('registry') }))
+  const lock = await readFile(join(first, LOCK_FILE), 'utf8')
+  await waitForH1(mirror.at(`${MEDIUM.provider}/${BIG.version}.json`), caFile)
+
+  const terragrunt = [pathOf('terragrunt'), 'run', '--all', '--non-interactive', '--tf-path=terraform']
+  const setups = {
+    mirror: { command: terragrunt, env: using('mirror') },
+    terragrunt: {
+      command: [...terragrunt, '--provider-cache', `--provider-cache-registry-names=${HOST}`],
+      env: { ...using('mirror'), TG_PROVIDER_CACHE_DIR: laptop.cache },
+    },
+    exec: {
+      command: [...TERRAMIRROR, 'exec', '--', ...terragrunt],
+      env: { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: caFile },
+    },
+  }
+  const disk = new Rounds<keyof typeof setups>()
+
+  async function time(setup: keyof typeof setups, { isLocked }: { isLocked: boolean }): Promise<number> {
+    const { command, env } = setups[setup]
+    const unit = Object.entries({ 'main.tf': MAIN, 'terragrunt.hcl': '', ...(isLocked && { [LOCK_FILE]: lock }) })
+    const units = Array.from({ length: UNITS }, (_, index) => unit.map(([name, text]) => [`${index}/${name}`, text]))
+    const cwd = await laptop.project(Object.fromEntries(units.flat()))
+    const startedAt = performance.now()
+    const { code, stdout, stderr } = await finish(laptop.start([...command, '--', 'init'], { cwd, env }))
+    const seconds = (performance.now() - startedAt) / 1_000
+    if (code !== 0) throw new Error(stdout + stderr)
+    if (setup === 'exec' && (await readFile(join(cwd, '0', LOCK_FILE), 'utf8')) !== lock)
+      throw new Error('the lock file differs from that of a plain init')
+    const usage = await promisify(execFile)('du', ['--summarize', '--total', '--block-size=1MB', cwd, laptop.home])
+    if (!isLocked) disk.add(setup, Number(/(\d+)\s+total/.exec(usage.stdout)?.[1]))
+    for (const directory of [cwd, laptop.cache]) await rm(directory, { recursive: true, force: true })
+    return seconds
+  }
+
+  const seconds = await Rounds.run(stage.rounds, {
+    mirror: () => time('mirror', { isLocked: false }),
+    terragrunt: () => time('terragrunt', { isLocked: false }),
+    exec: () => time('exec', { isLocked: false }),
+    terragruntLocked: () => time('terragrunt', { isLocked: true }),
+    execLocked: () => time('exec', { isLocked: true }),
+  })
+  const took = (what: string, name: Parameters<typeof seconds.spread>[0]) =>
+    told(what, quantity(seconds.spread(name), 's'))
+  const rows = [
+    took('without lock files, through the network mirror', 'mirror'),
+    took("without lock files, Terragrunt's provider cache", 'terragrunt'),
+    took('without lock files, `exec`', 'exec'),
+    took("with lock files, Terragrunt's provider cache", 'terragruntLocked'),
+    took('with lock files, `exec`', 'execLocked'),
+    atLeast("speedup without lock files, over Terragrunt's cache", 1, seconds.ratio('terragrunt', 'exec')),
+    atLeast("speedup with lock files, over Terragrunt's cache", 1, seconds.ratio('terragruntLocked', 'execLocked')),
+    told('disk space through the network mirror', quantity(disk.spread('mirror'), 'MB')),
+    told("disk space with Terragrunt's provider cache", quantity(disk.spread('terragrunt'), 'MB')),
+    below('disk space with `exec`', 450, 'MB', disk.spread('exec')),
+  ]
+  return { title: 'Many root modules', method: METHOD, rows }
+}
