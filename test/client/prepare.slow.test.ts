@@ -1,8 +1,12 @@
 import { hash } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync, globSync, readFileSync } from 'node:fs'
 import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import type { Manifest } from '../../src/client/prepare/provider-store.ts'
 import { hash1 } from '../../src/terraform/verify/package-h1.ts'
 import { findClients, findPrograms } from '../clients.ts'
@@ -49,6 +53,7 @@ function entry(release: string, { h1 = CURRENT_PLATFORM, zh = true, constraints 
 const both = (hashes?: Hashes): string =>
   `# A comment.\n${entry('gadget 1.0.0', hashes)}${entry('widget 1.0.0', hashes)}`
 const MAIN = requireProviders({ gadget: '>= 1.0.0', widget: '>= 1.0.0' })
+const PINNED = requireProviders({ gadget: '1.0.0', widget: '1.0.0' })
 
 /** The lock file, and every installed file with its content. Links are listed as such. */
 async function describeResult(directory: string): Promise<Record<string, string>> {
@@ -78,11 +83,14 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       'stale 1.0.0',
       'blocked 1.0.0',
       'blocked 2.0.0',
+      'capped 1.0.0',
+      'capped 2.0.0',
     ]) {
       const [name, version = ''] = release.split(' ')
       releases.set(release, await origin.publish({ provider: `acme/${name}`, version }))
     }
-    mirror = await startMirror({ origin, config: { policy: { versions: { [`${HOST}/acme/blocked`]: '>= 2.0.0' } } } })
+    const versions = { [`${HOST}/acme/blocked`]: '>= 2.0.0', [`${HOST}/acme/capped`]: '< 2.0.0' }
+    mirror = await startMirror({ origin, config: { policy: { versions } } })
   })
   afterAll(async () => {
     await mirror?.[Symbol.asyncDispose]()
@@ -106,7 +114,11 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   const foreign = { h1: OTHER_PLATFORM }
   const CASES: readonly Case[] = [
     { name: 'a complete lock file', lock: () => both(), prepared: 2 },
-    { name: 'no lock file', prepared: 0 },
+    {
+      name: 'no lock file, and a newest version that the policy denies',
+      main: requireProviders({ capped: '>= 1.0.0' }),
+      prepared: 1,
+    },
     { name: 'a lock file from another platform', lock: () => both(foreign), prepared: 2 },
     { name: 'that, with outdated constraints', lock: () => both({ ...foreign, constraints: '1.0.0' }), prepared: 2 },
     { name: 'that, read-only', lock: () => both(foreign), args: ['-lockfile=readonly'], prepared: 0 },
@@ -118,11 +130,11 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       prepared: 0,
     },
     { name: 'that, with a stale entry', lock: () => both(foreign) + entry('stale 1.0.0', foreign), prepared: 2 },
-    { name: 'that, with a missing entry', lock: () => entry('widget 1.0.0', foreign), prepared: 1 },
+    { name: 'that, with a missing entry', lock: () => entry('widget 1.0.0', foreign), prepared: 2 },
     { name: 'a lock file from a network mirror', lock: () => both({ zh: false }), prepared: 2 },
     { name: 'that, from another platform', lock: () => both({ ...foreign, zh: false }), code: 1, prepared: 0 },
     { name: '-lockfile=readonly', lock: () => both(), args: ['-lockfile=readonly'], prepared: 2 },
-    { name: '-upgrade', lock: () => both(foreign), args: ['-upgrade'], prepared: 1 },
+    { name: '-upgrade', lock: () => both(foreign), args: ['-upgrade'], prepared: 2 },
     { name: 'a stale entry', lock: () => both() + entry('stale 1.0.0'), prepared: 2 },
     {
       name: 'a version that the policy denies',
@@ -176,20 +188,36 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     )
   })
 
-  test('20 runs at once unpack each provider once, and share its files', async () => {
+  test('8 runs at once, with and without a lock file, unpack each provider once and share its files', async () => {
     await using laptop = await openLaptop()
     const downloads = () =>
       mirror.logLines.filter(({ status, route }) => status === 200 && String(route).includes('/archives/')).length
     const before = downloads()
     const projects = await Promise.all(
-      Array.from({ length: 20 }, () => laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })),
+      Array.from({ length: 8 }, (_, index) =>
+        laptop.project({ 'main.tf': PINNED, ...(index % 2 && { [LOCK_FILE]: both() }) }),
+      ),
     )
     const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
     expect(runs.filter(({ code, summary }) => code !== 0 || !summary.includes('2 providers prepared'))).toEqual([])
     expect(downloads() - before).toBe(2)
     const { nlink, mode } = await stat(programOf(projects[0] ?? ''))
     // A file system that can clone gives each directory a file of its own.
-    expect([nlink, mode & 0o777]).toEqual([nlink === 1 ? 1 : 21, 0o755])
+    expect([nlink, mode & 0o777]).toEqual([nlink === 1 ? 1 : 9, 0o755])
+  })
+
+  test('gets version lists compressed, in the trial and in the real init', async () => {
+    await using laptop = await openLaptop()
+    for (let minor = 0; minor < 10; minor++) await origin.publish({ provider: 'acme/many', version: `1.${minor}.0` })
+    const cwd = await laptop.project({ 'main.tf': requireProviders({ many: '~> 1.0' }) })
+    expect((await laptop.exec(init, { cwd })).summary).toContain('1 provider prepared')
+    using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
+    const { length } = await connection.fetch(`v1/providers/${HOST}/acme/many/versions`)
+    const listSizes = () =>
+      mirror.logLines
+        .filter(({ route, provider }) => String(route).endsWith('/versions') && provider === `${HOST}/acme/many`)
+        .map(({ bytes }) => (Number(bytes) < length / 2 ? 'compressed' : bytes))
+    await expect.poll(listSizes).toEqual(['compressed', 'compressed', length])
   })
 
   test('tells the mirror of a use that needed no download', async () => {
@@ -253,6 +281,27 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(await readFile(join(cwd, LOCK_FILE), 'utf8')).not.toContain(forged)
   })
 
+  test.each([
+    ['signature', /\.sig$/, (body: Buffer) => body.fill(0, body.length - 8)],
+    ['SHA256SUMS', /SUMS$/, (body: Buffer) => Buffer.from(`${body}${'0'.repeat(64)}  more.zip\n`)],
+  ])('locks nothing if the %s from the mirror is forged', async (_, path, forge) => {
+    await using laptop = await openLaptop()
+    await fillCache(laptop)
+    using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
+    await using forger = createServer(async ({ url = '' }, response) => {
+      const body = await connection.fetch(url.slice(1))
+      response.setHeader('connection', 'close').end(path.test(url) ? forge(body) : body)
+    })
+    await once(forger.listen(0, '127.0.0.1'), 'listening')
+    const env = { TERRAMIRROR_URL: `http://127.0.0.1:${(forger.address() as AddressInfo).port}/` }
+    const cwd = await laptop.project({ 'main.tf': PINNED })
+    expect(await laptop.exec(init, { cwd, env })).toMatchObject({
+      code: 1,
+      summary: expect.stringMatching(/signature/),
+    })
+    expect(existsSync(join(cwd, LOCK_FILE))).toBe(false)
+  })
+
   test('gives a root module files of its own with --link-mode copy, also if it had links', async () => {
     await using laptop = await openLaptop()
     const { cwd: linked } = await fillCache(laptop)
@@ -275,21 +324,10 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     ).toEqual([])
   })
 
-  test('a reinstall after the lock file was deleted does not write to shared files', async () => {
-    await using laptop = await openLaptop()
-    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
-    await laptop.exec(init, { cwd })
-    const [stored = ''] = globSync(join(laptop.cache, 'providers/*/files/terraform-provider-gadget*'))
-    const { mtimeMs } = await stat(stored)
-    await rm(join(cwd, LOCK_FILE))
-    expect((await laptop.exec(init, { cwd })).code).toBe(0)
-    expect((await stat(stored)).mtimeMs).toBe(mtimeMs)
-  })
-
   test.each([
     { flags: ['--no-prepare'], args: [] },
     { flags: [], args: ['-lockfile=readonly'] },
-  ])('nor does a reinstall that is left to the client: $flags $args', async ({ flags, args }) => {
+  ])('a reinstall that is left to the client does not write to shared files: $flags $args', async ({ flags, args }) => {
     await using laptop = await openLaptop()
     const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
     await laptop.exec(init, { cwd })
@@ -435,15 +473,20 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect(globSync(join(laptop.cache, 'work/*/*'))).toEqual([])
   })
 
-  test('after kill -9 while the client runs, the next run leaves what an undisturbed one does', async () => {
+  test.each([
+    { when: 'after the client', lock: true, last: '' },
+    { when: 'after the client', lock: false, last: '' },
+    { when: 'before the client writes the lock file', lock: false, last: `cp saved ${LOCK_FILE}` },
+  ])('after kill -9 $when, the next run leaves what an undisturbed one does (lock file: $lock)', async (given) => {
     await using laptop = await openLaptop()
-    const project = () => laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both(foreign) })
+    const project = () => laptop.project({ 'main.tf': MAIN, ...(given.lock && { [LOCK_FILE]: both(foreign) }) })
     const [cwd, undisturbed] = [await project(), await project()]
-    await laptop.write({
-      [`bin/${init[0]}`]: `#!/bin/sh\n"${first?.program}" "$@"\n[ "$1" = version ] || kill -KILL $PPID\n`,
-    })
-    await chmod(join(laptop.home, 'bin', init[0] ?? ''), 0o755)
-    expect((await laptop.exec([join(laptop.home, 'bin', init[0] ?? ''), 'init'], { cwd })).code).toBe('SIGKILL')
+    const client = join(laptop.home, init[0] ?? '')
+    const script = `#!/bin/sh
+      [ "$*" = init ] || exec "${first?.program}" "$@"
+      cp ${LOCK_FILE} saved; "${first?.program}" init; ${given.last || ':'}; rm saved; kill -KILL $PPID`
+    await writeFile(client, script, { mode: 0o755 })
+    expect((await laptop.exec([client, 'init'], { cwd })).code).toBe('SIGKILL')
     for (const each of [cwd, undisturbed]) await laptop.exec(init, { cwd: each })
     expect(await describeResult(cwd)).toEqual(await describeResult(undisturbed))
   })

@@ -2,6 +2,7 @@ import { type ChildProcess, type ChildProcessByStdio, spawn } from 'node:child_p
 import { once } from 'node:events'
 import { accessSync, constants, readFileSync, statSync } from 'node:fs'
 import { delimiter, resolve } from 'node:path'
+import { createInterface } from 'node:readline'
 import type { Readable, Writable } from 'node:stream'
 import { isatty } from 'node:tty'
 import { listInheritedStdio, spawnInheriting } from '../../base/runtime/inheritance.ts'
@@ -40,21 +41,25 @@ export class CommandRunner implements Disposable {
   }
 
   /**
-   * Resolves when the command has ended. After a signal, it is not started at all.
+   * Resolves when the command has ended. After a signal, it is not started at all. With `onLine`, it gets none of our
+   * descriptors, and that function gets its standard output.
    * @throws the system error if it cannot be started
    */
-  async run(words: readonly string[], env: NodeJS.ProcessEnv): Promise<Ending> {
+  async run(words: readonly string[], env: NodeJS.ProcessEnv, onLine?: (line: string) => void): Promise<Ending> {
     if (this.interrupted.aborted) return this.interrupted.reason as NodeJS.Signals
     const [program = '', ...args] = this.#ignoresHangup ? ['nohup', ...words] : words
     const windows = process.platform === 'win32' ? resolveWindowsCommand(words, env) : undefined
     const { file, args: rest, ...quoting } = windows ?? { file: program, args }
-    const child = spawnInheriting(file, rest, { ...quoting, env, stdio: listInheritedStdio() })
+    const stdio = onLine ? (['ignore', 'pipe', 'ignore'] as const) : listInheritedStdio()
+    const child = spawnInheriting(file, rest, { ...quoting, env, stdio })
+    if (onLine && child.stdout) createInterface(child.stdout).on('line', onLine)
     this.#child = child
     this.#witness = startWitness(child)
     try {
       const [code, signal] = (await once(child, 'exit')) as [number | null, NodeJS.Signals]
       return code ?? signal
     } finally {
+      child.stdout?.destroy()
       this.#child = undefined
       this.#witness?.kill('SIGKILL')
     }

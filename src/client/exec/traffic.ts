@@ -20,7 +20,7 @@ const MAX_NAMED = 3
 export interface ClientReport {
   /** Providers that were offered to the client unpacked. */
   readonly prepared?: readonly string[]
-  /** Why a provider in the lock file was left to the client. */
+  /** Why a provider was left to the client. */
   readonly skipped?: readonly string[]
   /** What is installed afterwards and comes from the mirror, also if no request was needed. */
   readonly installed?: readonly string[]

@@ -18,6 +18,7 @@ export interface InitCommand {
   readonly fromModule: string | undefined
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
+  readonly isJson: boolean
   /** False with an option that changes where providers come from, or that is not known here. */
   readonly isOrdinary: boolean
 }
@@ -60,6 +61,7 @@ export function parseInitCommand(
     fromModule: options.get('from-module'),
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
+    isJson: options.has('json'),
     isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),
   }
 }

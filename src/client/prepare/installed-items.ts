@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { domainToASCII } from 'node:url'
 import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
+import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -10,7 +11,7 @@ import { findRepositoryCall, formatRepositoryAddress } from '../../terraform/pro
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledProviders } from './installed-providers.ts'
-import { parseLockEntries } from './lock-entries.ts'
+import { openLockFile } from './lock-entries.ts'
 
 const ModuleManifest = z.object({
   Modules: z.array(z.object({ Key: z.string(), Source: z.string(), Version: z.string().optional() })),
@@ -27,7 +28,7 @@ export async function listInstalledItems(
   profile: ClientProfile,
 ): Promise<string[]> {
   const isServed = (host: string): boolean => findOriginKey(profile.origins, domainToASCII(host) || host) !== undefined
-  const entries = parseLockEntries(await read(directory, '.terraform.lock.hcl')) ?? []
+  const { entries = [] } = await openLockFile(join(directory, LOCK_FILE))
   const providers = (await listInstalledProviders(dataDirectory)).flatMap(({ source, version, platform }) => {
     const { address } = entries.find((entry) => entry.source === source && entry.version === version) ?? {}
     return address && isServed(address.hostname) ? [`${formatProviderAddress(address)} ${version} ${platform}`] : []
@@ -43,11 +44,6 @@ export async function listInstalledItems(
 }
 
 export async function listInstalledModules(dataDirectory: string): Promise<InstalledModule[]> {
-  return (
-    ModuleManifest.safeParse(parseJsonObject(await read(dataDirectory, 'modules', 'modules.json'))).data?.Modules ?? []
-  )
-}
-
-function read(...path: string[]): Promise<string> {
-  return readFile(join(...path), 'utf8').catch(() => '')
+  const text = await readFile(join(dataDirectory, 'modules', 'modules.json'), 'utf8').catch(() => '')
+  return ModuleManifest.safeParse(parseJsonObject(text)).data?.Modules ?? []
 }

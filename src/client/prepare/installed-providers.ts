@@ -32,6 +32,12 @@ export interface InstalledProvider {
   readonly path: string
 }
 
+type Release = Pick<InstalledProvider, 'source' | 'version'>
+
+export function isSameRelease(a: Release, b: Release): boolean {
+  return a.source === b.source && a.version === b.version
+}
+
 export async function listInstalledProviders(dataDirectory: string): Promise<InstalledProvider[]> {
   const cwd = join(dataDirectory, 'providers')
   const paths = await Array.fromAsync(glob('*/*/*/*/*_*', { cwd }))

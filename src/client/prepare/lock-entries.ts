@@ -1,11 +1,13 @@
-import { readFile } from 'node:fs/promises'
+import { readFile, rm } from 'node:fs/promises'
+import { isDeepStrictEqual } from 'node:util'
 import { isMirrorError } from '../../base/errors.ts'
-import { FileFault } from '../../terraform/hcl/file-fault.ts'
-import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
-import { readMap, readText, readTexts, toObject } from '../../terraform/hcl/hcl1-values.ts'
-import { parseProviderSource } from '../../terraform/hcl/provider-source.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
+import { unlessMissing } from '../../base/files/storage-error.ts'
+import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
+import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { parseVersion, type Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/version.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
 
 /**
@@ -16,71 +18,88 @@ export const PENDING = 'terramirror:pending'
 
 export interface LockEntry {
   readonly address: ProviderAddress
-  /** The address as the file spells it. */
+  /** The address as lock files and `.terraform/providers` spell it. */
   readonly source: string
   readonly version: Version
+  readonly constraints: string | undefined
   readonly hashes: readonly string[]
-  /** The line of its first hash, from 1. Undefined unless each hash has a line of its own, as clients write them. */
-  readonly hashLine: number | undefined
 }
 
-/**
- * The entries of a lock file; undefined if it is not understood. Clients write a subset of HCL that the quick HCL 1 reader
- * covers, and the client itself still validates the file.
- */
-export function parseLockEntries(text: string): LockEntry[] | undefined {
-  const lines = text.split('\n')
+export interface LockFile {
+  readonly path: string
+  /** Undefined if the file does not exist. */
+  readonly text: string | undefined
+  /** Undefined if the file is not understood. */
+  readonly entries: readonly LockEntry[] | undefined
+}
+
+/** The entry of a version that is not locked yet. */
+export function createEntry(address: ProviderAddress, version: Version): LockEntry {
+  return { address, source: spellAddress(address), version, constraints: undefined, hashes: [] }
+}
+
+export function spellAddress({ hostname, namespace, type }: ProviderAddress): string {
+  return `${displayHostname(hostname)}/${namespace}/${type}`
+}
+
+/** Does not throw: the client reports a file that is invalid or unreadable. */
+export async function openLockFile(path: string): Promise<LockFile> {
+  const text = await unlessMissing(readFile(path, 'utf8'), undefined).catch(() => null)
+  if (text === null) return { path, text: '', entries: undefined }
   try {
-    return readMap(parseHcl1(text).root, 'provider').flatMap((entry) => {
-      const block = toObject(entry)
-      const version = parseVersion(readText(block, 'version')?.text ?? '')
-      const hashes = readTexts(block, 'hashes')
-      const isLaidOut = hashes.every(({ text, line }) => lines[line - 1]?.trim() === `"${text}",`)
-      if (version === undefined) return []
-      const facts = { address: parseProviderSource(entry.text), source: entry.text, version }
-      return [{ ...facts, hashes: hashes.map(({ text }) => text), hashLine: isLaidOut ? hashes[0]?.line : undefined }]
-    })
+    const providers = await readLockFile(text ?? '')
+    return { path, text, entries: providers.map((each) => ({ ...each, source: spellAddress(each.address) })) }
   } catch (error) {
-    if (error instanceof FileFault || isMirrorError(error)) return undefined
+    if (isMirrorError(error)) return { path, text, entries: undefined }
     throw error
   }
 }
 
 /**
- * Adds verified hashes to a lock file for the time of one `init`. Disposing of the result takes back what the client has
- * not adopted. If this process is killed, the file stays valid. Every entry must have a `hashLine`.
- * @throws Error if the file no longer has `text`; plain system errors
+ * Puts verified entries into a lock file for the time of one `init`, in place of those for the same providers. If this
+ * process is killed, the file stays valid.
+ * @returns a function that takes back what the client has not adopted. It resolves to false if the client has chosen a
+ *   locked version whose entry was replaced: the file is then as it was before, and the client must run again.
+ * @throws Error if the file has changed since it was opened; plain system errors
  */
-export async function offerHashes(
-  { file, text }: { file: string; text: string },
-  additions: ReadonlyMap<LockEntry, readonly string[]>,
-): Promise<AsyncDisposable> {
-  const before = new Map([...additions].map(([{ hashLine }, hashes]) => [hashLine, [PENDING, ...hashes]]))
-  const offered = text
-    .split('\n')
-    .flatMap((line, index) => [...(before.get(index + 1) ?? []).map((hash) => `    "${hash}",`), line])
-    .join('\n')
+export async function offerEntries(
+  { path, text, entries: before = [] }: LockFile,
+  offered: readonly LockEntry[],
+): Promise<() => Promise<boolean>> {
+  const findIn = (entries: readonly LockEntry[], { source }: LockEntry) => entries.find((it) => it.source === source)
+  const written = formatLockFile(
+    [
+      ...before.filter((entry) => findIn(offered, entry) === undefined),
+      ...offered.map((entry) => ({ ...entry, hashes: [...entry.hashes, PENDING] })),
+    ],
+    findWriter(text ?? '', offered),
+  )
   // Another `init` or a checkout may have changed it during the downloads.
-  if ((await readFile(file, 'utf8')) !== text) throw new Error('the lock file has changed meanwhile')
-  await rewriteLockFile(file, offered)
-  return {
-    async [Symbol.asyncDispose]() {
-      const now = await readFile(file, 'utf8').catch(() => '')
-      if (now === offered) return await rewriteLockFile(file, text)
-      const ignored = (parseLockEntries(now) ?? []).filter(({ hashes }) => hashes.includes(PENDING))
-      const dropped = ignored.flatMap(({ source, hashes, hashLine }) => {
-        const [, added] = [...additions].find(([entry]) => entry.source === source) ?? []
-        if (added === undefined || hashLine === undefined) return []
-        return hashes.flatMap((hash, index) => ([PENDING, ...added].includes(hash) ? [hashLine + index] : []))
-      })
-      if (dropped.length === 0) return
-      await rewriteLockFile(
-        file,
-        now
-          .split('\n')
-          .filter((_, index) => !dropped.includes(index + 1))
-          .join('\n'),
-      )
-    },
+  if ((await openLockFile(path)).text !== text) throw new Error('the lock file has changed meanwhile')
+  await (text === undefined ? writeAtomically(path, written) : rewriteLockFile(path, written))
+
+  return async () => {
+    const { text: now, entries: found } = await openLockFile(path)
+    if (now === undefined || found === undefined) return true
+    const after = found.flatMap((entry) => (entry.hashes.includes(PENDING) ? (findIn(before, entry) ?? []) : [entry]))
+    const hasLostHashes = offered.some((entry) => {
+      const locked = findIn(before, entry)?.version
+      return locked !== undefined && locked !== entry.version && locked === findIn(found, entry)?.version
+    })
+    // A client does not write a file whose versions and hashes stay the same.
+    if (hasLostHashes || isDeepStrictEqual(summarize(after), summarize(before))) await restoreLockFile({ path, text })
+    else if (found.some(({ hashes }) => hashes.includes(PENDING)))
+      await rewriteLockFile(path, formatLockFile(after, findWriter(now, after)))
+    return !hasLostHashes
   }
+}
+
+/** Gives a lock file its former text again, or removes it if it had none. Throws plain system errors. */
+export async function restoreLockFile({ path, text }: Pick<LockFile, 'path' | 'text'>): Promise<void> {
+  if (text === undefined) await rm(path, { force: true })
+  else if ((await readFile(path, 'utf8')) !== text) await rewriteLockFile(path, text)
+}
+
+function summarize(entries: readonly LockEntry[]): Set<string> {
+  return new Set(entries.map(({ source, version, hashes }) => [source, version, ...hashes.toSorted()].join(' ')))
 }

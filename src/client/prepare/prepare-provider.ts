@@ -6,13 +6,14 @@ import type { MirrorConnection } from '../mirror-connection.ts'
 import { findCacheLimit } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 import { canStart, type InstalledProvider, isUsable } from './installed-providers.ts'
-import type { LockEntry } from './lock-entries.ts'
+import { type LockEntry, PENDING } from './lock-entries.ts'
 import type { Manifest, ProviderStore } from './provider-store.ts'
 import {
   fetchContentHashes,
   fetchPublishedPackage,
   fetchVerifiedHash,
   type PublishedPackage,
+  verifyPackage,
 } from './published-package.ts'
 
 const GO_NAMES: Readonly<Record<string, string>> = { x64: 'amd64', ia32: '386', win32: 'windows' }
@@ -28,11 +29,12 @@ export interface PreparationParts {
   readonly connection: MirrorConnection
   readonly store: ProviderStore
   readonly canWriteLockFile: boolean
-  readonly describeClient: () => Promise<ClientVersion>
+  /** As `runVersionCommand`. */
+  readonly getClientVersion: () => Promise<string>
   readonly signal: AbortSignal
 }
 
-/** A locked provider that is unpacked and matches the lock file. */
+/** A provider that is unpacked, and that matches its locked hashes or else its signature. */
 export interface PreparedProvider extends PublishedPackage {
   readonly entry: LockEntry
   readonly manifest: Manifest
@@ -44,13 +46,8 @@ export interface PreparedProvider extends PublishedPackage {
   readonly missingHashes: readonly string[]
 }
 
-interface ClientVersion {
-  readonly version: string
-  readonly platform: string
-}
-
 /**
- * Gets one locked provider into the store. Undefined if the client will accept what is in `.terraform`.
+ * Gets one provider into the store. Undefined if the client will accept what is in `.terraform`.
  * @throws Error with the reason if the provider must be left to the client
  */
 export async function prepareProvider(
@@ -64,7 +61,11 @@ export async function prepareProvider(
   const published = await fetchPublishedPackage(connection, entry, request)
   const { digest } = published
   const stored = await store.find(digest)
-  const isKept = installed !== undefined && (stored === undefined || (await isUsable(installed, stored)))
+  const hasHashes = entry.hashes.length > 0
+  if (!hasHashes) await Promise.all([verifyPackage(connection, published, signal), parts.getClientVersion()])
+  // The client rewrites an entry only when it installs the provider.
+  const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING))
+  const isKept = mayKeep && (stored === undefined || (await isUsable(installed, stored)))
   if (isKept && stored !== undefined && isLocked(stored.h1)) {
     return { ...published, entry, manifest: stored, isInstalled: true, isNew: false, missingHashes: [] }
   }
@@ -75,10 +76,10 @@ export async function prepareProvider(
     if (!canWriteLockFile && isMissing)
       throw new Error(`the lock file is read-only and has no h1: hash for ${PLATFORM}`)
   }
-  if (init.isUpgrade && stored === undefined) throw new Error('-upgrade may choose another version')
 
   const assertLocked = (manifest: Manifest): Manifest => {
-    if (isLocked(`zh:${digest}`) || (isLocked(manifest.h1) && !manifest.hasDirectoryEntries)) return manifest
+    const isMatch = isLocked(`zh:${digest}`) || (isLocked(manifest.h1) && !manifest.hasDirectoryEntries)
+    if (isMatch || !hasHashes) return manifest
     throw new Error('it matches no hash in the lock file')
   }
   let isNew = false
@@ -119,26 +120,28 @@ async function findMissingHashes(
   entry: LockEntry,
   [h1 = '', ...signed]: readonly string[],
   { statedHashes }: PublishedPackage,
-  { init, canWriteLockFile, describeClient }: PreparationParts,
+  { init, canWriteLockFile, getClientVersion }: PreparationParts,
 ): Promise<string[]> {
   const isMissing = (hash: string): boolean => !entry.hashes.includes(hash)
   if (![h1, ...signed, ...statedHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []
-  const { version, platform } = await describeClient()
-  if (platform !== PLATFORM) throw new Error(`the client is built for ${platform}`)
-  const [major = 0, minor = 0] = version.split('.').map(Number)
+  const [major = 0, minor = 0] = (await getClientVersion()).split('.').map(Number)
   const missing = [...new Set([h1, ...signed, ...(major > 1 || minor >= 12 ? statedHashes : [])])].filter(isMissing)
-  if (missing.length === 0 || (canWriteLockFile && entry.hashLine !== undefined)) return missing
-  throw new Error('the lock file lacks hashes, and is read-only or not laid out as clients write it')
+  if (missing.length === 0 || canWriteLockFile) return missing
+  throw new Error('the lock file lacks hashes, and is read-only')
 }
 
-/** Runs the client's `version` command in the directory of the `init`, where a version manager makes the same choice. */
+/**
+ * Runs the client's `version` command in the directory of the `init`, where a version manager makes the same choice.
+ * @throws Error unless the client is built for this platform
+ */
 export async function runVersionCommand(
   { words: [program = ''] }: InitCommand,
   env: NodeJS.ProcessEnv,
-): Promise<ClientVersion> {
+): Promise<string> {
   const options = { env: { ...env, CHECKPOINT_DISABLE: '1', TF_CLI_ARGS: '' }, timeout: VERSION_LIMIT_MS }
   const { stdout } = await promisify(execFile)(program, ['version', '-json'], options).catch(() => ({ stdout: '' }))
   const { terraform_version: version, platform } = parseJsonObject(stdout.slice(stdout.indexOf('{'))) ?? {}
-  if (typeof version === 'string' && typeof platform === 'string') return { version, platform }
+  if (typeof version === 'string' && platform === PLATFORM) return version
+  if (typeof platform === 'string') throw new Error(`the client is built for ${platform}`)
   throw new Error(`"${program} version -json" did not tell the client's platform`)
 }

@@ -11,13 +11,17 @@ import { findClientDirectory } from '../exec/user-cli-configuration.ts'
 import { findHome } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
 
+type Forwarded = Pick<SessionSettings, 'url' | 'origins'>
+
 /** Where one `init` looks for providers, by the CLI configuration that `exec` wrote. */
 export class ProviderSources {
   readonly #init: InitCommand
   readonly #text: string
   readonly #settings: ClientSettings
+  readonly #mirror: Forwarded
 
-  constructor(init: InitCommand, cliConfiguration: string) {
+  constructor(init: InitCommand, cliConfiguration: string, mirror: Forwarded) {
+    this.#mirror = mirror
     this.#init = init
     this.#text = cliConfiguration
     this.#settings = readClientSettings(cliConfiguration, init.client)
@@ -36,17 +40,29 @@ export class ProviderSources {
     return implied && `${implied} contains providers`
   }
 
-  /** @throws Error with the reason unless the client would get this provider from the forwarder, and from nowhere else */
-  assertFromMirror(address: ProviderAddress, { url, origins }: Pick<SessionSettings, 'url' | 'origins'>): void {
+  /** Why the client might not get this provider from the forwarder; undefined if it gets it from there alone. */
+  findOtherSource(address: ProviderAddress): string | undefined {
+    const { url, origins } = this.#mirror
     const { hosts, installations } = this.#settings
-    if (!origins.includes(address.hostname)) throw new Error('the mirror does not serve its registry')
+    if (!origins.includes(address.hostname)) return 'the mirror does not serve its registry'
     const service = `${url}v1/providers/${address.hostname}/`
     if (!hosts.some(({ services }) => services.get('providers.v1')?.text === service))
-      throw new Error("Terragrunt's provider cache installs it")
+      return "Terragrunt's provider cache installs it"
     const rules = new SourceRules(CLIENTS[this.#init.client].registry)
     const asked = installations[0]?.methods.filter((method) => rules.asks(method, address))
-    if (asked?.length === 0 || asked?.some(({ kind }) => kind !== 'direct'))
-      throw new Error('provider_installation in the CLI configuration has another source for it, or none')
+    const isDirect = asked === undefined || (asked.length > 0 && asked.every(({ kind }) => kind === 'direct'))
+    return isDirect ? undefined : 'provider_installation in the CLI configuration has another source for it, or none'
+  }
+
+  /** The CLI configuration with one source of providers: the registries of the mirror, below another URL. */
+  withRegistry(url: string): string {
+    const { url: forwarder, origins } = this.#mirror
+    const { items } = parseHcl1(this.#text.replaceAll(`${forwarder}v1/providers/`, url)).root
+    const patterns = origins.map((origin) => `${origin}/*/*`)
+    return formatHcl1([
+      ...items.filter(({ keys }) => keys[0] !== 'provider_installation'),
+      createBlock(['provider_installation'], [createBlock(['direct'], [createArgument('include', patterns)])]),
+    ])
   }
 
   /** The CLI configuration with a filesystem mirror before all other sources. */

@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { parseJsonObject } from '../../base/json.ts'
 import { CLIENTS, type Client } from '../../terraform/protocol/client-configuration.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
+import { verifySignature } from '../../terraform/verify/signature.ts'
 import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
 import type { LockEntry } from './lock-entries.ts'
 
@@ -11,14 +12,18 @@ const DownloadDocument = z.object({
     .string()
     .regex(/^[\da-f]{64}$/i)
     .toLowerCase(),
+  filename: z.string().optional(),
   download_url: z.string(),
   shasums_url: z.string().optional(),
-  signing_keys: z.object({ gpg_public_keys: z.array(z.unknown()).nullish() }).nullish(),
+  shasums_signature_url: z.string().nullish(),
+  signing_keys: z
+    .object({ gpg_public_keys: z.array(z.object({ ascii_armor: z.string().default('') })).nullish() })
+    .nullish(),
   packages: z.record(z.string(), z.object({ hashes: z.array(z.string()) })).nullish(),
 })
 const VersionDocument = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
-/** What the mirror says about one locked provider for one platform. */
+/** What the mirror says about one provider for one platform. */
 export interface PublishedPackage {
   /** SHA-256 of the archive. */
   readonly digest: string
@@ -28,6 +33,11 @@ export interface PublishedPackage {
   readonly signedHashes: readonly string[]
   /** What OpenTofu adds too, from version 1.12 on. */
   readonly statedHashes: readonly string[]
+  /** SHA256SUMS, and the path of its signature at the mirror. */
+  readonly checksums: Buffer
+  readonly signature: string
+  /** In ASCII armor. Empty only if the client accepts an unsigned provider. */
+  readonly keys: readonly string[]
 }
 
 /**
@@ -51,16 +61,36 @@ export async function fetchPublishedPackage(
     throw new Error('it is not signed')
   if (isSigned && client === 'tofu' && env.OPENTOFU_ENFORCE_GPG_EXPIRATION === 'true')
     throw new Error('OPENTOFU_ENFORCE_GPG_EXPIRATION makes the client check its key')
-  const lines = (await connection.fetch(resolveLink(path, data.shasums_url), signal)).toString().trimEnd().split('\n')
+  const checksums = await connection.fetch(resolveLink(path, data.shasums_url), signal)
+  const lines = checksums.toString().trimEnd().split('\n')
   // Clients treat any other line in ways of their own.
   if (!lines.every((line) => /^[\da-f]{64} {2}[^\s*]\S*$/.test(line)))
     throw new Error('its SHA256SUMS has an unusual form')
+  if (!lines.includes(`${data.shasum}  ${data.filename}`)) throw new Error('its checksum is not in its SHA256SUMS')
   return {
     digest: data.shasum,
     archive: resolveLink(path, data.download_url),
     signedHashes: lines.map((line) => `zh:${line.slice(0, 64)}`),
     statedHashes: isOwnRegistry ? Object.values(data.packages ?? {}).flatMap(({ hashes }) => hashes) : [],
+    checksums,
+    signature: resolveLink(path, data.shasums_signature_url ?? ''),
+    keys: (keys?.gpg_public_keys ?? []).map((key) => key.ascii_armor),
   }
+}
+
+/**
+ * Checks the signature in place of the client, which checks none for a filesystem mirror.
+ * @throws MirrorError as `verifySignature` and `MirrorConnection.fetch`
+ */
+export async function verifyPackage(
+  connection: MirrorConnection,
+  { checksums, signature, keys }: PublishedPackage,
+  signal: AbortSignal,
+): Promise<void> {
+  if (keys.length === 0) return
+  const signers = keys.map((asciiArmor) => ({ asciiArmor, document: {} }))
+  const rules = { now: new Date(), expiredKeys: 'accept' } as const
+  await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
 }
 
 /** The `h1:` hashes of a package. Empty unless the mirror has the archive or the registry states them. */

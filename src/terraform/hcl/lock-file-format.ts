@@ -2,22 +2,24 @@ import { CLIENTS, type Client } from '../protocol/client-configuration.ts'
 import { displayHostname } from '../protocol/hostname.ts'
 import type { LockedProvider } from './lock-file.ts'
 
+type Entry = Omit<LockedProvider, 'line'>
+
 /** A lock file exactly as `client` writes it. */
-export function formatLockFile(providers: readonly LockedProvider[], client: Client): string {
+export function formatLockFile(providers: readonly Entry[], client: Client): string {
   const header = `# This file is maintained automatically by "${CLIENTS[client].command} init".\n# Manual edits may be lost in future updates.\n`
-  const keyOf = ({ address: { hostname, namespace, type } }: LockedProvider) => `${hostname} ${namespace} ${type}`
+  const keyOf = ({ address: { hostname, namespace, type } }: Entry) => `${hostname} ${namespace} ${type}`
   const sorted = providers.toSorted((a, b) => (keyOf(a) < keyOf(b) ? -1 : 1))
   return [header, ...sorted.map(formatProvider)].join('\n')
 }
 
 /** The client that wrote a lock file, by its header or else by its registries. */
-export function findWriter(text: string, providers: readonly LockedProvider[]): Client {
+export function findWriter(text: string, providers: readonly Entry[]): Client {
   const [, named] = /^#.*"(terraform|tofu) init"/.exec(text) ?? []
   const isTofu = named ? named === 'tofu' : providers.some(({ address }) => address.hostname === CLIENTS.tofu.registry)
   return isTofu ? 'tofu' : 'terraform'
 }
 
-function formatProvider({ address, version, constraints, hashes }: LockedProvider): string {
+function formatProvider({ address, version, constraints, hashes }: Entry): string {
   const versions =
     constraints === undefined
       ? [`  version = "${version}"`]

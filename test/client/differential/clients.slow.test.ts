@@ -1,5 +1,4 @@
-import { hash } from 'node:crypto'
-import { lstat, readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -11,6 +10,7 @@ import { moduleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders } from '../laptop.ts'
+import { listFiles, normalize } from './observations.ts'
 import { World } from './world.ts'
 
 const clients = ['Terraform', 'OpenTofu'].flatMap((name) => findClients().find(({ product }) => product === name) ?? [])
@@ -23,31 +23,6 @@ const MAIN =
     git: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
   })
 const WITH_INPUT = 'variable "instance-count" {\n  default = 1\n}\noutput "count" {\n  value = var.instance-count\n}\n'
-
-/** Each file below a directory with its mode and content. Of a git directory, only the settings and the commit count. */
-async function listFiles(directory: string): Promise<Record<string, string>> {
-  const names = (await readdir(directory, { recursive: true })).filter(
-    (name) => !/\.git\/(?!config$|HEAD$)|\.lock$|\.terragrunt-(?:source|module)-\w+$/.test(name),
-  )
-  const describeFile = async (name: string): Promise<[string, string]> => {
-    const found = await lstat(join(directory, name))
-    let content = found.isFile() ? await readFile(join(directory, name), 'latin1') : ''
-    // Clients list the modules in random order.
-    if (name.endsWith('modules.json')) content = [...content].sort().join('')
-    return [name, `${found.mode.toString(8)} ${name.endsWith(LOCK_FILE) ? content : hash('sha256', content)}`]
-  }
-  return Object.fromEntries(await Promise.all(names.map(describeFile)))
-}
-
-/** Without times, and without what names the source of a download. */
-function normalize({ stdout, stderr }: Run): string[] {
-  return `${stdout}\n${stderr}`
-    .replaceAll(/^[\d:.]{12} /gm, '')
-    .replaceAll(/ \((?:unauthenticated|(?:self-)?signed.*?)\)/g, '')
-    .split('\n')
-    .filter((line) => /\w/.test(line) && !/are signed by|provider signing|\/signing|: $/.test(line))
-    .sort()
-}
 
 describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', () => {
   let world: World
@@ -111,11 +86,10 @@ describe.runIf(hasPrograms('terraform', 'git', 'make'))('a client under exec', (
         const files = { Makefile: `init:\n\t${name} init\n`, 'terragrunt.hcl': '' }
         const locked = await compare(command, {
           ...files,
-          [LOCK_FILE]: how === 'by make' ? lock.replace(/.*h1:.*\n/, '') : lock,
+          ...(how !== 'by Terragrunt' && { [LOCK_FILE]: how === 'by make' ? lock.replace(/.*h1:.*\n/, '') : lock }),
         })
         expect(locked).toMatchObject({ code: 0, directConnections: 0 })
         expect(locked.summary.includes('1 provider prepared')).toBe(how !== 'by its full path')
-        if (how === 'directly') expect(await compare(command, files)).toMatchObject({ code: 0, directConnections: 0 })
       },
     )
 

@@ -1,0 +1,43 @@
+import { readFileSync, statSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { kindOfFile } from '../../terraform/hcl/file-names.ts'
+import { readRootModule } from '../../terraform/hcl/module-needs.ts'
+import { startReading } from '../../terraform/hcl/needs.ts'
+import { SourceTree } from '../../terraform/hcl/source-tree.ts'
+import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import type { InitCommand } from './init-command.ts'
+
+const MAX_FILE_BYTES = 1_000_000
+
+export interface DeclaredProviders {
+  readonly addresses: readonly ProviderAddress[]
+  /** True if a module that is not local may need others. */
+  readonly mayBeMore: boolean
+}
+
+/** The providers that a root module and its local modules need. Files that cannot be read are left to the client to report. */
+export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
+  const tree = new SourceTree({
+    list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(kindOfFile),
+    read: (path) => readText(join(directory, path)),
+  })
+  const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
+  await readRootModule({ tree, path: '' }, reading)
+  const { providers, calls, problems } = reading.needs
+  return {
+    addresses: providers.map(({ source }) => source),
+    mayBeMore: calls.length > 0 || problems.some(({ kind }) => kind === 'unknown'),
+  }
+}
+
+function readText(file: string): string | undefined {
+  try {
+    // A pipe can be read only once, and that must be for the client.
+    const found = statSync(file)
+    return found.isFile() && found.size <= MAX_FILE_BYTES ? readFileSync(file, 'utf8') : undefined
+  } catch {
+    return undefined
+  }
+}

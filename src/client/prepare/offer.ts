@@ -1,0 +1,157 @@
+import { access, constants, lstat, readFile, rm, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { unlessMissing } from '../../base/files/storage-error.ts'
+import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
+import { findWriter } from '../../terraform/hcl/lock-file-format.ts'
+import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
+import { createCacheDirectory } from '../built-in-mirror/local-mirror.ts'
+import { readDeclaredProviders } from './declared-providers.ts'
+import type { InitCommand } from './init-command.ts'
+import { createStaging, isSameRelease, listInstalledProviders, settleStaging } from './installed-providers.ts'
+import { type LockEntry, type LockFile, offerEntries, openLockFile, PENDING, spellAddress } from './lock-entries.ts'
+import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } from './prepare-provider.ts'
+import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
+import { ProviderStore } from './provider-store.ts'
+import { runTrialInit, type TrialParts } from './trial-init.ts'
+
+const PARALLEL_PROVIDERS = 6
+const PREPARE_LIMIT_MS = 30 * 60_000
+
+type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
+
+/** What is in place for one `init`. */
+export interface Offer {
+  /** The command and the environment that make the client take the offer. */
+  readonly words: readonly string[]
+  readonly env: NodeJS.ProcessEnv
+  /** The versions that the client is expected to install. */
+  readonly expected: readonly LockEntry[]
+  /** Those of them that are prepared. */
+  readonly providers: readonly PreparedProvider[]
+  readonly store: ProviderStore | undefined
+  /** Leaves the lock file and `.terraform` as the client alone would have. False if the client must run again for that. */
+  withdraw(): Promise<boolean>
+}
+
+/**
+ * Unpacks the providers that an `init` will install, and offers them to the client as a filesystem mirror. `skipped` gets
+ * the reason for each provider that is left to the client.
+ * @throws Error with the reason if all of them are
+ */
+export async function createOffer(init: InitCommand, given: OfferParts, skipped: string[]): Promise<Offer> {
+  const { session, connection, runner, env } = given
+  await settleStaging(init.dataDirectory)
+  const lockFile = await openLockFile(join(init.directory, LOCK_FILE))
+  const sources = new ProviderSources(init, await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'), session.settings)
+  const canWriteLockFile = !init.isLockReadOnly && (await isWritable(lockFile.path))
+  const { expected, words } = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
+  if (expected.length === 0)
+    return { words, env, expected, providers: [], store: undefined, withdraw: async () => true }
+
+  const store = new ProviderStore(await createCacheDirectory())
+  const signal = AbortSignal.any([runner.interrupted, AbortSignal.timeout(PREPARE_LIMIT_MS)])
+  let clientVersion: Promise<string> | undefined
+  const getClientVersion = () => (clientVersion ??= runVersionCommand(init, env))
+  const parts = { init, env, session, store, connection, canWriteLockFile, getClientVersion, signal }
+  const installed = (await listInstalledProviders(init.dataDirectory)).filter(({ platform }) => platform === PLATFORM)
+  const findInstalled = (entry: LockEntry) => installed.find((each) => isSameRelease(entry, each))
+  const limit = new ConcurrencyLimit(PARALLEL_PROVIDERS)
+  const results = await Promise.all(
+    expected.map((entry) =>
+      limit
+        .run(async () => {
+          const reason = sources.findOtherSource(entry.address)
+          if (reason !== undefined) throw new Error(reason)
+          return await prepareProvider(entry, findInstalled(entry), parts)
+        })
+        .catch((error: Error) => void skipped.push(`${entry.source} ${entry.version}, because ${error.message}`)),
+    ),
+  )
+  const providers = results.filter((provider) => provider !== undefined)
+  const offered = providers.filter((provider) => !provider.isInstalled)
+
+  await using undo = new AsyncDisposableStack()
+  let isFinal = true
+  const completed = offered
+    .filter(
+      ({ entry, missingHashes }) => missingHashes.length > 0 || (canWriteLockFile && entry.hashes.includes(PENDING)),
+    )
+    .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
+  if (completed.length > 0) {
+    // If another `init` installed the providers first, our client would not adopt the entries, and we would take them back.
+    undo.use(await store.lockRootModule(init.directory, signal))
+    const takeBack = await offerEntries(lockFile, completed)
+    undo.defer(async () => {
+      isFinal = await takeBack()
+    })
+  }
+  const config = `${env.TF_CLI_CONFIG_FILE}.prepared`
+  if (offered.length > 0) {
+    undo.defer(() => settleStaging(init.dataDirectory))
+    const staging = await createStaging(init.dataDirectory)
+    await writeFile(config, sources.withFilesystemMirror(staging), { mode: 0o600 })
+    const mayLink = session.settings.linkMode === 'link'
+    for (const { entry, digest, manifest } of offered) {
+      await store.copyTo(digest, manifest, join(staging, entry.source, entry.version, PLATFORM), { mayLink })
+      const outdated = findInstalled(entry)
+      if (outdated !== undefined) await rm(outdated.path, { recursive: true })
+    }
+  }
+  const opened = undo.move()
+  const offerEnv = offered.length > 0 ? { ...withoutAutomaticCache(env), TF_CLI_CONFIG_FILE: config } : env
+  const withdraw = () => opened.disposeAsync().then(() => isFinal)
+  return { words, env: offerEnv, expected, providers, store, withdraw }
+}
+
+/**
+ * The versions come from the lock file. If the client is going to choose any, a trial tells which.
+ * @throws Error with the reason if no provider can be prepared
+ */
+async function findExpected(
+  init: InitCommand,
+  parts: TrialParts,
+  canWriteLockFile: boolean,
+): Promise<Pick<Offer, 'expected' | 'words'>> {
+  const { lockFile, sources, env } = parts
+  if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
+  const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
+  const binding = init.isUpgrade ? [] : locked
+  const needsTrial = canWriteLockFile && (await mayChoose(init, binding, sources))
+  const obstacle = needsTrial || binding.length > 0 ? sources.findObstacle(env) : undefined
+  if (obstacle !== undefined) throw new Error(obstacle)
+  if (!needsTrial) return { expected: binding, words: init.words }
+
+  const { chosen, hasInstalledModules } = await runTrialInit(init, parts)
+  const withHashes = chosen.map((entry) => locked.find((each) => isSameRelease(each, entry)) ?? entry)
+  return {
+    expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],
+    // The client would download all modules once more.
+    words: init.isUpgrade && hasInstalledModules ? [...init.words, '-get=false'] : init.words,
+  }
+}
+
+/** A lock file that has all declared providers is taken to be complete, so that the usual `init` does not pay for a trial. */
+async function mayChoose(init: InitCommand, binding: readonly LockEntry[], sources: ProviderSources): Promise<boolean> {
+  const { addresses, mayBeMore } = await readDeclaredProviders(init)
+  const unlocked = addresses.filter((address) => !binding.some(({ source }) => source === spellAddress(address)))
+  return (
+    unlocked.some((address) => sources.findOtherSource(address) === undefined) || (mayBeMore && binding.length === 0)
+  )
+}
+
+/** After a team has switched clients, the entries for the registry of the previous one are dropped, not installed. */
+function isOfOtherClient({ address }: LockEntry, { text = '' }: LockFile, { client }: InitCommand): boolean {
+  const owner = clientOfRegistry(address.hostname) ?? client
+  return owner !== client && owner === findWriter(text, [])
+}
+
+/** A lock file that is a link, or that has no write permission, is left alone even by root. */
+async function isWritable(file: string): Promise<boolean> {
+  const found = await unlessMissing(lstat(file), undefined)
+  const canReplace = await access(dirname(file), constants.W_OK).then(
+    () => true,
+    () => false,
+  )
+  return canReplace && (found === undefined || (found.isFile() && (found.mode & 0o200) !== 0))
+}

@@ -1,0 +1,126 @@
+import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { existsSync, writeSync } from 'node:fs'
+import { cp, mkdtemp, readdir, rm, rmdir, writeFile } from 'node:fs/promises'
+import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { stripVTControlCharacters } from 'node:util'
+import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
+import { parseVersion } from '../../terraform/protocol/version.ts'
+import type { CommandRunner } from '../exec/child-process.ts'
+import type { Session } from '../exec/session.ts'
+import type { MirrorConnection } from '../mirror-connection.ts'
+import type { InitCommand } from './init-command.ts'
+import { createEntry, type LockEntry, type LockFile, restoreLockFile } from './lock-entries.ts'
+import { type ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
+
+const REGISTRY_REQUEST = /^((?:[^/]+\/){2}[^/]+)\/(?:versions|([^/]+)\/download\/\w+\/\w+)$/
+/** What clients print about the modules that they install. The real `init` finds them installed, and says nothing. */
+const MODULE_PROGRESS = /^(?:Upgrading modules|Downloading |- \S+ in )/
+/** What a trial needs of a data directory to see the same modules. */
+const MODULE_STATE = ['modules/modules.json', 'environment']
+
+export interface TrialParts {
+  readonly lockFile: LockFile
+  readonly sources: ProviderSources
+  readonly session: Session
+  readonly connection: MirrorConnection
+  readonly runner: CommandRunner
+  readonly env: NodeJS.ProcessEnv
+}
+
+export interface Trial {
+  /** The versions that the client would install from the mirror, without hashes. Empty if it failed before it chose any. */
+  readonly chosen: readonly LockEntry[]
+  /** True if the trial has installed all modules. */
+  readonly hasInstalledModules: boolean
+}
+
+/**
+ * Learns which provider versions the client chooses, by running the same `init` against a registry that lists versions
+ * and denies every download. The trial contacts no backend, and leaves the lock file as it is. It installs the modules
+ * if the data directory is new. Otherwise, it changes nothing there, and downloads missing modules for itself.
+ * @throws plain system errors
+ */
+export async function runTrialInit(init: InitCommand, parts: TrialParts): Promise<Trial> {
+  const { lockFile, sources, session, runner, env } = parts
+  await using opened = new AsyncDisposableStack()
+  const chosen: LockEntry[] = []
+  const registry = await startRegistry((entry) => chosen.push(entry), parts, opened)
+  const work = opened.adopt(await mkdtemp(join(session.directory, 'trial-')), (path) => rm(path, { recursive: true }))
+  const config = join(work, 'cli.tfrc')
+  await writeFile(config, sources.withRegistry(registry), { mode: 0o600 })
+
+  // A data directory that is in use names a backend, whose state the client would read in spite of `-backend=false`.
+  // With `-json`, the messages about modules must be a part of the real output.
+  const isInPlace = !init.isJson && (await readdir(init.dataDirectory).catch(() => [])).length === 0
+  for (const name of MODULE_STATE.filter((each) => existsSync(join(init.dataDirectory, each))))
+    await cp(join(init.dataDirectory, name), join(work, name), { dereference: true })
+  const workspaces = join(init.directory, 'terraform.tfstate.d')
+  if (!existsSync(workspaces)) opened.defer(() => removeEmptyWorkspaces(workspaces))
+
+  // With `-upgrade`, the real `init` chooses again. A rare wrong guess is cheaper than downloading all modules twice.
+  const skipsModules = init.isUpgrade && !isInPlace
+  const ending = await runner.run(
+    [...init.words, '-backend=false', '-input=false', ...(skipsModules ? ['-get=false'] : [])],
+    {
+      ...withoutAutomaticCache(env),
+      ...(!isInPlace && { TF_DATA_DIR: work }),
+      TF_CLI_CONFIG_FILE: config,
+      CHECKPOINT_DISABLE: '1',
+    },
+    isInPlace ? showModuleProgress : () => undefined,
+  )
+  // If no module needs a provider, the client drops the entries of those that only the state needs.
+  if (ending === 0) await restoreLockFile(lockFile)
+  return { chosen, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
+}
+
+/** Resolves to the URL that takes the place of the mirror's `v1/providers/`. */
+async function startRegistry(
+  onChoice: (entry: LockEntry) => void,
+  { sources, connection, runner }: TrialParts,
+  opened: AsyncDisposableStack,
+): Promise<string> {
+  const base = `/${randomBytes(24).toString('hex')}/`
+  const respond = async ({ url = '', headers }: IncomingMessage, outgoing: ServerResponse): Promise<void> => {
+    const [path, name = '', text] = REGISTRY_REQUEST.exec(url.startsWith(base) ? url.slice(base.length) : '') ?? []
+    const address = parseProviderAddressText(decodeURIComponent(name))
+    // The name of a provider that the user installs from elsewhere may be private.
+    if (sources.findOtherSource(address) !== undefined) return void outgoing.writeHead(403).end()
+    if (text !== undefined) {
+      const version = parseVersion(decodeURIComponent(text))
+      if (version !== undefined) onChoice(createEntry(address, version))
+      return void outgoing.writeHead(403).end()
+    }
+    const request = { headers: { 'accept-encoding': headers['accept-encoding'] ?? '' }, signal: runner.interrupted }
+    const response = await connection.request(`v1/providers/${path}`, request)
+    // After most other errors, the client would try again.
+    outgoing.statusCode = response.statusCode === 200 ? 200 : 403
+    outgoing.setHeader('content-encoding', response.headers['content-encoding'] ?? [])
+    await pipeline(response, outgoing)
+  }
+  const server = createServer((incoming, outgoing) => {
+    respond(incoming, outgoing).catch(() => (outgoing.headersSent ? outgoing.destroy() : outgoing.writeHead(403).end()))
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  opened.defer(() => server.close().closeAllConnections())
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}${base}`
+}
+
+function showModuleProgress(line: string): void {
+  try {
+    if (MODULE_PROGRESS.test(stripVTControlCharacters(line))) writeSync(1, `${line}\n`)
+  } catch {
+    // The real `init` finds out for itself that nobody reads its output.
+  }
+}
+
+/** Without a backend, the client creates a directory for the local state of the selected workspace. */
+async function removeEmptyWorkspaces(directory: string): Promise<void> {
+  const names = await readdir(directory).catch(() => [])
+  for (const path of [...names.map((name) => join(directory, name)), directory])
+    await rmdir(path).catch(() => undefined)
+}

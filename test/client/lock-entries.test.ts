@@ -1,0 +1,47 @@
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, expect, test } from 'vitest'
+import { createEntry, offerEntries, openLockFile, PENDING } from '../../src/client/prepare/lock-entries.ts'
+import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
+import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
+import type { Version } from '../../src/terraform/protocol/version.ts'
+
+const directory = await mkdtemp(join(tmpdir(), 'lock-entries-'))
+afterAll(() => rm(directory, { recursive: true }))
+
+/** From `NAME VERSION HASH…`. */
+function entryOf(text: string) {
+  const [name, version, ...hashes] = text.split(' ')
+  return { ...createEntry(parseProviderAddressText(`example.com/acme/${name}`), version as Version), hashes }
+}
+
+const fileOf = (...entries: string[]): string => formatLockFile(entries.map(entryOf), 'terraform')
+const COMMENTED = `# A comment.\n${fileOf('a 1.0.0 h1:one')}`
+
+test.each([
+  { client: 'fails without a lock file', before: undefined, written: undefined, after: undefined },
+  { client: 'fails', before: COMMENTED, written: undefined, after: COMMENTED },
+  { client: 'needs no provider', before: undefined, written: fileOf(), after: undefined },
+  { client: 'does not need the entry', before: COMMENTED, written: fileOf('a 1.0.0 h1:one'), after: COMMENTED },
+  {
+    client: 'adopts the entry',
+    before: COMMENTED,
+    written: fileOf('a 1.0.0 h1:one', 'b 2.0.0 h1:two'),
+    after: fileOf('a 1.0.0 h1:one', 'b 2.0.0 h1:two'),
+  },
+  {
+    client: 'copies the entry without installing the provider',
+    before: COMMENTED,
+    written: fileOf(`b 2.0.0 h1:two ${PENDING}`, 'c 3.0.0 h1:three'),
+    after: fileOf('c 3.0.0 h1:three'),
+  },
+])('the lock file ends up as the client alone leaves it, if it $client', async ({ client, before, written, after }) => {
+  const path = join(directory, client)
+  if (before !== undefined) await writeFile(path, before)
+  const takeBack = await offerEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
+  expect(await readFile(path, 'utf8')).toContain('h1:two')
+  if (written !== undefined) await writeFile(path, written)
+  expect(await takeBack()).toBe(true)
+  expect((await openLockFile(path)).text).toBe(after)
+})
