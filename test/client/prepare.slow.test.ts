@@ -501,6 +501,18 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await laptop.exec(init, { cwd })).summary).toContain('plugins contains providers')
   })
 
+  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"'])(
+    'leaves providers to a wrapper script that installs them elsewhere: %s',
+    async (line) => {
+      await using laptop = await openLaptop()
+      const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN })
+      const client = join(laptop.home, init[0] ?? '')
+      await writeFile(client, `#!/bin/sh\n${line}\nexec "${first?.program}" "$@"\n`, { mode: 0o755 })
+      expect((await laptop.exec([client, 'init'], { cwd })).summary).toContain('Not prepared: the client is started by')
+      expect(Object.values(await describeResult(cwd))).not.toContain('a link')
+    },
+  )
+
   test('works when a script starts the client in several directories at once', async () => {
     await using laptop = await openLaptop()
     const files = { 'main.tf': MAIN, [LOCK_FILE]: both(foreign) }

@@ -41,8 +41,8 @@ export class CommandRunner implements Disposable {
   }
 
   /**
-   * Resolves when the command has ended. After a signal, it is not started at all. With `onLine`, it gets none of our
-   * descriptors, and that function gets its standard output.
+   * Resolves when the command has ended. After a signal, it is not started at all. With `onLine`, that function gets
+   * its standard output, and it has no standard input or error.
    * @throws the system error if it cannot be started
    */
   async run(words: readonly string[], env: NodeJS.ProcessEnv, onLine?: (line: string) => void): Promise<Ending> {

@@ -19,6 +19,8 @@ export interface InitCommand {
   readonly isUpgrade: boolean
   readonly isLockReadOnly: boolean
   readonly isJson: boolean
+  /** The values of `-var-file`. */
+  readonly variableFiles: readonly string[]
   /** False with an option that changes where providers come from, or that is not known here. */
   readonly isOrdinary: boolean
 }
@@ -41,13 +43,12 @@ export function parseInitCommand(
   const [subcommand, ...given] = args.slice(chdir === undefined ? 0 : 1)
   if (subcommand !== 'init' && subcommand !== 'get') return undefined
   const fromVariables = `${env.TF_CLI_ARGS_init ?? ''} ${env.TF_CLI_ARGS ?? ''}`.replaceAll(/["']/g, '').split(/\s+/)
-  const options = new Map<string, string>()
-  const all = [...fromVariables, ...given]
-  for (const [index, word] of all.entries()) {
+  const pairs = [...fromVariables, ...given].flatMap((word, index, all): [string, string][] => {
     const [, name, value] = /^--?([^=]+)(?:=(.*))?$/s.exec(word) ?? []
-    if (name !== undefined)
-      options.set(name, value ?? (/^(?:lockfile|from-module)$/.test(name) ? (all[index + 1] ?? '') : 'true'))
-  }
+    if (name === undefined) return []
+    return [[name, value ?? (/^(?:lockfile|from-module|var-file)$/.test(name) ? (all[index + 1] ?? '') : 'true')]]
+  })
+  const options = new Map(pairs)
   const directory = resolveLinks(chdir ?? '.')
   const data = normalize(env.TF_DATA_DIR || '.terraform')
   const shellDirectory = resolve(env.PWD ?? '.')
@@ -62,6 +63,7 @@ export function parseInitCommand(
     isUpgrade: /^(?:1|t|true)$/i.test(options.get('upgrade') ?? ''),
     isLockReadOnly: options.get('lockfile') === 'readonly',
     isJson: options.has('json'),
+    variableFiles: pairs.flatMap(([name, value]) => (name === 'var-file' ? [value] : [])),
     isOrdinary: [...options.keys()].every((name) => ORDINARY.has(name)),
   }
 }

@@ -16,9 +16,10 @@ import { ProviderStore } from './provider-store.ts'
 import { runTrialInit, type TrialParts } from './trial-init.ts'
 
 const PARALLEL_PROVIDERS = 6
+const NOTICE_AFTER_MS = 3_000
 const PREPARE_LIMIT_MS = 30 * 60_000
 
-type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
+type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'> & { readonly warn: (text: string) => void }
 
 /** What is in place for one `init`. */
 export interface Offer {
@@ -80,7 +81,8 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
   if (completed.length > 0) {
     // If another `init` installed the providers first, our client would not adopt the entries, and we would take them back.
-    undo.use(await store.lockRootModule(init.directory, signal))
+    const notice = setTimeout(() => given.warn(`waiting for another init in ${init.directory}`), NOTICE_AFTER_MS)
+    undo.use(await store.lockRootModule(init.directory, signal).finally(() => clearTimeout(notice)))
     const takeBack = await offerEntries(lockFile, completed)
     undo.defer(async () => {
       isFinal = await takeBack()

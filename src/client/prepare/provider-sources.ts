@@ -1,4 +1,4 @@
-import { readdirSync } from 'node:fs'
+import { readdirSync, readFileSync, statSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import { type ClientSettings, readClientSettings } from '../../terraform/hcl/client-settings.ts'
 import { createArgument, createBlock, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
@@ -6,10 +6,15 @@ import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import { SourceRules } from '../../terraform/hcl/provider-patterns.ts'
 import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { findOnPath } from '../exec/child-process.ts'
 import type { SessionSettings } from '../exec/session.ts'
 import { findClientDirectory } from '../exec/user-cli-configuration.ts'
 import { findHome } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
+
+/** With these, a script in place of the client makes it use other files than we prepare. */
+const WRAPPER_SETTINGS = /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir/
+const MAX_SCRIPT_BYTES = 100_000
 
 type Forwarded = Pick<SessionSettings, 'url' | 'origins'>
 
@@ -32,6 +37,8 @@ export class ProviderSources {
     const { pluginCache, installations, faults } = this.#settings
     if (!this.#init.isOrdinary) return 'init has an option that may change where providers come from'
     if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
+    const [setting] = WRAPPER_SETTINGS.exec(readScript(this.#init.words[0] ?? '')) ?? []
+    if (setting !== undefined) return `the client is started by a script that uses ${setting}`
     if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
     if (faults.length > 0 || installations.length > 1) return 'the CLI configuration has errors'
     if (installations.some(({ overrides }) => overrides.size > 0)) return 'the CLI configuration has dev_overrides'
@@ -85,6 +92,13 @@ export class ProviderSources {
 export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { TF_PLUGIN_CACHE_DIR: directory = '', ...rest } = env
   return /terragrunt(?:-cache)?[\\/]providers$/.test(directory) ? rest : env
+}
+
+/** The text of a program that is a script. Empty for any other. */
+function readScript(program: string): string {
+  const file = findOnPath(program)
+  const text = file !== undefined && statSync(file).size < MAX_SCRIPT_BYTES ? readFileSync(file, 'utf8') : ''
+  return text.startsWith('#!') ? text : ''
 }
 
 /** The directories that clients search when the CLI configuration has no `provider_installation` block. */

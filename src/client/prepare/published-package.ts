@@ -3,6 +3,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { CLIENTS, type Client } from '../../terraform/protocol/client-configuration.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
+import { readSigningKeys } from '../../terraform/verify/signing-keys.ts'
 import { type MirrorConnection, resolveLink } from '../mirror-connection.ts'
 import type { LockEntry } from './lock-entries.ts'
 
@@ -80,7 +81,7 @@ export async function fetchPublishedPackage(
 
 /**
  * Checks the signature in place of the client, which checks none for a filesystem mirror.
- * @throws MirrorError as `verifySignature` and `MirrorConnection.fetch`
+ * @throws Error with the reason
  */
 export async function verifyPackage(
   connection: MirrorConnection,
@@ -89,6 +90,8 @@ export async function verifyPackage(
 ): Promise<void> {
   if (keys.length === 0) return
   const signers = keys.map((asciiArmor) => ({ asciiArmor, document: {} }))
+  // The mirror ignores such a key, but clients reject it.
+  if ((await readSigningKeys(signers)).unreadable.length > 0) throw new Error('one of its signing keys is unreadable')
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
   await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
 }

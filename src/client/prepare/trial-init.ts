@@ -1,19 +1,20 @@
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { existsSync, writeSync } from 'node:fs'
+import { existsSync, statSync, writeSync } from 'node:fs'
 import { cp, mkdtemp, readdir, rm, rmdir, writeFile } from 'node:fs/promises'
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
+import { join, resolve } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { stripVTControlCharacters } from 'node:util'
+import { kindOfFile } from '../../terraform/hcl/file-names.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../terraform/protocol/version.ts'
 import type { CommandRunner } from '../exec/child-process.ts'
 import type { Session } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { InitCommand } from './init-command.ts'
-import { createEntry, type LockEntry, type LockFile, restoreLockFile } from './lock-entries.ts'
+import { createEntry, type LockEntry, type LockFile, openLockFile, restoreLockFile } from './lock-entries.ts'
 import { type ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 
 const REGISTRY_REQUEST = /^((?:[^/]+\/){2}[^/]+)\/(?:versions|([^/]+)\/download\/\w+\/\w+)$/
@@ -46,6 +47,7 @@ export interface Trial {
  */
 export async function runTrialInit(init: InitCommand, parts: TrialParts): Promise<Trial> {
   const { lockFile, sources, session, runner, env } = parts
+  if (await readsVariablesOnce(init)) return { chosen: [], hasInstalledModules: false }
   await using opened = new AsyncDisposableStack()
   const chosen: LockEntry[] = []
   const registry = await startRegistry((entry) => chosen.push(entry), parts, opened)
@@ -74,8 +76,23 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
     isInPlace ? showModuleProgress : () => undefined,
   )
   // If no module needs a provider, the client drops the entries of those that only the state needs.
-  if (ending === 0) await restoreLockFile(lockFile)
+  if (ending === 0 && (await hasLostEntries(lockFile))) await restoreLockFile(lockFile)
   return { chosen, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
+}
+
+/** Variables can decide which modules are used. The trial would take the content of a pipe from the real `init`, or miss it. */
+async function readsVariablesOnce({ directory, variableFiles }: InitCommand): Promise<boolean> {
+  const automatic = (await readdir(directory)).filter((name) => kindOfFile(name) === 'variables')
+  return [...variableFiles, ...automatic]
+    .map((name) => resolve(directory, name))
+    .some(
+      (path) => /^\/(?:dev\/(?:fd|stdin)|proc\/)/.test(path) || !statSync(path, { throwIfNoEntry: false })?.isFile(),
+    )
+}
+
+async function hasLostEntries({ path, entries: before = [] }: LockFile): Promise<boolean> {
+  const { entries = before } = await openLockFile(path)
+  return before.some(({ source }) => !entries.some((entry) => entry.source === source))
 }
 
 /** Resolves to the URL that takes the place of the mirror's `v1/providers/`. */

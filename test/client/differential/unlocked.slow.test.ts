@@ -206,6 +206,20 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       expect(run).toMatchObject({ code: 0, summary: expect.stringMatching(prepared(1)) })
     })
 
+    test
+      .runIf(client.product === 'OpenTofu')
+      .each([
+        `"$@" -var-file=<(echo 'net="2.0.0"')`,
+        `echo 'net="2.0.0"' > values; "$@" -var-file /dev/stdin < values`,
+        `mkfifo a.auto.tfvars; echo 'net="2.0.0"' > a.auto.tfvars & "$@"; rm a.auto.tfvars`,
+      ])('leaves variables that can be read only once to the real init: %s', async (script) => {
+      const call = `variable "net" {\n  default = "1.1.0"\n}\n${WITH_MODULE.replace('"2.0.0"', 'var.net')}`
+      const cwd = await laptop.project({ 'main.tf': call })
+      const observe = () => readFile(join(cwd, LOCK_FILE), 'utf8')
+      const { observed } = await world.compare(laptop, init, { cwd, wrapper: ['bash', '-ec', script, 'bash'], observe })
+      expect(observed).toContain('acme/gadget')
+    })
+
     test('prints only JSON with -json, including what it says about modules', async () => {
       const read = ({ stdout }: Run) =>
         stdout
