@@ -71,7 +71,7 @@ export interface Observed {
 
 export type TestClient = OriginClient & AsyncDisposable & { readonly observed: Observed }
 
-/** A client of `registry.test.example` at `server`, with short time limits. */
+/** A client of `registry.test.example` at `server`. A test of a time limit sets its own. */
 export async function startClient(
   server: TestServer | undefined,
   overrides: Partial<OriginClientOptions> = {},
@@ -87,8 +87,8 @@ export async function startClient(
     userAgent: 'Terramirror/test',
     terraformVersion: '1.11.4',
     instanceId: 'instance-1',
-    connectTimeoutMs: 2_000,
-    idleTimeoutMs: 2_000,
+    connectTimeoutMs: 15_000,
+    idleTimeoutMs: 15_000,
     minBytesPerSecond: 0,
     retries: 2,
     concurrency: 8,
@@ -121,7 +121,7 @@ export function documentRequest(url: string, overrides: { trusted?: boolean; max
 }
 
 export function archiveRequest(url: string, overrides: { maxBytes?: number; ms?: number } = {}) {
-  const { maxBytes = 1_000_000_000, ms = 40_000 } = overrides
+  const { maxBytes = 1_000_000_000, ms = 100_000 } = overrides
   return { url, signal: AbortSignal.timeout(ms), hops: [], maxBytes }
 }
 

@@ -19,7 +19,8 @@ const answers: [string, Handler][] = [
   ['an empty answer', (_request, response) => response.writeHead(204).end()],
   ['a refusal', (_request, response) => response.writeHead(404).end('no')],
   ['an outage', (_request, response) => response.writeHead(503).end('down')],
-  ['a limit', (_request, response) => response.writeHead(429, { 'retry-after': '60' }).end('later')],
+  // An archive would wait for the end of a shorter one.
+  ['a limit', (_request, response) => response.writeHead(429, { 'retry-after': '300' }).end('later')],
   ['a large body that nobody wants', (_request, response) => response.writeHead(500).end(whole)],
   ['a redirect in a circle', (_request, response) => response.writeHead(302, { location: url }).end('there')],
   [
@@ -47,13 +48,14 @@ test('a request is in flight until its body is read, discarded or aborted', asyn
   await using server = await startServer((_request, response) => {
     response.writeHead(200, { 'content-length': whole.length * 2 }).write(whole)
   })
-  await using client = await startClient(server, { retries: 0, idleTimeoutMs: 300 })
+  await using client = await startClient(server, { retries: 0 })
   const stream = await client.openArchive(archiveRequest(url))
   expect(client.observed.inFlight).toBe(1)
   for await (const _ of stream) break
   await expect.poll(() => client.observed.inFlight).toBe(0)
   await failureOf(client.fetchDocument(documentRequest(url, { maxBytes: 10 })))
   await expect.poll(() => client.observed.inFlight).toBe(0)
-  await failureOf(client.fetchDocument(documentRequest(url)))
-  await expect.poll(() => client.observed.inFlight).toBe(0)
+  await using impatient = await startClient(server, { retries: 0, idleTimeoutMs: 300 })
+  await failureOf(impatient.fetchDocument(documentRequest(url)))
+  await expect.poll(() => impatient.observed.inFlight).toBe(0)
 })
