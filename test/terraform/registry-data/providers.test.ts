@@ -25,12 +25,7 @@ describeVectors('all that a client could use of real registry data comes through
       for (const problem of await checkIndex(registry, provider, tally)) wrong.push(problem)
     })
     const versions = served.flatMap(({ name = '', data }) =>
-      [...usableProvider(data).versions]
-        .filter(([version, { spelling }], index, all) => {
-          const isOdd = spelling !== version || version.includes('+')
-          return IS_WHOLE || isOdd || all.length <= FEW_VERSIONS || index % 5 === 0
-        })
-        .map(([version, usable]) => ({ name, version, usable })),
+      chooseVersions(usableProvider(data).versions).map(([version, usable]) => ({ name, version, usable })),
     )
     await forEachOf(versions, VERSIONS_AT_ONCE, async (each) => {
       for (const problem of await checkVersion(registry, each, tally)) wrong.push(problem)
@@ -57,17 +52,27 @@ describeVectors('all that a client could use of real registry data comes through
   })
 })
 
-/**
- * Every version in `npm run test:large`; else of providers with many every fifth, and what is spelled in an odd way. All
- * of all others, and all lists.
- */
 const IS_WHOLE = process.env.HEAVY !== undefined
-const FEW_VERSIONS = 20
+
+/**
+ * Every version in `npm run test:large`. Otherwise those with an unusual spelling, and the first of all that differ only in
+ * their number and digests.
+ */
+function chooseVersions(versions: ReadonlyMap<string, UsableVersion>): [string, UsableVersion][] {
+  const shapes = new Set<string>()
+  return [...versions].filter(([version, { spelling, protocols, targets }]) => {
+    const files = [...targets].map(([platform, { filename, download_url }]) => [platform, filename, download_url])
+    const shape = JSON.stringify([protocols, files.sort()]).replaceAll(spelling, '')
+    const isNew = !shapes.has(shape)
+    shapes.add(shape)
+    return IS_WHOLE || isNew || spelling !== version || version.includes('+')
+  })
+}
 
 /** Where it is other than of all. */
 const EXPECTED_OF_SOME = {
-  'platforms listed, each with the zh of the data alone and a URL of its own': 16559,
-  '  of them under a file name that is not the usual one': 94,
+  'platforms listed, each with the zh of the data alone and a URL of its own': 3979,
+  '  of them under a file name that is not the usual one': 57,
 }
 
 /** As the data has it. A change here is a change of what is served, or of the data. */
