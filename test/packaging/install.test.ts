@@ -37,44 +37,47 @@ beforeAll(async () => {
 })
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
-/** A Node.js that somebody has on the PATH. */
-interface Installed {
-  readonly name: string
-  readonly program: string | undefined
+const NODES = {
+  'Node.js 20': findPrograms('node').find((program) => majorOf(program) === 20),
+  'Node.js 24': process.execPath,
 }
-
-const NODES: readonly Installed[] = [
-  { name: 'Node.js 20', program: findPrograms('node').find((program) => majorOf(program) === 20) },
-  { name: 'Node.js 24', program: process.execPath },
-]
+const hasOldNode = requires('Node.js 20', NODES['Node.js 20'] !== undefined)
+/** With the old Node.js, npm has more to do: it must build with the one that it installs. */
+const INSTALLING_NODE = NODES['Node.js 20'] ?? NODES['Node.js 24']
 
 function majorOf(node: string): number {
   return Number.parseInt(execFileSync(node, ['-p', 'process.versions.node'], { encoding: 'utf8' }), 10)
 }
 
-describe.each(NODES)('with $name on the PATH', ({ name, program }) => {
-  let env: NodeJS.ProcessEnv
+/** The environment of someone who has this Node.js on the PATH. */
+async function environmentWith(node: string): Promise<NodeJS.ProcessEnv> {
+  const bin = await mkdtemp(join(folder, 'bin-'))
+  await symlink(node, join(bin, 'node'))
+  // Without the folders that `npm test` puts before it.
+  const path = (process.env.PATH ?? '').split(delimiter).filter((place) => !place.includes('node_modules'))
+  return { ...process.env, PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
+}
+
+const SOURCES = [
+  { source: 'the packed file', prepare: packFile },
+  // Installing from git also installs all build tools, which takes minutes, so only `npm run test:large` does it.
+  ...(process.env.HEAVY === undefined ? [] : [{ source: 'the git URL', prepare: async () => `git+file://${clone}` }]),
+]
+
+describe.each(SOURCES)('$source', ({ source, prepare }) => {
+  let command: string
 
   beforeAll(async () => {
-    const bin = join(folder, `bin-${name}`)
-    await mkdir(bin)
-    await symlink(program ?? '', join(bin, 'node'))
-    // Without the folders that `npm test` puts before it.
-    const path = (process.env.PATH ?? '').split(delimiter).filter((place) => !place.includes('node_modules'))
-    env = { ...process.env, PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
-  })
+    const [place, env] = [join(folder, source), await environmentWith(INSTALLING_NODE)]
+    await mkdir(place)
+    await run('npm', ['install', '--no-audit', '--no-fund', await prepare(env)], { cwd: place, env })
+    command = join(place, 'node_modules/.bin/terramirror')
+  }, 10 * MINUTE)
 
-  requires(name, program !== undefined)
-  const sources = { 'the packed file': packFile, 'the git URL': async () => `git+file://${clone}` }
-  // Installing from git also installs all build tools, which takes minutes, so only `npm run test:large` does it.
-  const isTried = (source: string): boolean => process.env.HEAVY !== undefined || source === 'the packed file'
-  test.runIf(program !== undefined).each(Object.entries(sources).filter(([source]) => isTried(source)))(
-    '%s installs a command that tells its commit, serves, and stops',
-    async (source, prepare) => {
-      const place = join(folder, `${source} ${name}`)
-      await mkdir(place)
-      await run('npm', ['install', '--no-audit', '--no-fund', await prepare(env)], { cwd: place, env })
-      const command = join(place, 'node_modules/.bin/terramirror')
+  test.for(Object.entries(NODES))(
+    'installs a command that tells its commit, serves, and stops, with %s on the PATH',
+    async ([, node], { skip }) => {
+      const env = await environmentWith(node ?? skip())
       expect((await run(command, ['--version'], { env })).stdout).toMatch(`(commit ${commit})\n`)
 
       await using origin = await startOrigin()
@@ -89,22 +92,21 @@ describe.each(NODES)('with $name on the PATH', ({ name, program }) => {
       const ended = once(mirror.child, 'exit')
       mirror.child.kill('SIGTERM')
       expect(await ended).toEqual([0, null])
-      await rm(place, { recursive: true })
     },
-    10 * MINUTE,
-  )
-
-  test.runIf(program !== undefined && name === 'Node.js 20')(
-    'a clone builds, although npm 10 removes the link to the Node.js that it installed',
-    async () => {
-      await rm(join(clone, 'node_modules/.bin/node'))
-      await rm(join(clone, 'dist'), { recursive: true, force: true })
-      await run('npm', ['run', 'prepare'], { cwd: clone, env })
-      expect((await run('node', [join(clone, 'dist/terramirror.js'), '--version'], { env })).stdout).toContain(commit)
-    },
-    10 * MINUTE,
   )
 })
+
+test.runIf(hasOldNode)(
+  'a clone builds with Node.js 20, although npm 10 removes the link to the Node.js that it installed',
+  async () => {
+    const env = await environmentWith(INSTALLING_NODE)
+    await rm(join(clone, 'node_modules/.bin/node'))
+    await rm(join(clone, 'dist'), { recursive: true, force: true })
+    await run('npm', ['run', 'prepare'], { cwd: clone, env })
+    expect((await run('node', [join(clone, 'dist/terramirror.js'), '--version'], { env })).stdout).toContain(commit)
+  },
+  10 * MINUTE,
+)
 
 /** `npm pack` in a clone; tells the file. */
 async function packFile(env: NodeJS.ProcessEnv): Promise<string> {
