@@ -97,21 +97,21 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       expect((await readdir(laptop.home)).filter((name) => name !== '.terraform.d')).toEqual(['mirror-ca.pem'])
       expect((await readdir(laptop.tmp)).filter((name) => name.includes('session'))).toEqual([])
     })
+  })
 
-    test('installs them from the built-in mirror, and again after a restart without the origin', async () => {
-      await using laptop = await Laptop.create(client)
-      await laptop.configureBuiltIn(stage.origin)
-      const run = async () => {
-        const cwd = await laptop.project(EVERYTHING)
-        const { code, summary } = await laptop.exec([commandOf(client), 'init'], { cwd })
-        await expectInstalled(cwd)
-        return { code, summary }
-      }
-      expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads through the built-in mirror' })
-      // The changed configuration starts another background process.
-      await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
-      expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads through the built-in mirror' })
-    })
+  test('installs them from the built-in mirror, and again after a restart without the origin', async () => {
+    await using laptop = await Laptop.create(first)
+    await laptop.configureBuiltIn(stage.origin)
+    const run = async () => {
+      const cwd = await laptop.project(EVERYTHING)
+      const { code, summary } = await laptop.exec(init, { cwd })
+      await expectInstalled(cwd)
+      return { code, summary }
+    }
+    expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads through the built-in mirror' })
+    // The changed configuration starts another background process.
+    await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
+    expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads through the built-in mirror' })
   })
 
   test("gives the command no token, and the mirror none of the user's tokens", async () => {

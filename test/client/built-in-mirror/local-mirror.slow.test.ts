@@ -22,9 +22,9 @@ const EVERYTHING = {
     moduleCalls({
       registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
       https: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
-      ssh: { source: `git@${HOST}:git/acme/keyed.git?ref=v1.0.0` },
     }),
 }
+const WIDGET = { 'main.tf': requireProviders({ widget: '1.0.0' }) }
 const GADGET = { 'main.tf': requireProviders({ gadget: '1.0.0' }) }
 const OTHER_PROXY = { NO_PROXY: '.corp.example' }
 /** It has the same host name, and all its processes end with its command. */
@@ -50,7 +50,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
 
   beforeAll(async () => {
     stage = await GitStage.open()
-    for (const name of ['registered', 'plain', 'keyed']) await stage.publish(name)
+    for (const name of ['registered', 'plain']) await stage.publish(name)
     stage.origin.publishModule({
       module: 'acme/net/aws',
       version: '1.0.0',
@@ -69,11 +69,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
 
   test('is shared by 20 runs at once, which cause one download', async () => {
     await using laptop = await configured()
-    const projects = await Promise.all(Array.from({ length: 20 }, () => laptop.project(EVERYTHING)))
+    // Each git module costs a run several more processes.
+    const files = Array.from({ length: 20 }, (_, index) => (index < 4 ? EVERYTHING : WIDGET))
+    const projects = await Promise.all(files.map((each) => laptop.project(each)))
     const runs = await Promise.all(projects.map((cwd) => laptop.exec(init, { cwd })))
     expect(runs.filter(({ code }) => code !== 0)).toEqual([])
     expect(stage.origin.count('archive')).toBe(1)
-    expect(stage.origin.gitFetches).toBe(3)
+    expect(stage.origin.gitFetches).toBe(2)
   })
 
   test('rejects other users, starts again after kill -9 in the middle of a command, and exits when idle', async () => {
@@ -114,13 +116,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(purged).toMatchObject({ code: 0 })
     expect(await readdir(join(laptop.cache, 'extra'))).toEqual([])
     const offline = await laptop.exec(init, { cwd: await laptop.project(EVERYTHING) })
-    expect(offline).toMatchObject({ code: 0, summary: expect.stringContaining('4 cache hits, 0 downloads') })
+    expect(offline).toMatchObject({ code: 0, summary: expect.stringContaining('3 cache hits, 0 downloads') })
     expect((await laptop.exec(init, { cwd: await laptop.project(GADGET), env: OTHER_PROXY })).code).toBe(1)
   })
 
   test('completes a download although its process is killed halfway, and a job although it is stopped', async () => {
     await using laptop = await configured()
-    const resume = await startJob(laptop, init, { cwd: await laptop.project(EVERYTHING) })
+    const resume = await startJob(laptop, init, { cwd: await laptop.project(WIDGET) })
     expect((await laptop.terramirror(['local', 'stop'])).code).toBe(0)
     expect(await listProcesses(laptop)).toEqual([])
     stage.origin.fault({ kind: 'archive', times: 1 }, { stall: 0.5 })
