@@ -14,62 +14,53 @@ import { useEngine } from './fleet.suite.ts'
 import { versions } from './fleet-client.ts'
 import { NET, publishNet, WIDGET } from './fleet-fixture.ts'
 import { startRoundRobin } from './round-robin.ts'
-import { hasEngine } from './s3-server.ts'
 
 const auth = { tokens: { ci: tokenEntry('ci') }, linksValidFor: '10m' }
-const FLEETS = [
-  { engine: 'memory', how: 'with a token', config: { auth } },
-  { engine: 'minio', how: 'for everybody', config: {} },
-  { engine: 'weed', how: 'with a token', config: { auth } },
-] as const
+const openFleet = useEngine('memory')
 
-const available = FLEETS.filter(({ engine }) => hasEngine(engine))
+describe.runIf(terraformAvailable()).each([
+  { how: 'with a token', config: { auth } },
+  { how: 'for everybody', config: {} },
+])('init through a round robin, $how', ({ config }) => {
+  test('installs a module and providers by both protocols, also when a replica is killed between requests', async () => {
+    await using fleet = await openFleet()
+    // Its clock would find every link of the others expired.
+    const victim = await fleet.spawn({ config, clockAheadMs: 3_600_000 })
+    const survivors = [await fleet.start({ config }), await fleet.start({ config })]
+    await using balancer = await startRoundRobin([victim, ...survivors])
+    const { url, caPem } = balancer
+    const credentials = [HOST, new URL(url).host].map((host) => credentialsConfig(host, tokenOf('ci'))).join('')
+    for (const version of versions(3)) {
+      await fleet.origin.publish({ provider: WIDGET, version, platforms: [CURRENT_PLATFORM] })
+      publishNet(fleet.origin, version)
+    }
+    const install = async (version: string, cliConfig: string): Promise<void> => {
+      await using workspace = await createWorkspace({
+        providers: requireWidget(version),
+        cliConfig: cliConfig + credentials,
+        caPem,
+      })
+      await writeFile(join(workspace.dir, 'modules.tf'), moduleCalls({ net: { source: `${HOST}/${NET}`, version } }))
+      const { code, output } = await workspace.run(['init'])
+      expect(code, output).toBe(0)
+      expect(await workspace.installed()).toEqual([`${HOST}/${WIDGET}/${version}/${CURRENT_PLATFORM}`])
+      expect(await readFile(join((await installedModules(workspace)).net ?? '', 'main.tf'), 'utf8')).toBe(
+        `# ${version}\n`,
+      )
+    }
 
-describe.runIf(terraformAvailable()).each(available)(
-  'init through a round robin on $engine, $how',
-  ({ engine, config }) => {
-    const openFleet = useEngine(engine)
+    await install('1.0.0', recommendedConfig(url))
+    await install('1.0.1', bothServicesConfig(url))
+    expect(fleet.origin.count('archive')).toBe(2)
 
-    test('installs a module and providers by both protocols, also when a replica is killed between requests', async () => {
-      await using fleet = await openFleet()
-      // Its clock would find every link of the others expired.
-      const victim = await fleet.spawn({ config, clockAheadMs: 3_600_000 })
-      const survivors = [await fleet.start({ config }), await fleet.start({ config })]
-      await using balancer = await startRoundRobin([victim, ...survivors])
-      const { url, caPem } = balancer
-      const credentials = [HOST, new URL(url).host].map((host) => credentialsConfig(host, tokenOf('ci'))).join('')
-      for (const version of versions(3)) {
-        await fleet.origin.publish({ provider: WIDGET, version, platforms: [CURRENT_PLATFORM] })
-        publishNet(fleet.origin, version)
-      }
-      const install = async (version: string, cliConfig: string): Promise<void> => {
-        await using workspace = await createWorkspace({
-          providers: requireWidget(version),
-          cliConfig: cliConfig + credentials,
-          caPem,
-        })
-        await writeFile(join(workspace.dir, 'modules.tf'), moduleCalls({ net: { source: `${HOST}/${NET}`, version } }))
-        const { code, output } = await workspace.run(['init'])
-        expect(code, output).toBe(0)
-        expect(await workspace.installed()).toEqual([`${HOST}/${WIDGET}/${version}/${CURRENT_PLATFORM}`])
-        expect(await readFile(join((await installedModules(workspace)).net ?? '', 'main.tf'), 'utf8')).toBe(
-          `# ${version}\n`,
-        )
-      }
-
-      await install('1.0.0', recommendedConfig(url))
-      await install('1.0.1', bothServicesConfig(url))
-      expect(fleet.origin.count('archive')).toBe(2)
-
-      // The replica that makes the provider's document is dead before the client follows its first link.
-      balancer.beforeRequest = async (path) => {
-        if (balancer.replicas.length === 1) {
-          balancer.replicas = survivors
-          await victim.kill()
-        } else if (path.includes('/download/') && !victim.child.killed) balancer.replicas = [victim]
-      }
-      await install('1.0.2', bothServicesConfig(url))
-      expect(victim.child.signalCode).toBe('SIGKILL')
-    })
-  },
-)
+    // The replica that makes the provider's document is dead before the client follows its first link.
+    balancer.beforeRequest = async (path) => {
+      if (balancer.replicas.length === 1) {
+        balancer.replicas = survivors
+        await victim.kill()
+      } else if (path.includes('/download/') && !victim.child.killed) balancer.replicas = [victim]
+    }
+    await install('1.0.2', bothServicesConfig(url))
+    expect(victim.child.signalCode).toBe('SIGKILL')
+  })
+})

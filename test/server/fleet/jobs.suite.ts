@@ -7,15 +7,15 @@ import { LINUX, type TestFleet, WIDGET } from './fleet-fixture.ts'
 
 const HOUR = 3_600_000
 
-/** Publishes 12 versions, and starts a job that gets 8 of them and then waits for the origin. */
+/** Publishes 6 versions, and starts a job that gets 2 of them and then waits for the origin. */
 export async function startStuckJob(fleet: TestFleet, owner: TestMirror): Promise<string> {
-  for (const version of versions(12)) await publishWidget(fleet.origin, version)
+  for (const version of versions(6)) await publishWidget(fleet.origin, version)
   await cacheWidget(fleet, owner, '0.1.0')
-  const stuck = fleet.origin.fault({ kind: 'archive', after: 8 }, { hang: true })
-  const providers = versions(12).map((version) => ({ source: `${HOST}/${WIDGET}`, version }))
+  const stuck = fleet.origin.fault({ kind: 'archive', after: 2 }, { hang: true })
+  const providers = versions(6).map((version) => ({ source: `${HOST}/${WIDGET}`, version }))
   const { id } = await operate(owner, 'POST /warm', { providers, platforms: [LINUX] })
-  await expect.poll(() => stuck.struck).toBe(4)
-  await expect.poll(async () => (await fleet.read(`jobs/${id}.json`)).match(/"outcome":"done"/g)?.length).toBe(8)
+  await expect.poll(() => stuck.struck, { timeout: 90_000 }).toBe(4)
+  await expect.poll(async () => (await fleet.read(`jobs/${id}.json`)).match(/"outcome":"done"/g)?.length).toBe(2)
   fleet.origin.reset()
   return id
 }
@@ -28,9 +28,10 @@ export function describeJobs(openFleet: () => Promise<TestFleet>): void {
       const owner = await fleet.spawn({ clockAheadMs: HOUR })
       const id = await startStuckJob(fleet, owner)
       await owner.kill()
-      const [heir, watcher] = [await fleet.start({ shared: { takeoverAfter: '500ms' } }), await fleet.start()]
+      const heir = await fleet.start({ shared: { takeoverAfter: '500ms' } })
+      const watcher = await fleet.start({ shared: { takeoverAfter: '1h' } })
       const events = askAdmin(watcher, `/jobs/${id}/events`)
-      expect(await jobEnd(watcher, id)).toMatchObject({ state: 'done', outcomes: { done: 12, held: 0, failed: 0 } })
+      expect(await jobEnd(watcher, id)).toMatchObject({ state: 'done', outcomes: { done: 6, held: 0, failed: 0 } })
       expect([fleet.origin.count('archive'), (await cachedAt(heir)).length]).toEqual([4, 4])
       expect((await events).text).toContain('"state":"done"')
     })

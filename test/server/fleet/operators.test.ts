@@ -130,13 +130,17 @@ describe('what an operator does at a replica that has nothing cached', () => {
 describe('jobs', () => {
   test('any replica lists and cancels a job', async () => {
     await using fleet = await openFleet()
-    const [owner, other] = [await fleet.start({ shared: { takeoverAfter: '1s' } }), await fleet.start()]
+    const [owner, other] = [
+      await fleet.start({ shared: { takeoverAfter: '2s' } }),
+      await fleet.start({ shared: { takeoverAfter: '1h' } }),
+    ]
     const id = await startStuckJob(fleet, owner)
-    expect((await operate(other, 'GET /jobs')).items).toMatchObject([
-      { id, state: 'running', progress: { done: 8, total: 12 } },
-    ])
+    // The progress in the bucket can lag behind the journal until the owner renews the job.
+    await expect
+      .poll(async () => (await operate(other, 'GET /jobs')).items)
+      .toMatchObject([{ id, state: 'running', progress: { done: 2, total: 6 } }])
     expect(await operate(other, `DELETE /jobs/${id}`)).toMatchObject({ state: 'cancelled' })
-    expect((await operate(other, 'PUT /pins/warmed', { jobs: [id] })).items).toHaveLength(8)
+    expect((await operate(other, 'PUT /pins/warmed', { jobs: [id] })).items).toHaveLength(2)
     expect((await askAdmin(other, '/jobs/unknown')).status).toBe(404)
   })
 
@@ -145,21 +149,20 @@ describe('jobs', () => {
     const [owner, heir] = [await fleet.start(), await fleet.start({ shared: { takeoverAfter: '1h' } })]
     const id = await startStuckJob(fleet, owner)
     await owner.restart()
-    expect(await jobEnd(heir, id)).toMatchObject({ state: 'done', outcomes: { done: 12 } })
+    expect(await jobEnd(heir, id)).toMatchObject({ state: 'done', outcomes: { done: 6 } })
     expect(owner.logText).not.toContain('taking over a download')
   })
 
   test('an owner that was paused is refused when it wakes up', async () => {
     await using fleet = await openFleet()
-    const shared = { takeoverAfter: '500ms' }
-    const owner = await fleet.spawn({ shared })
+    const owner = await fleet.spawn()
     const id = await startStuckJob(fleet, owner)
     owner.child.kill('SIGSTOP')
-    const ended = await jobEnd(await fleet.start({ shared }), id)
+    const ended = await jobEnd(await fleet.start({ shared: { takeoverAfter: '500ms' } }), id)
     owner.child.kill('SIGCONT')
     await expect.poll(() => owner.logText).toContain(`another replica has taken over job ${id}`)
     expect(await operate(owner, `GET /jobs/${id}`)).toEqual(ended)
-    expect([ended.outcomes.done, fleet.origin.count('archive')]).toEqual([12, 4])
+    expect([ended.outcomes.done, fleet.origin.count('archive')]).toEqual([6, 4])
   })
 
   test('the next owner reads a long request, and follows the calls of modules that the previous one fetched', async () => {

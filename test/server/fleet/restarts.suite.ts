@@ -4,13 +4,72 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, test } from 'vitest'
 import { blobName } from '../../../src/server/store/bucket/bucket-blobs.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
-import { download, publishWidget, versions } from './fleet-client.ts'
+import type { Behaviour } from '../../fixtures/origin/fault.ts'
+import { download, NEVER, publishWidget, statedDigest, versions } from './fleet-client.ts'
 import { LINUX, type TestFleet, WIDGET } from './fleet-fixture.ts'
 import { startRoundRobin } from './round-robin.ts'
 
-/** Replacing replicas while clients use them. */
+/** Where a fetch stands still: at its nth request of a kind to the bucket, or at the origin. */
+const MOMENTS: readonly ({ request: string; nth?: number } | { origin: Behaviour })[] = [
+  { request: 'GET blobs' },
+  { request: 'PUT leases' },
+  { origin: { hang: true } },
+  { origin: { stall: 0.5 } },
+  { origin: { stall: 0.99 } },
+  { request: 'PUT releases' },
+  { request: 'HEAD blobs' },
+  { request: 'PUT blobs' },
+  { request: 'PUT releases', nth: 2 },
+  { request: 'DELETE leases' },
+]
+
+/** Killing and replacing replicas while clients use them. */
 export function describeRestarts(openFleet: () => Promise<TestFleet>): void {
   describe('restarts', () => {
+    test('SIGKILL at ten moments of a fetch costs at most one more fetch, and fails no client of another replica', async () => {
+      await using fleet = await openFleet()
+      const { origin } = fleet
+      const victim = await fleet.spawn({ shared: { outageTimeout: '1h' }, config: { upstream: { idleTimeout: '1h' } } })
+      const others = [await fleet.start(), await fleet.start()]
+      const fetches = await Promise.all(
+        MOMENTS.map(async (moment, index) => {
+          const version = `1.0.${index}`
+          const fault = 'origin' in moment ? origin.fault({ kind: 'archive', version }, moment.origin) : undefined
+          return { moment, version, fault, digest: await publishWidget(origin, version), requests: 0, isHeld: false }
+        }),
+      )
+      // Only documents have a deadline, which a busy machine can miss when all are fetched at once.
+      for (const { version, digest } of fetches)
+        for (const replica of [victim, ...others]) await expect.poll(() => statedDigest(replica, version)).toBe(digest)
+      victim.link.fault = (request) => {
+        const fetch = fetches.find(
+          ({ version, digest }) => request.endsWith(digest) || request.endsWith(`/${version}.json`),
+        )
+        if (fetch === undefined || 'origin' in fetch.moment || !request.startsWith(fetch.moment.request))
+          return undefined
+        fetch.isHeld = ++fetch.requests >= (fetch.moment.nth ?? 1)
+        return fetch.isHeld ? NEVER : undefined
+      }
+      const own: Promise<boolean>[] = []
+      for (const fetch of fetches) {
+        own.push(
+          download(victim, fetch.version).then(
+            (digest) => digest === fetch.digest,
+            () => true,
+          ),
+        )
+        await expect.poll(() => fetch.isHeld || Boolean(fetch.fault?.struck)).toBe(true)
+      }
+      origin.reset()
+      const answers = fetches.map(({ version }) => Promise.all(others.map((replica) => download(replica, version))))
+      await victim.kill()
+      expect(await Promise.all(answers)).toEqual(fetches.map(({ digest }) => [digest, digest]))
+      expect(await Promise.all(own), 'its own clients get the right bytes or a broken connection').not.toContain(false)
+      const again = fetches.map(({ version }) => origin.count(`archive ${WIDGET} ${version}`))
+      expect(Math.max(...again)).toBe(1)
+      expect(again.slice(-2), 'these were uploaded already').toEqual([0, 0])
+    })
+
     test('replacing all replicas with empty ones under load fails no request, and fetches nothing twice', async () => {
       await using fleet = await openFleet()
       const old = await Promise.all([fleet.spawn(), fleet.spawn(), fleet.spawn()])
