@@ -25,25 +25,24 @@ if (mode === 'large') process.env.HEAVY = '1'
 /** `quick` for `npm test`, `slow` for `npm run test:slow`. Otherwise both tiers run. */
 const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 
+/** Vitest starts with the largest files. These are small, but take about a minute or more. */
 const LONG = [
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/chaos/chaos.test.ts',
-  'test/terraform/registry-data/providers.test.ts',
   'test/packaging/install.test.ts',
 ]
 
-/** What OpenTofu is tried with. All other tests run once, with the first client. */
+/** What OpenTofu is tried with: where it can differ from Terraform. All other tests run once, with the first client. */
 const CLIENT_TESTS = [
   'test/server/access/clients.slow.test.ts',
   'test/server/access/printed-forms.slow.test.ts',
-  'test/server/e2e/clients/!(old-terraform|registry-tools).test.ts',
+  'test/server/e2e/clients/!(old-terraform|outage|registry-tools|tampering|trust).test.ts',
   'test/server/e2e/git/closed-network.test.ts',
   'test/server/e2e/modules/as-direct.test.ts',
   'test/server/e2e/modules/cli.test.ts',
   'test/server/e2e/provider-registry/cli.test.ts',
   'test/docs/troubleshooting.test.ts',
-  'test/server/fleet/clients.test.ts',
 ]
 
 /** What a second version of Terraform is tried with: where versions differ. */
@@ -54,7 +53,6 @@ const VERSION_TESTS = [
   'test/server/e2e/clients/lock.test.ts',
   'test/server/e2e/git/closed-network.test.ts',
   'test/server/e2e/modules/as-direct.test.ts',
-  'test/server/e2e/modules/cli.test.ts',
   'test/server/e2e/provider-registry/cli.test.ts',
 ]
 
