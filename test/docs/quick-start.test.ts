@@ -13,7 +13,7 @@ import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.
 import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
-const NOT_CLONED = ['node_modules', 'data', 'dist', '.git', 'test', 'coverage', 'config.yaml']
+const NOT_CLONED = ['node_modules', 'data', 'build', 'dist', '.git', 'test', 'coverage', 'config.yaml']
 const page = readFileSync(join(ROOT, 'docs', 'quick-start.md'), 'utf8')
 const commands = [...page.matchAll(/^```sh\n(.*?)^```$/gms)].map(([, block = '']) => block)
 const [start = '', project = '', client = '', look = '', startSealed = '', again = '', testRegistry = ''] = commands

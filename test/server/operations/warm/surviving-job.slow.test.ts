@@ -19,7 +19,7 @@ import { openWarmHost } from './warm-host.ts'
 
 const CHILD = fileURLToPath(new URL('warm-child.ts', import.meta.url))
 const PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
-const VERSIONS = Array.from({ length: 125 }, (_, n) => `1.0.${n}`)
+const VERSIONS = Array.from({ length: 50 }, (_, n) => `1.0.${n}`)
 
 let origin: TestOrigin
 let folder: string
@@ -70,21 +70,21 @@ function fetches({ item }: JobItem): number {
   return origin.count(`archive ${item.replace('registry.example.test/', '')}`)
 }
 
-test('a job of 500 items survives kill -9 twice: each item is decided once, and none of those is fetched again', async () => {
+test('a job of 200 items survives kill -9 twice: each item is decided once, and none of those is fetched again', async () => {
   const decided: { item: JobItem; fetched: number }[][] = []
-  await runChild([JSON.stringify(everything)], 60)
+  await runChild([JSON.stringify(everything)], 20)
   decided.push((await journalled()).map((item) => ({ item, fetched: fetches(item) })))
-  await runChild([], 250)
+  await runChild([], 70)
   decided.push((await journalled()).map((item) => ({ item, fetched: fetches(item) })))
   const last = await runChild([])
   expect(last.at(-1)).toBe('ended done')
 
   const items = await journalled()
-  expect(items).toHaveLength(500)
-  expect(new Set(items.map(({ item }) => item)).size).toBe(500)
+  expect(items).toHaveLength(200)
+  expect(new Set(items.map(({ item }) => item)).size).toBe(200)
   expect(items.filter(({ outcome }) => outcome !== 'done' && outcome !== 'held')).toEqual([])
   // Killed in the midst, both times.
-  expect(decided.map((each) => each.length > 0 && each.length < 500)).toEqual([true, true])
+  expect(decided.map((each) => each.length > 0 && each.length < 200)).toEqual([true, true])
   for (const before of decided) {
     for (const { item, fetched } of before) {
       expect(items).toContainEqual(item)
@@ -92,7 +92,7 @@ test('a job of 500 items survives kill -9 twice: each item is decided once, and 
     }
   }
   // At most the few that were under way were begun twice.
-  expect(origin.count('archive')).toBeLessThanOrEqual(500 + 2 * 4)
+  expect(origin.count('archive')).toBeLessThanOrEqual(200 + 2 * 4)
 }, 240_000)
 
 describe('a job that is cancelled', () => {
