@@ -13,7 +13,7 @@ import { type LockEntry, type LockFile, offerEntries, openLockFile, PENDING, spe
 import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } from './prepare-provider.ts'
 import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 import { ProviderStore } from './provider-store.ts'
-import { runTrialInit, type TrialParts } from './trial-init.ts'
+import { readsVariablesOnce, runTrialInit, type TrialParts } from './trial-init.ts'
 
 const PARALLEL_PROVIDERS = 6
 const NOTICE_AFTER_MS = 3_000
@@ -28,7 +28,9 @@ export interface Offer {
   readonly env: NodeJS.ProcessEnv
   /** The versions that the client is expected to install. */
   readonly expected: readonly LockEntry[]
-  /** Those of them that are prepared. */
+  /** Why any other version is not expected. */
+  readonly otherwise: string
+  /** The expected providers that are prepared. */
   readonly providers: readonly PreparedProvider[]
   readonly store: ProviderStore | undefined
   /** Leaves the lock file and `.terraform` as the client alone would have. False if the client must run again for that. */
@@ -46,9 +48,9 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const lockFile = await openLockFile(join(init.directory, LOCK_FILE))
   const sources = new ProviderSources(init, await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'), session.settings)
   const canWriteLockFile = !init.isLockReadOnly && (await isWritable(lockFile.path))
-  const { expected, words } = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
-  if (expected.length === 0)
-    return { words, env, expected, providers: [], store: undefined, withdraw: async () => true }
+  const forecast = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
+  const { expected } = forecast
+  if (expected.length === 0) return { ...forecast, env, providers: [], store: undefined, withdraw: async () => true }
 
   const store = new ProviderStore(await createCacheDirectory())
   const signal = AbortSignal.any([runner.interrupted, AbortSignal.timeout(PREPARE_LIMIT_MS)])
@@ -103,7 +105,7 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const opened = undo.move()
   const offerEnv = offered.length > 0 ? { ...withoutAutomaticCache(env), TF_CLI_CONFIG_FILE: config } : env
   const withdraw = () => opened.disposeAsync().then(() => isFinal)
-  return { words, env: offerEnv, expected, providers, store, withdraw }
+  return { ...forecast, env: offerEnv, providers, store, withdraw }
 }
 
 /**
@@ -114,27 +116,35 @@ async function findExpected(
   init: InitCommand,
   parts: TrialParts,
   canWriteLockFile: boolean,
-): Promise<Pick<Offer, 'expected' | 'words'>> {
+): Promise<Pick<Offer, 'expected' | 'otherwise' | 'words'>> {
   const { lockFile, sources, env } = parts
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
   const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
-  const needsTrial = canWriteLockFile && (await mayChoose(init, binding, sources))
-  const obstacle = needsTrial || binding.length > 0 ? sources.findObstacle(env) : undefined
+  const mayChoose = await mayChooseVersions(init, binding, sources)
+  const obstacle = mayChoose || binding.length > 0 || init.fromModule ? sources.findObstacle(env) : undefined
   if (obstacle !== undefined) throw new Error(obstacle)
-  if (!needsTrial) return { expected: binding, words: init.words }
+  const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
+  if (!mayChoose) return withoutTrial('it was not locked, and only a remote module or the state needs it')
+  if (!canWriteLockFile) return withoutTrial('it was not locked, and the lock file is read-only or a link')
+  if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
   const { chosen, hasInstalledModules } = await runTrialInit(init, parts)
   const withHashes = chosen.map((entry) => locked.find((each) => isSameRelease(each, entry)) ?? entry)
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],
+    otherwise: 'a trial without the backend and without input did not choose it',
     // The client would download all modules once more.
     words: init.isUpgrade && hasInstalledModules ? [...init.words, '-get=false'] : init.words,
   }
 }
 
 /** A lock file that has all declared providers is taken to be complete, so that the usual `init` does not pay for a trial. */
-async function mayChoose(init: InitCommand, binding: readonly LockEntry[], sources: ProviderSources): Promise<boolean> {
+async function mayChooseVersions(
+  init: InitCommand,
+  binding: readonly LockEntry[],
+  sources: ProviderSources,
+): Promise<boolean> {
   const { addresses, mayBeMore } = await readDeclaredProviders(init)
   const unlocked = addresses.filter((address) => !binding.some(({ source }) => source === spellAddress(address)))
   return (

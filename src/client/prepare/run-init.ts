@@ -73,7 +73,7 @@ export async function runInit(
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
       prepared: used.filter((each) => !each.isInstalled).map(({ entry }) => nameOf(entry)),
-      skipped: [...skipped, ...unexpected.map((item) => `${item}, because its version was not known in advance`)],
+      skipped: [...skipped, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
       installed,
       added,
     }),

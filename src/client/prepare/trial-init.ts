@@ -47,7 +47,6 @@ export interface Trial {
  */
 export async function runTrialInit(init: InitCommand, parts: TrialParts): Promise<Trial> {
   const { lockFile, sources, session, runner, env } = parts
-  if (await readsVariablesOnce(init)) return { chosen: [], hasInstalledModules: false }
   await using opened = new AsyncDisposableStack()
   const chosen: LockEntry[] = []
   const registry = await startRegistry((entry) => chosen.push(entry), parts, opened)
@@ -80,8 +79,8 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   return { chosen, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
 }
 
-/** Variables can decide which modules are used. The trial would take the content of a pipe from the real `init`, or miss it. */
-async function readsVariablesOnce({ directory, variableFiles }: InitCommand): Promise<boolean> {
+/** If so, no trial must run: it would take the variables from the real `init`, or choose modules without them. */
+export async function readsVariablesOnce({ directory, variableFiles }: InitCommand): Promise<boolean> {
   const automatic = (await readdir(directory)).filter((name) => kindOfFile(name) === 'variables')
   return [...variableFiles, ...automatic]
     .map((name) => resolve(directory, name))

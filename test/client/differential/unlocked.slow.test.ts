@@ -58,7 +58,7 @@ const CASES: readonly Case[] = [
     earlier: requireProviders({ widget: '1.0.0' }),
     lock: withComment,
     main: WITH_MODULE,
-    summary: /1 provider prepared .* Not prepared: \S+gadget 1.0.0 \w+, because its version was not known/,
+    summary: /1 provider prepared .* Not prepared: \S+gadget 1.0.0 \w+, because .* only a remote module/,
   },
   {
     name: 'an entry without hashes',
