@@ -1,7 +1,7 @@
 import { formatTime } from '../../config/units.ts'
+import { policiesOf } from '../../server/access/policies.ts'
 import { formatObjection, judgeAddress, type Policy, type Selection } from '../../server/policy/policy.ts'
 import { showsOrigin } from '../../server/policy/visible-origin.ts'
-import { policiesOf } from '../../server/startup/policies.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { formatVersionConstraint } from '../../terraform/protocol/version-constraint.ts'

@@ -1,3 +1,5 @@
+import type { JsonObject } from '../../base/json.ts'
+import type { LoginSettings } from '../../terraform/protocol/login.ts'
 import type { View } from '../mirror/view.ts'
 
 /** What a request presents to say who it comes from. */
@@ -41,4 +43,11 @@ export interface Gate {
    * @throws MirrorError with a code of `DENIALS`
    */
   readonly identify?: (credentials: Credentials) => Caller | Promise<Caller>
+}
+
+/** How people sign in. */
+export interface LoginOffer {
+  readonly settings: LoginSettings
+  /** The `login.v1` service. Undefined until the issuer has responded once. Never rejects. */
+  findService(): Promise<JsonObject | undefined>
 }

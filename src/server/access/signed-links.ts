@@ -1,5 +1,6 @@
-import { createHmac, hash, timingSafeEqual } from 'node:crypto'
+import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
+import { AtomicFolder } from '../../base/files/atomic-folder.ts'
 import { whileYoung } from '../mirror/freshness.ts'
 import type { SignedLink } from './gate.ts'
 
@@ -8,6 +9,8 @@ const ROUNDING = 1 / 12
 /** `~OWNER.EXPIRY.SCOPE.SIGNATURE`. Only unreserved characters, which no client or proxy rewrites. */
 const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
 const REMEDY = 'run the command again to get a new one'
+const KEY_FILE = 'link-key'
+const MIN_KEY_LENGTH = 32
 
 /** The token or identity that a link is made for. */
 export interface LinkOwner {
@@ -69,6 +72,21 @@ export class SignedLinks {
     }
     return { owner, assertScope }
   }
+}
+
+/**
+ * The key in `stateDir/link-key`, so that links survive a restart. If the file is missing, a new key is written.
+ * @throws MirrorError `CONFIGURATION` if the file contains no key; `STORAGE_FULL`, `STORAGE_FAILED`
+ */
+export async function openLinkKey(stateDir: string): Promise<string> {
+  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key of signed links is' })
+  const key = (await folder.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
+  if (key.length < MIN_KEY_LENGTH) {
+    const message = `${folder.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
+    throw new MirrorError('CONFIGURATION', message, { key: 'auth.linkKey' })
+  }
+  await folder.write(KEY_FILE, `${key}\n`, 0o600)
+  return key
 }
 
 function digestOf(scope: string): string {

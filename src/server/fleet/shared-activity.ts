@@ -29,3 +29,13 @@ export function shareActivity({ records }: SharedStore, recordsCallers: boolean)
     read: async () => (await records.read(KEY, Shared).catch(skipInvalid)) ?? NOTHING,
   }
 }
+
+/** Copies a line of the audit log to the bucket, in the background. */
+export function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
+  const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
+  const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
+  waits.later(
+    'copy a line of the audit log to the bucket',
+    waits.patiently(() => records.add(key, line)),
+  )
+}

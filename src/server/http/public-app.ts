@@ -5,14 +5,17 @@ import { MirrorError } from '../../base/errors.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { LoginOffer } from '../access/gate.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import type { Modules } from '../mirror/modules/modules.ts'
 import type { Delivery } from '../mirror/providers/archive-download.ts'
 import type { Providers } from '../mirror/providers/providers.ts'
+import type { Repositories } from '../mirror/repositories/repositories.ts'
 import type { View } from '../mirror/view.ts'
 import { baseUrlOf } from './base-url.ts'
 import { addDefaultOrigin } from './default-origin.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
+import { createGitRoutes, GIT_BASE } from './git-routes.ts'
 import { createHealthRoutes, type Lifecycle } from './health-routes.ts'
 import type { HotDocuments } from './hot-documents.ts'
 import { MODULE_REGISTRY_BASE, NETWORK_MIRROR_BASE, PROVIDER_REGISTRY_BASE } from './links.ts'
@@ -20,7 +23,7 @@ import { createModuleRegistryRoutes } from './module-registry-routes.ts'
 import { createNetworkMirrorRoutes } from './network-mirror-routes.ts'
 import { createPageRoutes, isBrowser, type PageParts, redirectBrowser, sendError, sendPage } from './page-routes.ts'
 import { createProviderRegistryRoutes } from './provider-registry-routes.ts'
-import { createServiceDiscoveryRoutes, type LoginOffer } from './service-discovery-routes.ts'
+import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
 
 export interface PublicAppParts extends PageParts {
   readonly providers: Providers
@@ -38,7 +41,7 @@ export interface PublicAppParts extends PageParts {
   /** The origin that is meant where a path names none. */
   readonly originOf: (incoming: IncomingMessage) => Hostname
   /** Undefined unless git repositories are served. */
-  readonly git?: { readonly base: string; readonly routes: Hono<HttpEnv> } | undefined
+  readonly repositories?: Repositories | undefined
 }
 
 /** Everything that the public listener answers. */
@@ -55,7 +58,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   app.route(NETWORK_MIRROR_BASE, createNetworkMirrorRoutes(parts))
   app.route(PROVIDER_REGISTRY_BASE, createProviderRegistryRoutes(parts))
   app.route(MODULE_REGISTRY_BASE, createModuleRegistryRoutes(parts))
-  if (parts.git !== undefined) app.route(parts.git.base, parts.git.routes)
+  if (parts.repositories !== undefined) app.route(GIT_BASE, createGitRoutes(parts.repositories))
   app.route('/', createServiceDiscoveryRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createPageRoutes(parts))

@@ -8,8 +8,9 @@ import {
 } from '../../terraform/protocol/client-profile.ts'
 import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
 import { assertItemVersion, type ItemVersion, parseFullAddress } from '../../terraform/protocol/item-address.ts'
-import { LOGIN_PATH, type LoginSettings } from '../../terraform/protocol/login.ts'
+import { LOGIN_PATH } from '../../terraform/protocol/login.ts'
 import { discoveryDocument } from '../../terraform/protocol/provider-registry.ts'
+import type { LoginOffer } from '../access/gate.ts'
 import { assertOriginAllowed, type View } from '../mirror/view.ts'
 import { publicBaseOf } from './base-url.ts'
 import { viewOf } from './caller.ts'
@@ -17,13 +18,6 @@ import { isTerraformOrOpenTofu } from './client-program.ts'
 import { sendDocument } from './document-response.ts'
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { discoveryLinks } from './links.ts'
-
-/** How people sign in. */
-export interface LoginOffer {
-  readonly settings: LoginSettings
-  /** The `login.v1` service. Undefined until the issuer has responded once. Never rejects. */
-  findService(): Promise<JsonObject | undefined>
-}
 
 export interface ServiceDiscoveryParts {
   /** Undefined without `auth.login`. */

@@ -4,7 +4,7 @@ import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 
-/** Where content that is not cached can come from. Always decided for one origin or git host, in `server/startup/sources.ts`. */
+/** Where content that is not cached can come from. Always decided for one origin or git host, in `server/startup/foundation.ts`. */
 export interface Sources {
   /** True if the origin itself must not be contacted. */
   isSealed(host: string): boolean

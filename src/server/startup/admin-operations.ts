@@ -1,9 +1,14 @@
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { Operations } from '../admin/operations.ts'
-import type { Activity } from '../operations/activity/activity.ts'
+import { createPublish } from '../in-house/publishing.ts'
+import { createUnpublishing } from '../in-house/unpublishing.ts'
+import { Activity } from '../operations/activity/activity.ts'
+import { ActivityJournal } from '../operations/activity/activity-journal.ts'
 import { isFinal } from '../operations/jobs/job.ts'
 import { Jobs } from '../operations/jobs/jobs.ts'
+import { CachedCopies } from '../operations/maintenance/cached-copies.ts'
 import { Explain } from '../operations/maintenance/explain.ts'
 import { Purge } from '../operations/maintenance/purge.ts'
 import { Refresh } from '../operations/maintenance/refresh.ts'
@@ -11,20 +16,25 @@ import { Restoration } from '../operations/maintenance/restoration.ts'
 import { Verify } from '../operations/maintenance/verify.ts'
 import { VerifySchedule } from '../operations/maintenance/verify-schedule.ts'
 import { Pins } from '../operations/pins.ts'
-import type { PolicyReview } from '../operations/policy-review.ts'
+import { PolicyReview } from '../operations/policy-review.ts'
 import { pageWithPublished } from '../operations/published.ts'
 import { NO_REPOSITORIES } from '../operations/repositories/no-repositories.ts'
 import { Statistics } from '../operations/statistics.ts'
 import { Stock } from '../operations/stock.ts'
+import { Export } from '../operations/transfer/export.ts'
+import { Import } from '../operations/transfer/import.ts'
+import { damagedTar, MirrorFolderImport } from '../operations/transfer/mirror-folder-import.ts'
 import { Warm } from '../operations/warm/warm.ts'
-import { startActivity } from './activity.ts'
-import type { OperationsParts } from './operations-parts.ts'
-import { describeSource } from './sources.ts'
-import { createExport, createImport } from './transfer-operations.ts'
-import type { createUnpublishing } from './unpublishing.ts'
+import { packFolder, unpackFolder } from '../store/disk/folder-archive.ts'
+import { unpackTar } from '../store/tar-file.ts'
+import type { Mirror } from './assemble-mirror.ts'
+import { findOriginConfig } from './origin-upstreams.ts'
+import type { ReloadResult } from './reload.ts'
 
 /** How long a listing waits for an in-house origin. Commands wait a minute. */
 const LIST_WAIT_MS = 10_000
+/** How long a review of policies waits for the inventory. */
+const INVENTORY_MS = 60_000
 
 /** What operators can do, and the jobs that run in the background. */
 export interface RunningOperations extends Operations {
@@ -46,30 +56,45 @@ export interface RunningOperations extends Operations {
 }
 
 /** Creates the use cases of operators. */
-export function createOperations(parts: OperationsParts): RunningOperations {
-  const { config, useCases, state, origins, inHouse, metrics, view, now, log } = parts
-  const { inventory, clientWork, replacement, fleet } = useCases
-  const jobs = fleet?.jobs ?? new Jobs({ store: state, clientWork, observer: metrics.jobs, now, log })
-  const common = { ...parts, ...useCases, defaultHost: config.defaultOrigin }
-  const restoration = new Restoration(common)
-  const warm = createWarm(parts)
-  const localRefresh = new Refresh(common)
-  const refresh = fleet?.shareRefresh(localRefresh) ?? localRefresh
-  const localPurge = new Purge(common)
-  const stock = new Stock(common)
-  const verify = createVerify(parts, restoration)
-  const explain = new Explain({
-    ...common,
-    freshForMs: () => config.freshness.versions,
-    describeSource: (host) => describeSource(config, host),
-  })
+export function createOperations(mirror: Mirror, lastReload: () => ReloadResult | undefined): RunningOperations {
+  const { config, folder, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } = mirror
+  const parts = { ...mirror, repositories: mirror.git?.operations, defaultHost: config.defaultOrigin }
   const repositories = parts.repositories ?? NO_REPOSITORIES
-  const activity = startActivity(parts)
-  let unpublishing: Promise<ReturnType<typeof createUnpublishing>> | undefined
-  const loadUnpublishing = () => {
-    unpublishing ??= import('./unpublishing.ts').then(({ createUnpublishing }) => createUnpublishing(parts, activity))
-    return unpublishing
-  }
+  const pinsOf = (name: string) => pins.setsOf(name)
+  const jobs =
+    fleet?.jobs ?? new Jobs({ store: state, clientWork: mirror.clientWork, observer: metrics.jobs, now, log })
+  const activity = startActivity(mirror)
+  const policyReview = createPolicyReview(mirror)
+  const restoration = new Restoration(parts)
+  const stock = new Stock(parts)
+  const warm = createWarm(mirror, policyReview)
+  const localRefresh = new Refresh(parts)
+  const refresh = fleet?.shareRefresh(localRefresh) ?? localRefresh
+  const localPurge = new Purge(parts)
+  const verify = new Verify({
+    ...parts,
+    records: folder.records,
+    leases: space.leases,
+    restoration,
+    rate: () => config.verify.rate,
+    observer: metrics.storage,
+  })
+  const explain = new Explain({
+    ...parts,
+    freshForMs: () => config.freshness.versions,
+    settingsOf: (host) => findOriginConfig(config.origins, host),
+  })
+  const statistics = new Statistics({
+    ...parts,
+    mode: config.mode,
+    startedAt: now(),
+    traffic: () => metrics.totals(),
+    space: async () => ({ ...(await space.figures()), evictions: (await metrics.totals()).evictions }),
+    quarantine: () => folder.measureQuarantine(),
+    prefetch: mirror.prefetch?.figures,
+  })
+  const cache = new CachedCopies({ ...parts, deleteQuarantined: folder.deleteQuarantined })
+  const unpublishing = createUnpublishing({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
   jobs.register(warm.kind)
   jobs.register(verify)
   return {
@@ -87,86 +112,91 @@ export function createOperations(parts: OperationsParts): RunningOperations {
     },
     async withPublished(page, query) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
-      return { ...pageWithPublished(page, query, { published, pinsOf: (name) => parts.pins.setsOf(name) }), warnings }
+      return { ...pageWithPublished(page, query, { published, pinsOf }), warnings }
     },
     repositories,
-    statistics: createStatistics(parts),
+    statistics: { read: async () => ({ ...(await statistics.read()), reload: lastReload() }) },
     activity,
     origins: { list: () => origins.list(inventory.all()) },
-    pins: new Pins({
-      sets: parts.pins,
-      inventory,
-      repositories: parts.repositories,
-      fleet: fleet?.pins,
-      jobs,
-      defaultHost: config.defaultOrigin,
-      readLockFile,
-    }),
+    pins: new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile }),
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
     refresh: {
       refresh: (request, options) =>
         isRepositoryName(request.address) ? repositories.refresh(request, options) : refresh.refresh(request, options),
     },
-    export: createExport(parts, restoration),
+    export: new Export({
+      ...parts,
+      fleet: fleet?.stock,
+      listPublished: inHouse.listPublished,
+      restoration,
+      findReleaseDate: (id) => mirror.access.findReleaseDate(id),
+      pack: packFolder,
+    }),
     // Created for each import, because a reload changes its limits.
-    import: { take: (...request) => createImport(parts).take(...request) },
-    publish: async (...request) => (await import('./publish-operation.ts')).createPublish(parts)(...request),
-    unpublish: {
-      preview: async (item) => (await loadUnpublishing()).preview(item),
-      run: async (item, options) => (await loadUnpublishing()).run(item, options),
-    },
+    import: { take: (...request) => createImport(mirror).take(...request) },
+    publish: createPublish({ ...parts, policyReview }),
+    unpublish: unpublishing,
     explain: {
       async explain(address, version, policy) {
         const explanation = await (isRepositoryName(address)
           ? repositories.explain(parseRepositoryName(address), version)
           : explain.explain(view, address, version))
-        return await (await loadPolicyReview(parts)).explain(explanation, policy)
+        return await policyReview.explain(explanation, policy)
       },
     },
-    policy: { listHidden: async (query) => (await loadPolicyReview(parts)).listHidden(query) },
+    policy: policyReview,
     async recover() {
-      await replacement.resume()
-      if (inHouse.all().size > 0) await (await loadUnpublishing()).recover()
+      await mirror.replacement.resume()
+      await unpublishing.recover()
     },
     async resume() {
-      inHouse.runInBackground(async () => (await loadUnpublishing()).keepFollowing())
+      inHouse.runInBackground(unpublishing.keepFollowing)
       fleet?.follow()
       try {
         await jobs.resumeAll()
       } catch (error) {
         log.error({ err: error }, 'could not resume jobs from the previous run')
       }
-      void keepVerifying(() => jobs.start(verify, { prefix: '', repair: true }), parts)
+      const { every } = config.verify
+      const begin = () => jobs.start(verify, { prefix: '', repair: true })
+      if (every !== 'off') void new VerifySchedule({ ...parts, records: state.records, every, begin }).run()
     },
     hasJobs: () => jobs instanceof Jobs && jobs.list({ limit: 100 }).items.some(({ state }) => !isFinal(state)),
     close: () => jobs.close(),
   }
 }
 
-/** Verifies everything at the configured interval until the process stops. Never rejects. */
-async function keepVerifying(
-  begin: () => Promise<unknown>,
-  { config, state, shutdown, now, log }: OperationsParts,
-): Promise<void> {
-  const { every } = config.verify
-  if (every === 'off') return
-  await new VerifySchedule({ records: state.records, every, begin, shutdown, now, log }).run()
+/** Starts to record the history, in the state directory or in a fleet's bucket. The caller closes the result. */
+function startActivity({ config, fleet, state, metrics, now, log }: Mirror): Activity {
+  const recordsCallers = config.history.callers
+  const store = fleet?.shareActivity(recordsCallers) ?? new ActivityJournal({ state, recordsCallers, log })
+  const activity = new Activity({ store, totals: () => metrics.totals(), recordsCallers, now, log })
+  const change = { code: 'RELEASE_CHANGED', message: 'it was republished with different content' }
+  metrics.verification.onReleaseChanged = (item) =>
+    activity.rejected({ ...change, item, caller: '', project: '', requestId: '' })
+  return activity
 }
 
-async function loadPolicyReview(parts: OperationsParts): Promise<PolicyReview> {
-  return (await import('./policy-review.ts')).createPolicyReview(parts)
+function createPolicyReview({ access, inventory, usage, kinds, git, now }: Mirror): PolicyReview {
+  return new PolicyReview({
+    views: () => access.views,
+    kinds,
+    async listRequested() {
+      await inventory.whenComplete(AbortSignal.timeout(INVENTORY_MS))
+      const cached = [...inventory.all(), ...((await git?.operations.all()) ?? [])]
+      return [...cached.map(({ name }) => [name, usage.of(name).lastUsedAt ?? 0] as const), ...access.listObjected()]
+    },
+    now,
+  })
 }
 
-function createWarm(parts: OperationsParts): Warm {
-  const { config, useCases, repositories, view, log } = parts
-  const { providers, modules, inventory, calls } = useCases
+function createWarm(mirror: Mirror, policyReview: PolicyReview): Warm {
+  const { config, inventory, fleet, access, git } = mirror
   return new Warm({
-    providers,
-    modules,
-    repositories,
+    ...mirror,
+    repositories: git?.operations,
     // In a fleet, an item that is not in this directory is still in the bucket.
-    inventory: useCases.fleet === undefined ? inventory : { has: () => true, whenReconciled: async () => undefined },
-    calls,
+    inventory: fleet === undefined ? inventory : { has: () => true, whenReconciled: async () => undefined },
     defaultOrigin: config.defaultOrigin,
     isOwnHost: (written) => {
       const inHouse = Object.entries(config.origins).flatMap(([name, { filesystem }]) =>
@@ -175,55 +205,28 @@ function createWarm(parts: OperationsParts): Warm {
       const nameOf = (url: unknown) => URL.parse(String(url))?.hostname
       return [...inHouse, config.publicUrl].some((url) => url && nameOf(url) === nameOf(`https://${written}`))
     },
-    view,
-    clientView: () => parts.access.views.get(undefined),
-    findHiding: async (name, how) => config.policy && (await loadPolicyReview(parts)).findHiding(name, how),
-    sources: parts.sources,
-    log,
+    clientView: () => access.views.get(undefined),
+    findHiding: async (name, how) => config.policy && (await policyReview.findHiding(name, how)),
   })
 }
 
-function createVerify(parts: OperationsParts, restoration: Restoration): Verify {
-  const { config, useCases, folder, blobs, checked, space, metrics, now, log } = parts
-  const { itemRecords, inventory, removal } = useCases
-  return new Verify({
-    itemRecords,
-    inventory,
-    removal,
-    records: folder.records,
-    blobs,
-    checked,
-    leases: space.leases,
-    restoration,
-    repositories: parts.repositories,
-    fleet: useCases.fleet,
-    rate: () => config.verify.rate,
-    observer: metrics.storage,
-    now,
-    log,
+/** Imports an export, or a directory that `providers mirror` wrote. */
+function createImport(mirror: Mirror): Operations['import'] {
+  const { config, inventory, inHouse, access, git, view, shutdown } = mirror
+  const parts = { ...mirror, assertImportable: (item: ItemVersion) => inHouse.assertImportable(item) }
+  const exports = new Import({
+    ...parts,
+    repositories: git?.operations,
+    noteReleaseDate: (...date) => access.noteReleaseDate(...date),
+    unpack: unpackFolder,
   })
-}
-
-function createStatistics({
-  prefetch,
-  config,
-  useCases,
-  repositories,
-  folder,
-  space,
-  metrics,
-  now,
-}: OperationsParts): Statistics {
-  const { inventory, usage } = useCases
-  return new Statistics({
-    mode: config.mode,
-    startedAt: now(),
-    inventory,
-    repositories,
-    usage,
-    traffic: () => metrics.totals(),
-    space: async () => ({ ...(await space.figures()), evictions: (await metrics.totals()).evictions }),
-    quarantine: () => folder.measureQuarantine(),
-    prefetch: prefetch?.figures,
-  })
+  const maxArchiveBytes = config.archives.maxArchiveSize
+  const directories = new MirrorFolderImport({ ...parts, pending: inventory.pending, readLockFile, maxArchiveBytes })
+  return {
+    take: (archive, leaving, { layout }) => {
+      const signal = AbortSignal.any([leaving, shutdown])
+      if (layout === 'export') return exports.take(view, archive, signal)
+      return directories.take(view, unpackTar(archive, damagedTar), signal)
+    },
+  }
 }

@@ -1,87 +1,94 @@
+import type { IncomingMessage } from 'node:http'
 import { Hono } from 'hono'
-import type { Log } from '../../base/log.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import type { AdminConfig } from '../../config/admin-schema.ts'
-import type { AdminAppParts } from '../admin/admin-app.ts'
 import { ADMIN_BASE } from '../admin/admin-base.ts'
 import type { AdminEnv } from '../admin/admin-env.ts'
-import { createAdminRequestListener } from '../admin/admin-request-listener.ts'
+import { accountForAdmin, createAdminRequestListener } from '../admin/admin-request-listener.ts'
 import { AuditLog } from '../admin/audit-log.ts'
 import type { Operations } from '../admin/operations.ts'
 import { Operators, operatorOf } from '../admin/operators.ts'
 import type { HttpEnv } from '../http/exchange.ts'
 import { sendMetrics } from '../http/health-routes.ts'
-import type { TrustedProxies } from '../http/trusted-proxies.ts'
+import { createRequestListener, findHostileTarget } from '../http/request-listener.ts'
 import { type ListenerOptions, openListener, urlOf } from '../listener/listener.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { StateStore } from '../store/state-store.ts'
-import type { ConsoleParts } from '../ui/console/console-app.ts'
 import { openAdminToken } from './admin-token.ts'
-import { withConsole } from './console-listener.ts'
+import type { Mirror } from './assemble-mirror.ts'
 
 /** Name of the journal in the state store. */
 const AUDIT_JOURNAL = 'audit'
 
-/** The caller closes all of these. */
-export interface AdminServerParts extends Pick<ConsoleParts, 'catalog' | 'sessionKey' | 'defaultOrigin'> {
-  readonly config: Exclude<AdminConfig, 'off'>
-  readonly stateDir: string
-  readonly state: StateStore
+interface AdminServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'> {
   readonly operations: Operations
-  readonly proxies: () => TrustedProxies
   /** Requests wait for this, so that no job of the previous process is reported as unknown. Must not reject. */
   readonly ready: Promise<void>
   /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
-  readonly onHandshakeFailure: ListenerOptions['onHandshakeFailure']
-  /** Gets every line of the audit log too. */
-  readonly onAudit?: ((line: object) => void) | undefined
-  readonly metrics: Metrics
-  /** The version of the program. */
-  readonly version: string
-  readonly now: () => number
-  readonly log: Log
 }
+
+type App = Pick<Hono<AdminEnv>, 'fetch'>
 
 /** The running admin API. The caller closes it. */
 export interface AdminServer {
   /** Where commands on this machine reach it; ends with `/`. `unix:PATH` for a socket. */
   readonly url: string
   /** Returns the function that applies the tokens of a configuration. @throws MirrorError as `openAdminToken` */
-  prepare(config: AdminServerParts['config']): Promise<() => void>
+  prepare(config: Exclude<AdminConfig, 'off'>): Promise<() => void>
   /** Ends event streams, gives running answers up to `graceMs`, then closes all connections. Safe to call twice. */
   close(graceMs: number): Promise<void>
 }
 
 /**
- * Serves the admin API on its own listener.
+ * Serves the admin API and the console on their own listener. Undefined if the admin API is off.
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then
  */
-export async function openAdminServer(parts: AdminServerParts): Promise<AdminServer> {
-  const { config, stateDir, state, operations, identity, onHandshakeFailure, metrics, version, now, log } = parts
+export async function openAdminServer(mirror: Mirror, options: AdminServerOptions): Promise<AdminServer | undefined> {
+  const { admin: config, stateDir, defaultOrigin } = mirror.config
+  if (config === 'off') return undefined
+  const { state, catalog, access, fleet, metrics, version, now, log } = mirror
+  const { operations, ready, identity, onHandshakeFailure } = options
   await using opened = new AsyncDisposableStack()
   const token = await openAdminToken(config.token, stateDir)
   const operators = new Operators(token, now)
   operators.replace(config.tokens ?? {})
   const journal = opened.use(await state.journal(AUDIT_JOURNAL))
-  const audit = await AuditLog.open({ journal, now, onLine: parts.onAudit })
+  const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })
   opened.defer(() => audit.idle())
   const stopping = new AbortController()
-  const observer = metrics.admin
-  const app = openLater({ ...operations, audit, observer, version, stopping: stopping.signal }, parts.ready)
-  const api = createAdminRequestListener(withMetrics(app, metrics), { ...parts, operators, audit, observer })
+  const parts = { operators, audit, observer: metrics.admin, proxies: () => access.proxies, version, now, log }
+  const app = loadOnFirstRequest(ready, async () => {
+    const { createAdminApp } = await import('../admin/admin-app.ts')
+    return createAdminApp({ ...operations, ...parts, stopping: stopping.signal })
+  })
+  const consoleApp = loadOnFirstRequest(ready, async () => {
+    const { createConsoleApp } = await import('../ui/console/console-app.ts')
+    return createConsoleApp({ ...parts, operations, catalog, defaultOrigin, sessionKey: fleet?.sessionKey })
+  })
+  // They are separate apps, so a session of the console never opens the API.
+  const api = createAdminRequestListener(withMetrics(app, metrics), parts)
+  const pages = createRequestListener<AdminEnv>(consoleApp, {
+    account: accountForAdmin(parts),
+    proxies: parts.proxies,
+    findRefusal: ({ url = '' }) => findHostileTarget(url),
+  })
   const isSocket = 'socket' in config.listen
   const listener = await openListener({
     address: config.listen,
     key: 'admin.listen',
     identity: isSocket ? undefined : withoutClientCertificates(identity),
-    handle: withConsole(api, { ...parts, operators, audit, observer }),
+    handle: (incoming, outgoing) => (isForConsole(incoming) ? pages : api)(incoming, outgoing),
     takesUploads: true,
     onHandshakeFailure,
   })
   const resources = opened.move()
   let configuredToken = config.token
   let closing: Promise<void> | undefined
+  const close = async (graceMs: number): Promise<void> => {
+    await using _resources = resources
+    stopping.abort()
+    await listener.close(graceMs)
+  }
   const url = urlOf(config.listen, { port: listener.port, secure: identity !== undefined })
   log.info({ url: isSocket ? url : `${url}${ADMIN_BASE.slice(1)}/`, token: token.name }, 'the admin API is served')
   return {
@@ -94,21 +101,12 @@ export async function openAdminServer(parts: AdminServerParts): Promise<AdminSer
         operators.replace(next.tokens ?? {}, main)
       }
     },
-    close(graceMs) {
-      closing ??= closeAll()
-      return closing
-
-      async function closeAll(): Promise<void> {
-        await using _resources = resources
-        stopping.abort()
-        await listener.close(graceMs)
-      }
-    },
+    close: (graceMs) => (closing ??= close(graceMs)),
   }
 }
 
 /** `/metrics` is beside the API, so that scraping it does not load the app. */
-function withMetrics(app: Pick<Hono<AdminEnv>, 'fetch'>, metrics: Metrics): Pick<Hono<AdminEnv>, 'fetch'> {
+function withMetrics(app: App, metrics: Metrics): App {
   const scrape = new Hono<HttpEnv>().get('/metrics', (context) => sendMetrics(context, metrics))
   const isScrape = ({ method, url }: Request): boolean => method === 'GET' && new URL(url).pathname === '/metrics'
   return {
@@ -119,16 +117,21 @@ function withMetrics(app: Pick<Hono<AdminEnv>, 'fetch'>, metrics: Metrics): Pick
   }
 }
 
-/** Loads the app with the first authenticated request: most mirrors get few of them, and start faster without it. */
-function openLater(parts: AdminAppParts, ready: Promise<void>): Pick<Hono<AdminEnv>, 'fetch'> {
-  let app: Promise<Hono<AdminEnv>> | undefined
+/** Most mirrors get few requests from operators, and start faster without the code for them. */
+function loadOnFirstRequest(ready: Promise<void>, load: () => Promise<App>): App {
+  let app: Promise<App> | undefined
   return {
     async fetch(...request) {
       await ready
-      app ??= import('../admin/admin-app.ts').then(({ createAdminApp }) => createAdminApp(parts))
+      app ??= load()
       return (await app).fetch(...request)
     },
   }
+}
+
+function isForConsole({ url = '', method, headers }: IncomingMessage): boolean {
+  if (url === '/') return method === 'GET' && headers.accept?.includes('text/html') === true
+  return /^\/console(?:\/(?:[a-z-]+\/?)?)?(?:\?|$)/.test(url)
 }
 
 /** The admin API requires its token, not a client certificate, which commands on the same machine do not have. */

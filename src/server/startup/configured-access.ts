@@ -1,27 +1,43 @@
+import { LRUCache } from 'lru-cache'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/version.ts'
-import type { Gate } from '../access/gate.ts'
-import type { LoginOffer } from '../http/service-discovery-routes.ts'
+import { AuthGate } from '../access/auth-gate.ts'
+import type { Gate, LoginOffer } from '../access/gate.ts'
+import type { Issuers } from '../access/issuers.ts'
+import { policiesOf } from '../access/policies.ts'
+import { openLinkKey, SignedLinks } from '../access/signed-links.ts'
 import { TrustedProxies } from '../http/trusted-proxies.ts'
 import type { OriginList } from '../mirror/origin-lists.ts'
 import type { View } from '../mirror/view.ts'
-import type { Issuers } from './issuers.ts'
-import { openLinkKey } from './link-key.ts'
-import { policiesOf } from './policies.ts'
-import type { PolicyView, PolicyViews } from './policy-views.ts'
-import type { UseCaseParts } from './use-case-parts.ts'
-import type { UseCases } from './use-cases.ts'
+import { ObjectionReport } from '../mirror/visibility/objection-report.ts'
+import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
+import { VersionHistory } from '../mirror/visibility/version-history.ts'
+import { VersionResearch } from '../mirror/visibility/version-research.ts'
+import type { Kinds } from '../operations/kinds/kind.ts'
+import type { Policy } from '../policy/policy.ts'
+import { showsOrigin } from '../policy/visible-origin.ts'
+import type { Fleet } from './fleet.ts'
+import type { Foundation } from './foundation.ts'
+
+/** A view whose filter can also say why it hides something. */
+export interface PolicyView extends View {
+  readonly filter?: PolicyFilter
+}
 
 /** The view of each named policy, and under `undefined` that of callers without one. */
-export type Views = ReadonlyMap<string | undefined, PolicyView>
+type Views = ReadonlyMap<string | undefined, PolicyView>
 
-/** Who may ask and what they see, by the current configuration. Code for what is not configured is not loaded. */
+/** Who may send requests and what they see, by the current configuration. What is learned about versions outlives a reload. */
 export class ConfiguredAccess {
-  readonly #parts: UseCaseParts
-  readonly #useCases: UseCases
-  readonly #everything: View
+  readonly #foundation: Foundation
+  readonly #fleet: Fleet | undefined
+  /** For times that one replica writes and another one reads. */
+  readonly #commonNow: () => number
+  readonly #history: VersionHistory
+  readonly #research: VersionResearch
+  readonly #report: ObjectionReport
   #gate: Gate = { anonymous: undefined }
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
@@ -29,14 +45,19 @@ export class ConfiguredAccess {
   #countsAge = false
   #takesJwts = false
   #generation = 0
-  #policyViews: PolicyViews | undefined
   #issuers: Issuers | undefined
 
-  /** Lets nobody in before a configuration is applied. `everything` is the view of all configured origins. */
-  constructor(parts: UseCaseParts, useCases: UseCases, everything: View) {
-    this.#parts = parts
-    this.#useCases = useCases
-    this.#everything = everything
+  /** Denies everyone until a configuration is applied. */
+  constructor(foundation: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
+    const { folder, sources, metrics, shutdown, log } = foundation
+    const now = fleet?.now ?? foundation.now
+    const sharedHistory = () => (this.#countsAge ? fleet?.history : undefined)
+    this.#foundation = foundation
+    this.#fleet = fleet
+    this.#commonNow = now
+    this.#history = new VersionHistory({ records: folder.records, fleet: sharedHistory, now, log })
+    this.#research = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
+    this.#report = new ObjectionReport({ observer: metrics.access, now, log })
   }
 
   get gate(): Gate {
@@ -65,7 +86,7 @@ export class ConfiguredAccess {
    */
   async prepare(config: Config): Promise<() => void> {
     const { auth, policy, policies, stateDir } = config
-    const views = await this.#createViews(config)
+    const views = this.#createViews(config)
     const viewOf = (name: string | undefined): View => {
       const view = views.get(name)
       if (view === undefined) throw new Error(`there is no policy ${name}`)
@@ -95,71 +116,68 @@ export class ConfiguredAccess {
     list: OriginList,
     findBefore: () => Promise<OriginList | undefined>,
   ): Promise<void> {
-    if (this.#countsAge) await this.#policyViews?.history.observe(address, list, await findBefore())
+    if (this.#countsAge) await this.#history.observe(address, list, await findBefore())
   }
 
   /** From when the age of an item counts. Undefined without any date, and unless a policy has a minimum age. */
   async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
-    const facts = this.#countsAge ? await this.#policyViews?.research.find(id, [id.version]) : undefined
+    const facts = this.#countsAge ? await this.#research.find(id, [id.version]) : undefined
     return facts?.[0]?.releasedAt || undefined
   }
 
   /** Takes a date from another mirror, unless the version has one. @throws MirrorError `STORAGE_FAILED` */
   async noteReleaseDate(address: string, version: Version, at: number): Promise<void> {
-    const { history } = await this.#loadPolicyViews()
+    const history = this.#history
     if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
   }
 
   /** What callers asked for against a policy since the start, each with the last time. */
   listObjected(): Iterable<readonly [string, number]> {
-    return this.#policyViews?.report.listRequested() ?? []
+    return this.#report.listRequested()
   }
 
   /** Waits until no origin is being asked for dates. */
   async idle(): Promise<void> {
-    await this.#policyViews?.idle()
+    await this.#research.idle()
   }
 
-  async #createViews(config: Config): Promise<Views> {
+  #createViews(config: Config): Views {
     const generation = ++this.#generation
     const views = new Map<string | undefined, PolicyView>()
     for (const name of [undefined, ...Object.keys(config.policies)]) {
-      const view = { id: `${generation}/${name ?? ''}`, allowsOrigin: this.#everything.allowsOrigin }
+      const view = { id: `${generation}/${name ?? ''}`, allowsOrigin: this.#foundation.view.allowsOrigin }
       const policies = policiesOf(config, name)
-      views.set(name, policies.length === 0 ? view : (await this.#loadPolicyViews()).narrow(view, policies))
+      views.set(name, policies.length === 0 ? view : this.#narrow(view, policies))
     }
     return views
   }
 
+  /** What the policies leave of a view. An origin of which they leave nothing counts as not configured. */
+  #narrow({ id, allowsOrigin }: View, policies: readonly Policy[]): PolicyView {
+    const shown = new LRUCache<string, boolean>({ max: 1_000, memoMethod: (host) => showsOrigin(policies, host) })
+    const { sources } = this.#foundation
+    const filter = new PolicyFilter(policies, {
+      research: this.#research,
+      report: this.#report,
+      sources,
+      now: this.#commonNow,
+    })
+    return { id, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
+  }
+
   async #createGate(auth: AuthConfig, stateDir: string, viewOf: (name: string | undefined) => View): Promise<Gate> {
-    const { now } = this.#parts
-    const { AuthGate } = await import('../access/auth-gate.ts')
-    const { SignedLinks } = await import('../access/signed-links.ts')
+    const { now, log } = this.#foundation
     const identities =
       auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities)
-    const keys = auth.linkKey ?? this.#useCases.fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
-    const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonClock() })
-    return new AuthGate({ auth, viewOf, links, identities, now, log: this.#parts.log })
+    const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
+    const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonNow })
+    return new AuthGate({ auth, viewOf, links, identities, now, log })
   }
 
-  /** For times that one replica writes and another one reads. */
-  #commonClock(): () => number {
-    return this.#useCases.fleet?.now ?? this.#parts.now
-  }
-
-  async #loadPolicyViews(): Promise<PolicyViews> {
-    const { PolicyViews } = await import('./policy-views.ts')
-    this.#policyViews ??= new PolicyViews(
-      { ...this.#parts, now: this.#commonClock() },
-      this.#useCases,
-      () => this.#countsAge,
-    )
-    return this.#policyViews
-  }
-
+  /** Only a mirror with OIDC identities loads jose. */
   async #loadIssuers(): Promise<Issuers> {
-    const { upstreams, state, now, log } = this.#parts
-    const { Issuers } = await import('./issuers.ts')
+    const { upstreams, state, now, log } = this.#foundation
+    const { Issuers } = await import('../access/issuers.ts')
     this.#issuers ??= new Issuers({ upstreams, records: state.records, now, log })
     return this.#issuers
   }

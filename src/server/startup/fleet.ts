@@ -1,12 +1,11 @@
-import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { each } from '../../base/concurrency/each.ts'
 import { untilAborted } from '../../base/concurrency/until-aborted.ts'
 import { forAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { PackageId } from '../cache/item-name.ts'
 import { BucketCleanup, type BucketLimits } from '../fleet/bucket-cleanup.ts'
 import type { FleetParts, SharedKinds } from '../fleet/fleet-parts.ts'
+import { FleetSource } from '../fleet/fleet-source.ts'
 import { FleetStock } from '../fleet/fleet-stock.ts'
 import { IndexCache } from '../fleet/index-cache.ts'
 import { moduleVersions, shareModules } from '../fleet/module-sharing.ts'
@@ -14,7 +13,7 @@ import { ModuleSync } from '../fleet/module-sync.ts'
 import { providerVersions, shareProviders } from '../fleet/provider-sharing.ts'
 import { ReleaseSync } from '../fleet/release-sync.ts'
 import { INDEXED_REPOSITORIES } from '../fleet/repository-sharing.ts'
-import { shareActivity } from '../fleet/shared-activity.ts'
+import { addAuditLine, shareActivity } from '../fleet/shared-activity.ts'
 import { SharedArchives } from '../fleet/shared-archives.ts'
 import { SharedCopies } from '../fleet/shared-copies.ts'
 import { SharedHistory } from '../fleet/shared-history.ts'
@@ -24,16 +23,15 @@ import { SharedPins } from '../fleet/shared-pins.ts'
 import { SharedPurge } from '../fleet/shared-purge.ts'
 import { SharedRefresh } from '../fleet/shared-refresh.ts'
 import { SharedReleases } from '../fleet/shared-releases.ts'
+import type { FleetSourceParts } from '../fleet/shared-tags.ts'
 import { SharedTrust } from '../fleet/shared-trust.ts'
 import { SharedUsage } from '../fleet/shared-usage.ts'
 import { BucketRemoval } from '../in-house/bucket-removal.ts'
-import type { CachedModules } from '../mirror/modules/cached-modules.ts'
-import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import type { Releases } from '../mirror/providers/releases.ts'
 import type { Purge } from '../operations/maintenance/purge.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
-import type { KindParts } from './use-case-parts.ts'
+import type { Foundation } from './foundation.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
@@ -41,30 +39,34 @@ const LAST_REPORT_MS = 2_000
 const RENEW_LISTS_MS = 3_600_000
 const LIST_VERSIONS = 'list the versions in the bucket'
 
-/** The parts of this replica that the fleet keeps up to date. */
-export interface ReplicaParts {
-  readonly cachedProviders: CachedProviders
-  readonly cachedModules: CachedModules
-  /** Not called before the use cases are complete. */
-  readonly releases: () => Releases
-}
-
 /** Everything that the use cases get from the other replicas. */
 export type Fleet = ReturnType<typeof createFleet>
 
-/** Puts the shared parts together. This file is loaded only if a bucket is configured. */
-export function createFleet(
-  store: SharedStore,
-  shared: KindParts,
-  { cachedProviders, cachedModules, releases }: ReplicaParts,
-) {
-  const { config, pins, clientWork, metrics, log } = shared
+/** Puts the shared parts together. `releases` is not called before the use cases are complete. */
+export function createFleet(store: SharedStore, foundation: Foundation, releases: () => Releases) {
+  const { config, folder, blobs, space, pins, inventory, removal, cachedProviders, cachedModules } = foundation
+  const { sources, clientWork, metrics, shutdown, log } = foundation
   const releaseBlob = (digest: string): void =>
     store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
   const remember = (item: ItemAddress): Promise<void> =>
     item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
   const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, remember(item))
-  const parts: FleetParts = { ...fleetParts(store, shared), releaseBlob, rememberVersions }
+  const parts: FleetParts = {
+    store,
+    sources,
+    freshForMs: config.freshness.versions,
+    blobs,
+    pending: inventory.pending,
+    leases: space.leases,
+    pins,
+    removal,
+    releaseBlob,
+    rememberVersions,
+    metadata: folder.metadata,
+    observer: metrics.verification,
+    shutdown,
+    log,
+  }
   const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
   const sharedPins = new SharedPins(store, pins)
   const resumeUpload = (id: PackageId): void => archives.resume(id)
@@ -82,15 +84,16 @@ export function createFleet(
     provider: shareProviders(releaseSync, { ...providerParts, archives }),
     module: shareModules(moduleSync, parts),
   }
-  const usage = new SharedUsage(store, shared.usage)
+  const usage = new SharedUsage(store, foundation.usage)
   const indexCache = new IndexCache(parts, { ...kinds, repository: INDEXED_REPOSITORIES }, usage)
-  const limits = findLimits(shared)
+  const limits = findLimits(foundation)
   const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, sharedPins, limits })
   const operatorParts = { ...parts, kinds, sharedPins, cleanup, defaultHost: config.defaultOrigin }
   const replica = hostname()
   return {
     /** The name of this replica: that of its pod or machine. */
     replica,
+    store,
     releases: new SharedReleases(providerParts, releaseSync),
     archives,
     providerVersions: versions.provider,
@@ -107,18 +110,19 @@ export function createFleet(
     stock: new FleetStock({ indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
     copies: new SharedCopies(operatorParts),
+    shareRepositories: (local: Omit<FleetSourceParts, 'store' | 'records' | 'shutdown'>) =>
+      new FleetSource({ ...local, store, records: folder.records, shutdown }),
     sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),
     exchange: (id: ItemVersion) => store.waits.patiently(() => forAddress(kinds, id).exchange(id.version)),
     isPurged: (id: ItemVersion) => forAddress(kinds, id).isPurged(id),
     async maintain(signal: AbortSignal) {
-      await signAgain(store, signal)
+      await store.signAgain(signal)
       await untilAborted(cleanup.run(), signal)
       const files = await untilAborted(new BucketRemoval(store).deleteOrphans(), signal)
       if (files > 0) log.info({ files }, 'deleted published files without a version from the bucket')
     },
-    /** Copies a line of the audit log to the bucket, in the background. */
     audit: (line: object) => addAuditLine(store, { ...line, replica }),
     /** From now on, follows what operators do at the other replicas. */
     follow() {
@@ -142,45 +146,9 @@ export function createFleet(
   }
 }
 
-function fleetParts(
-  store: SharedStore,
-  { config, sources, blobs, inventory, space, pins, removal, lists, metrics, shutdown, log }: KindParts,
-): Omit<FleetParts, 'releaseBlob' | 'rememberVersions'> {
-  return {
-    store,
-    sources,
-    freshForMs: config.freshness.versions,
-    blobs,
-    pending: inventory.pending,
-    leases: space.leases,
-    pins,
-    removal,
-    metadata: lists.cache,
-    observer: metrics.verification,
-    shutdown,
-    log,
-  }
-}
-
-function findLimits({ config: { shared, mode }, log }: KindParts): BucketLimits | undefined {
+function findLimits({ config: { shared, mode }, log }: Foundation): BucketLimits | undefined {
   if (shared?.maxSize === undefined && shared?.maxAge === undefined) return undefined
   if (mode !== 'sealed') return shared
   log.warn('a sealed replica ignores shared.maxSize and shared.maxAge, because it could not fetch an item again')
   return undefined
-}
-
-async function signAgain({ keys, records, waits }: SharedStore, signal: AbortSignal): Promise<void> {
-  if (!keys.isRotating) return
-  await each(await records.list([]), { atOnce: 8, signal }, ({ key }) =>
-    waits.patiently(() => records.signAgain(key), signal),
-  )
-}
-
-function addAuditLine({ bucket, records, waits }: SharedStore, line: object): void {
-  const [day = '', time = ''] = new Date(bucket.now()).toISOString().split('T')
-  const key = ['audit', day, `${time.replace(/\D/g, '')}-${randomUUID()}`]
-  waits.later(
-    'copy a line of the audit log to the bucket',
-    waits.patiently(() => records.add(key, line)),
-  )
 }

@@ -5,6 +5,7 @@ import { readCaFiles } from '../../config/ca-files.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { Discovery } from '../upstream/discovery.ts'
 import type { DiscoveryStore } from '../upstream/discovery-memory.ts'
 import type { GitRepositories } from '../upstream/git/git-repositories.ts'
@@ -13,13 +14,13 @@ import { ModuleSources } from '../upstream/module-source/module-sources.ts'
 import { createOriginRepositories } from '../upstream/module-source/origin-repositories.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { ModuleLimits, ModuleUpstream } from '../upstream/module-upstream.ts'
+import { NetworkMirrorUpstream } from '../upstream/network-mirror/network-mirror-upstream.ts'
 import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
 import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
-import { networkMirrorProviders, noModules } from './network-mirror-origin.ts'
 import {
   type ConnectionParts,
   type ConnectionSettings,
@@ -131,7 +132,7 @@ export class OriginUpstreams implements AsyncDisposable {
     if (settings === undefined) {
       throw new MirrorError('ORIGIN_NOT_ALLOWED', `${hostname} is not among the configured origins`, { hostname })
     }
-    const { config, memory, workspaces, states, now, log } = this.#parts
+    const { config, memory, states, now, log } = this.#parts
     const options = this.#clientOptions(hostname, settings)
     const client = createOriginClient(options)
     this.#clients.add(client)
@@ -146,19 +147,10 @@ export class OriginUpstreams implements AsyncDisposable {
       log,
     })
     const { networkMirror, services } = settings
-    const { maxArchiveSize: maxArchiveBytes, maxSize = Number.POSITIVE_INFINITY } = config.archives
-    const maxKeptBytes = Math.min(MAX_KEPT_BYTES, Math.ceil(maxSize / 10))
     const upstream =
       networkMirror === undefined
-        ? new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes })
-        : networkMirrorProviders({
-            baseUrl: new URL(networkMirror),
-            client,
-            maxArchiveBytes,
-            maxKeptBytes,
-            workspaces,
-            memory,
-          })
+        ? new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes: config.archives.maxArchiveSize })
+        : this.#networkMirror(new URL(networkMirror), client)
     const modules =
       networkMirror === undefined || services['modules.v1'] !== undefined
         ? new RegistryModuleUpstream({ client, discovery, sources: this.#sources(options, client) })
@@ -168,6 +160,23 @@ export class OriginUpstreams implements AsyncDisposable {
     const kept = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
     kept.set(hostname, origin)
     return origin
+  }
+
+  #networkMirror(baseUrl: URL, client: OriginClient): ProviderUpstream {
+    const { config, memory, workspaces } = this.#parts
+    const { maxArchiveSize: maxArchiveBytes, maxSize = Number.POSITIVE_INFINITY } = config.archives
+    const maxKeptBytes = Math.min(MAX_KEPT_BYTES, Math.ceil(maxSize / 10))
+    const hasher = new PackageHasher()
+    const hashPackage = async (path: string) => (await hasher.hash(path)).hashes
+    return new NetworkMirrorUpstream({
+      baseUrl,
+      client,
+      maxArchiveBytes,
+      maxKeptBytes,
+      workspaces,
+      memory,
+      hashPackage,
+    })
   }
 
   #sources(options: OriginClientOptions, client: OriginClient): ModuleSources {
@@ -217,4 +226,13 @@ export class OriginUpstreams implements AsyncDisposable {
   #clientOptions(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
     return originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
   }
+}
+
+/** The network mirror protocol has no modules. */
+function noModules(hostname: Hostname, upstreamUrl: string): ModuleUpstream {
+  const reject = async (): Promise<never> => {
+    const message = `${hostname} is served from a network mirror, which has no modules; set services."modules.v1" for them`
+    throw new MirrorError('NO_MODULE_SERVICE', message, { hostname, upstreamUrl })
+  }
+  return { versions: reject, details: reject, locate: reject, open: reject, currentCommit: reject }
 }

@@ -1,8 +1,8 @@
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import type { AuthConfig } from '../../config/auth-schema.ts'
-import type { Config } from '../../config/schema.ts'
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { createClientProfile } from '../access/client-profile.ts'
 import type { Manual } from '../http/manual.ts'
 import type { BrowseVisit, Pages, PageVisit } from '../http/page-routes.ts'
 import type { Viewer } from '../operations/catalog/catalog.ts'
@@ -12,22 +12,13 @@ import { renderManual } from '../ui/manual-pages.ts'
 import { createPage } from '../ui/page.ts'
 import { renderSignIn, type Site } from '../ui/public-frame.ts'
 import type { CacheUsage } from '../ui/state-line.ts'
-import type { AssembledMirror } from './assemble-mirror.ts'
-import { createClientProfile } from './client-profile.ts'
-import type { PolicyView } from './policy-views.ts'
-
-/** What the public pages show. */
-export interface PageSources {
-  readonly config: Config
-  readonly version: string
-  readonly mirror: AssembledMirror
-  readonly identity: TlsIdentity | undefined
-}
+import type { Mirror } from './assemble-mirror.ts'
+import type { PolicyView } from './configured-access.ts'
 
 /** Gives the public pages their data. */
-export function createPages({ config, version, mirror, identity }: PageSources, manual: Manual): Pages {
-  const { inventory } = mirror.useCases
-  const { stored } = mirror.storage.space.blobs
+export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, manual: Manual): Pages {
+  const { config, version, inventory, catalog, git } = mirror
+  const { stored } = mirror.space.blobs
   const origins = () =>
     Object.entries(config.origins).map(([host, { verification }]) => ({ host, signatures: verification.signatures }))
   const usage = (): CacheUsage => ({
@@ -44,7 +35,7 @@ export function createPages({ config, version, mirror, identity }: PageSources, 
     ),
     // The totals would show one team that another has fetched something.
     usage: () => (view.filter?.isEnforced ? undefined : usage()),
-    hasRepositories: listsAll() && mirror.repositories !== undefined,
+    hasRepositories: listsAll() && git !== undefined,
   })
   const siteFor = (visit: BrowseVisit): Site => {
     // Relative links work under every name and path prefix of the mirror.
@@ -53,7 +44,7 @@ export function createPages({ config, version, mirror, identity }: PageSources, 
   }
   const viewerOf = ({ allowsOrigin, filter }: PolicyView): Viewer => ({
     allowsOrigin: (host) => (listsAll() || clientOfRegistry(host) !== undefined) && allowsOrigin(host),
-    allowsRepository: (address) => listsAll() && mirror.isRepositoryServed(address),
+    allowsRepository: (address) => listsAll() && git?.operations.isAllowed(address) === true,
     filter,
   })
   return {
@@ -70,7 +61,7 @@ export function createPages({ config, version, mirror, identity }: PageSources, 
       await renderCatalog({
         ...visit,
         site: siteFor(visit),
-        catalog: await mirror.catalog(),
+        catalog,
         viewer: viewerOf(visit.view as PolicyView),
         listsAll: listsAll(),
         now: mirror.now(),

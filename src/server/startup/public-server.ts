@@ -1,10 +1,14 @@
+import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
 import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
+import { allowsDirectDownload, createClientProfile } from '../access/client-profile.ts'
 import { ConnectionFront } from '../http/connection-front.ts'
 import { createFrontPath } from '../http/front-path.ts'
+import { isGitRequest } from '../http/git-routes.ts'
 import type { Lifecycle } from '../http/health-routes.ts'
 import { HotDocuments } from '../http/hot-documents.ts'
+import { Manual } from '../http/manual.ts'
 import { findOwnOrigin } from '../http/own-origin.ts'
-import { createDenialApp } from '../http/page-routes.ts'
+import { createDenialApp, type PageParts, type Pages } from '../http/page-routes.ts'
 import { createPublicApp } from '../http/public-app.ts'
 import { createPublicListener } from '../http/public-listener.ts'
 import { RequestAccount } from '../http/request-account.ts'
@@ -12,38 +16,27 @@ import { createRequestHistory } from '../http/request-activity.ts'
 import { findPublicRefusal } from '../http/request-listener.ts'
 import { fitOpenFiles } from '../listener/connections.ts'
 import { KEEP_ALIVE_MS, type Listener, type ListenerOptions, openListener } from '../listener/listener.ts'
-import type { AssembledMirror } from './assemble-mirror.ts'
-import { allowsDirectDownload, createClientProfile } from './client-profile.ts'
-import { createPageParts } from './page-parts.ts'
-import type { ServerParts } from './server-parts.ts'
+import type { Activity } from '../operations/activity/activity.ts'
+import type { Mirror } from './assemble-mirror.ts'
 
-/** The caller closes all of these. */
-export interface PublicServerParts extends Pick<ServerParts, 'config' | 'version' | 'log'> {
-  readonly mirror: AssembledMirror
+interface PublicServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'> {
+  readonly activity: Activity
   readonly lifecycle: () => Lifecycle
-  /** Undefined: plain http. */
+  /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
-  readonly onHandshakeFailure: ListenerOptions['onHandshakeFailure']
 }
 
 /** Serves clients. The caller closes the result. @throws MirrorError `CONFIGURATION` if the address cannot be used */
-export async function openPublicServer(parts: PublicServerParts): Promise<Listener> {
-  const { config, version, mirror, lifecycle, identity, onHandshakeFailure, log } = parts
-  const { useCases, metrics, view, access, instanceId } = mirror
+export async function openPublicServer(mirror: Mirror, options: PublicServerOptions): Promise<Listener> {
+  const { config, providers, modules, cachedModules, git, fleet, access, metrics, view, instanceId, log } = mirror
+  const { activity, lifecycle, identity, onHandshakeFailure } = options
   const gate = () => access.gate
   const proxies = () => access.proxies
-  const { providers, modules } = useCases
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
-  const account = new RequestAccount({
-    log,
-    metrics,
-    history: createRequestHistory(mirror.operations.activity, isIdentity),
-  })
+  const account = new RequestAccount({ log, metrics, history: createRequestHistory(activity, isIdentity) })
   const documents = new HotDocuments(account)
   const front = new ConnectionFront({ documents, gate, proxies, idleMs: KEEP_ALIVE_MS })
-  const page = await createPageParts({ config, version, mirror, identity })
-  // Loaded only if git repositories are served.
-  const git = mirror.repositories === undefined ? undefined : await import('../http/git-routes.ts')
+  const page = await createPageParts(mirror, identity)
   const ownOrigin = {
     origins: () => config.origins,
     defaultOrigin: config.defaultOrigin,
@@ -51,13 +44,14 @@ export async function openPublicServer(parts: PublicServerParts): Promise<Listen
     proxies,
   }
   const app = createPublicApp({
-    git: git && mirror.repositories && { base: git.GIT_BASE, routes: git.createGitRoutes(mirror.repositories) },
+    repositories: git?.repositories,
     ...page,
     providers,
     modules,
     everything: view,
     profileOf: (callerView) => createClientProfile(config, callerView),
-    allowsDirectDownload: (callerView, item) => allowsDirectDownload(callerView, item, { config, ...useCases }),
+    allowsDirectDownload: (callerView, item) =>
+      allowsDirectDownload(callerView, item, { config, cachedModules, fleet: fleet?.modules }),
     login: () => access.login,
     instanceId,
     delivery: config.archives.delivery,
@@ -82,11 +76,24 @@ export async function openPublicServer(parts: PublicServerParts): Promise<Listen
       front,
       // The other connections stay available for health checks, repeated documents and a quick 503.
       maxRequests: Math.floor(maxConnections / 2),
-      findRefusal: (incoming) => findPublicRefusal(incoming, git?.isGitRequest),
+      findRefusal: (incoming) => findPublicRefusal(incoming, git && isGitRequest),
     }),
     accept: (socket, handOver) => front.accept(socket, handOver),
     onHandshakeFailure,
     takesJwts: () => access.takesJwts,
     onOversizedHeaders: (message) => log.warn({ status: 431 }, message),
   })
+}
+
+/** The pages, and the Markdown library with them, load when the first one is requested. */
+async function createPageParts(mirror: Mirror, identity: TlsIdentity | undefined): Promise<PageParts> {
+  const manual = await Manual.open(PROJECT_FOLDER)
+  let pages: Promise<Pages> | undefined
+  return {
+    pages: () => (pages ??= import('./pages.ts').then(({ createPages }) => createPages(mirror, identity, manual))),
+    manual,
+    authorityPem: () => identity?.authorityPem?.(),
+    readAuthorityBundle: async () => identity?.readAuthorityBundle?.(),
+    publicUrl: mirror.config.publicUrl,
+  }
 }

@@ -1,11 +1,10 @@
 import type { Statistics } from '../../admin-api/stock.ts'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import type { Log } from '../../base/log.ts'
 import { listChangedKeys, takeReloadable } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServer } from './admin-server.ts'
-import type { AssembledMirror } from './assemble-mirror.ts'
+import type { Mirror } from './assemble-mirror.ts'
 
 /** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
 export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
@@ -13,32 +12,25 @@ export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'c
 /** How a reload ended. */
 export type ReloadResult = NonNullable<Statistics['reload']>
 
-/** What a reload changes. */
-export interface ReloadParts {
-  /** The object that all parts of the mirror read. A reload replaces its sections. */
-  readonly config: Config
-  readonly mirror: AssembledMirror
-  readonly admin: AdminServer | undefined
-  readonly onResult: (result: ReloadResult) => void
-  readonly now: () => number
-  readonly log: Log
-}
-
-/** Creates the reload of a running mirror. Reloads run one after another. */
-export function createReload(parts: ReloadParts): Reload {
-  const { mirror, onResult, now, log } = parts
+/** Creates the reload of a running mirror. It replaces the sections of `mirror.config`. Reloads run one after another. */
+export function createReload(
+  mirror: Mirror,
+  admin: AdminServer | undefined,
+  onResult: (result: ReloadResult) => void,
+): Reload {
+  const { config, metrics, now, log } = mirror
   const oneAtATime = new ConcurrencyLimit(1)
   let needsRestart: string[] = []
   const report = (error: string | null): void => {
-    mirror.metrics.access.reloaded(error === null)
+    metrics.access.reloaded(error === null)
     onResult({ at: new Date(now()).toISOString(), error, needsRestart })
   }
   return (load, cause) =>
     oneAtATime.run(async () => {
       try {
         const wanted = await load()
-        if (cause === 'file') assertStaysClosed(parts.config, wanted)
-        needsRestart = await apply(wanted, parts)
+        if (cause === 'file') assertStaysClosed(config, wanted)
+        needsRestart = await apply(wanted, mirror, admin)
         report(null)
       } catch (error) {
         report(isMirrorError(error) ? error.message : 'an unexpected error; see the log')
@@ -48,7 +40,8 @@ export function createReload(parts: ReloadParts): Reload {
 }
 
 /** Returns the changed keys that need a restart. */
-async function apply(wanted: Config, { config, mirror, admin, log }: ReloadParts): Promise<string[]> {
+async function apply(wanted: Config, mirror: Mirror, admin: AdminServer | undefined): Promise<string[]> {
+  const { config, log } = mirror
   const next = takeReloadable(config, wanted)
   const changed = listChangedKeys(config, next)
   const applyToMirror = await mirror.prepare(next)

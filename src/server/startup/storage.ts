@@ -1,55 +1,45 @@
 import { realpath } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
-import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
+import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
+import { Inventory } from '../cache/inventory/inventory.ts'
+import type { ItemRecords } from '../cache/inventory/item-records.ts'
+import { ItemRemoval } from '../cache/inventory/item-removal.ts'
+import { Usage } from '../cache/inventory/usage.ts'
 import { PinnedSets } from '../cache/pins/pinned-sets.ts'
-import { CountedWorkspaces, type Workspaces } from '../cache/space/counted-workspaces.ts'
+import { CountedWorkspaces } from '../cache/space/counted-workspaces.ts'
+import { Evictor } from '../cache/space/evictor.ts'
+import { OrphanSweep } from '../cache/space/orphan-sweep.ts'
 import { Space } from '../cache/space/space.ts'
 import type { Metrics } from '../metrics/metrics.ts'
-import type { BlobStore } from '../store/blob-store.ts'
+import { CachedModules } from '../mirror/modules/cached-modules.ts'
+import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
+import { ModuleItems } from '../mirror/modules/module-items.ts'
+import { CachedProviders } from '../mirror/providers/cached-providers.ts'
+import { PackageHashes } from '../mirror/providers/package-hashes.ts'
+import { PackageItems } from '../mirror/providers/package-items.ts'
 import { CheckedBlobStore } from '../store/checked-blob-store.ts'
 import { type DataFolder, findDataFolder, openDataFolder } from '../store/disk/data-folder.ts'
 import { openStateFolder } from '../store/disk/state-folder.ts'
 import { LeasedBlobStore } from '../store/leased-blob-store.ts'
 import type { StateStore } from '../store/state-store.ts'
+import type { ServerOptions } from './server-options.ts'
 
-/** The caller closes all of these. */
-export interface StorageParts {
-  readonly config: Config
+interface StorageParts extends ServerOptions {
   readonly metrics: Metrics
-  /** Wraps the blobs of the disk; tests inject faults. */
-  readonly wrapBlobs?: ((blobs: BlobStore) => BlobStore) | undefined
-  /** Another process took over the data directory: this one must not write any more. */
-  readonly onLost: (error: MirrorError) => void
   readonly shutdown: AbortSignal
   readonly now: () => number
-  readonly log: Log
 }
 
-/** Everything on the disk. The caller closes it. */
-export interface Storage extends AsyncDisposable {
-  readonly folder: DataFolder
-  /** What belongs to this instance alone. */
-  readonly state: StateStore
-  /** The blobs for all use cases: counted, checked and leased. */
-  readonly blobs: BlobStore
-  /** The part of `blobs` that hashes. */
-  readonly checked: CheckedBlobStore
-  readonly space: Space
-  /** Temporary directories, which count as used space. */
-  readonly workspaces: Workspaces
-  readonly pins: PinnedSets
-}
-
-/** Opens the two directories. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then */
-export async function openStorage(parts: StorageParts): Promise<Storage> {
-  const { config, metrics, onLost, now, log } = parts
+/** Opens the two directories, which `opened` closes. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
+export async function openStorage(parts: StorageParts, opened: AsyncDisposableStack) {
+  const { config, metrics, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
-  await using opened = new AsyncDisposableStack()
-  const folder = opened.use(await openDataFolder({ dataDir, log, onLost: () => onLost(lostFolder(dataDir)) }))
+  const folder = opened.use(await openDataFolder({ dataDir, log, onLost: () => onFatal?.(lostFolder(dataDir)) }))
   const lockDir = await findStateLock(config)
-  const state = opened.use(
-    await openStateFolder({ stateDir, log, lockDir, onLost: () => onLost(lostFolder(stateDir)) }),
+  const state: StateStore = opened.use(
+    await openStateFolder({ stateDir, log, lockDir, onLost: () => onFatal?.(lostFolder(stateDir)) }),
   )
   const pins = await PinnedSets.open({ records: state.records, now, log })
   const space = createSpace(parts, folder)
@@ -61,19 +51,58 @@ export async function openStorage(parts: StorageParts): Promise<Storage> {
       log.error({ digest }, 'a stored file was damaged; it was moved to the quarantine and will be fetched again')
     },
   })
-  const blobs = new LeasedBlobStore(checked, space.leases)
-  const workspaces = new CountedWorkspaces(folder.workspaces, space.ledger)
-  const resources = opened.move()
   return {
     folder,
+    /** What belongs to this instance alone. */
     state,
-    blobs,
+    /** The blobs for all use cases: counted, checked and leased. */
+    blobs: new LeasedBlobStore(checked, space.leases),
+    /** The part of `blobs` that hashes. */
     checked,
     space,
-    workspaces,
+    /** Temporary directories, which count as used space. */
+    workspaces: new CountedWorkspaces(folder.workspaces, space.ledger),
     pins,
-    [Symbol.asyncDispose]: () => resources.disposeAsync(),
   }
+}
+
+export type Storage = Awaited<ReturnType<typeof openStorage>>
+
+/**
+ * Opens the records of the cached items, with journals that `opened` closes. From now on, items that have not been used for long
+ * are evicted when space is short. @throws MirrorError `STORAGE_FAILED`
+ */
+export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
+  const { folder, state, blobs, space, pins, metrics, shutdown, now, log } = parts
+  const { records } = folder
+  const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
+  const inventory = new Inventory({
+    journal: opened.use(await folder.openJournal('inventory')),
+    onRemoved: (name) => usage.forget(name),
+    log,
+  })
+  const cachedProviders = new CachedProviders(records, inventory, log)
+  const cachedModules = new CachedModules(records, inventory, log)
+  const itemRecords = Object.values({
+    provider: new PackageItems(cachedProviders),
+    module: new ModuleItems(cachedModules),
+  } satisfies Record<ItemKind, ItemRecords>)
+  const hashes = new PackageHashes({ records, blobs, hasher: new PackageHasher(), log })
+  const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
+  const removal = new ItemRemoval({
+    itemRecords,
+    inventory,
+    blobs,
+    forget: async (digest) => {
+      await hashes.forget(digest)
+      await calls.forget(digest)
+    },
+  })
+  const common = { inventory, leases: space.leases, observer: metrics.storage, log }
+  const orphans = new OrphanSweep({ ...common, blobs })
+  const evictor = new Evictor({ ...common, usage, pins, removal, orphans, shutdown })
+  space.ledger.evictBy((options) => evictor.evict(options))
+  return { usage, inventory, cachedProviders, cachedModules, itemRecords, hashes, calls, removal }
 }
 
 /**

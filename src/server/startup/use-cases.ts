@@ -1,27 +1,25 @@
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { ItemKind } from '../../terraform/protocol/item-address.ts'
-import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
-import { Inventory } from '../cache/inventory/inventory.ts'
-import type { ItemRecords, RecordSchemas } from '../cache/inventory/item-records.ts'
-import { ItemRemoval } from '../cache/inventory/item-removal.ts'
-import { Usage } from '../cache/inventory/usage.ts'
-import { Evictor } from '../cache/space/evictor.ts'
-import { OrphanSweep } from '../cache/space/orphan-sweep.ts'
-import { ClientWork } from '../mirror/client-work.ts'
-import { CachedModules } from '../mirror/modules/cached-modules.ts'
-import { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
-import { ModuleItems } from '../mirror/modules/module-items.ts'
+import { findUnsafety } from '../../terraform/verify/package-safety.ts'
+import { ModuleArchives } from '../mirror/modules/module-archives.ts'
+import { ModuleFetches } from '../mirror/modules/module-fetch.ts'
+import { ModuleLists } from '../mirror/modules/module-lists.ts'
+import { ModuleRecorder } from '../mirror/modules/module-recorder.ts'
+import { Modules } from '../mirror/modules/modules.ts'
 import type { OriginListsParts } from '../mirror/origin-lists.ts'
-import { CachedProviders } from '../mirror/providers/cached-providers.ts'
-import { PackageHashes } from '../mirror/providers/package-hashes.ts'
-import { PackageItems } from '../mirror/providers/package-items.ts'
+import { Archives } from '../mirror/providers/archives.ts'
+import { DownloadDocuments } from '../mirror/providers/download-documents.ts'
+import { ProviderLists } from '../mirror/providers/provider-lists.ts'
+import { Providers } from '../mirror/providers/providers.ts'
+import { ReleaseReplacement } from '../mirror/providers/release-replacement.ts'
+import { Releases } from '../mirror/providers/releases.ts'
+import { VersionDetails } from '../mirror/providers/version-details.ts'
 import type { Kinds } from '../operations/kinds/kind.ts'
+import { createModuleKind } from '../operations/kinds/module/module-kind.ts'
+import { createProviderKind } from '../operations/kinds/provider/provider-kind.ts'
+import { openPackedModule } from '../upstream/module-source/packed-module.ts'
 import type { Fleet } from './fleet.ts'
-import { createKinds } from './kinds.ts'
-import { createModules, type ModuleUseCases } from './module-use-cases.ts'
-import { createProviders, type ProviderUseCases } from './provider-use-cases.ts'
-import type { KindParts, UseCaseParts } from './use-case-parts.ts'
+import type { Foundation } from './foundation.ts'
+import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
 
 /** How long a request waits for an origin before it gets the cached answer. */
 const GRACE_MS = 1_500
@@ -34,91 +32,90 @@ const MIN_REFRESH_MS = 7_500
 /** Reading a directory is cheap, and people expect a new file to appear at once. */
 const IN_HOUSE_FRESH_MS = 2_000
 
-/** The use cases of clients, and the parts that operators use too. */
-export interface UseCases extends ProviderUseCases, ModuleUseCases {
-  readonly cachedProviders: CachedProviders
-  readonly cachedModules: CachedModules
-  readonly itemRecords: readonly (ItemRecords & RecordSchemas)[]
-  readonly kinds: Kinds
-  readonly hashes: PackageHashes
-  readonly calls: ModuleCallsReader
-  readonly inventory: Inventory
-  readonly removal: ItemRemoval
-  readonly usage: Usage
-  readonly clientWork: ClientWork
-  /** Undefined without other replicas. */
-  readonly fleet: Fleet | undefined
-  /** Loads the inventory and compares it with the records. Call it when clients are served. Never rejects. */
-  takeStock(): Promise<void>
-  /** Waits until nothing is being fetched from any origin. */
-  close(): Promise<void>
-}
+type OnList = NonNullable<OriginListsParts['onList']>
 
-/** Creates the use cases of clients. @throws MirrorError `STORAGE_FAILED` */
-export async function createUseCases(parts: UseCaseParts, onList?: OriginListsParts['onList']): Promise<UseCases> {
-  const { folder, state, blobs, shutdown, now, log } = parts
-  const { records } = folder
-  await using opened = new AsyncDisposableStack()
-  const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
-  const inventory = new Inventory({
-    journal: opened.use(await folder.openJournal('inventory')),
-    onRemoved: (name) => usage.forget(name),
-    log,
-  })
-  const cachedProviders = new CachedProviders(records, inventory, log)
-  const cachedModules = new CachedModules(records, inventory, log)
-  const itemRecords = Object.values({
-    provider: new PackageItems(cachedProviders),
-    module: new ModuleItems(cachedModules),
-  } satisfies Record<ItemKind, ItemRecords>)
-  const hashes = new PackageHashes({ records, blobs, hasher: new PackageHasher(), log })
-  const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
-  const removal = new ItemRemoval({
-    itemRecords,
-    inventory,
-    blobs,
-    forget: async (digest) => {
-      await hashes.forget(digest)
-      await calls.forget(digest)
-    },
-  })
-  const clientWork = new ClientWork()
-  const lists = { ...listsParts(parts, clientWork), ...(onList && { onList }) }
-  const shared: KindParts = { ...parts, inventory, removal, usage, clientWork, lists }
-  const replica = { cachedProviders, cachedModules, releases: () => providers.releases }
-  const fleet = parts.sharedStore && (await import('./fleet.ts')).createFleet(parts.sharedStore, shared, replica)
-  const providers: ProviderUseCases = createProviders(shared, { cachedProviders, hashes, fleet })
-  const modules = createModules(shared, cachedModules, fleet)
-  evictWhenFull(shared)
-  const journals = opened.move()
-  return {
-    ...providers,
-    ...modules,
-    cachedProviders,
-    cachedModules,
-    itemRecords,
-    kinds: createKinds({ ...shared, cachedProviders, cachedModules, hashes, calls }, providers, modules),
-    hashes,
-    calls,
-    inventory,
-    removal,
-    usage,
-    clientWork,
-    fleet,
-    async takeStock() {
-      await Promise.all([usage.load(), inventory.start(itemRecords, shutdown)])
-      if (!shutdown.aborted) usage.retain((name) => inventory.has(name) || isRepositoryName(name))
-    },
-    async close() {
-      await using _journals = journals
-      await Promise.all([providers.providers.close(), modules.modules.idle()])
-      await inventory.close()
-      await usage.close()
-    },
+export type UseCases = Awaited<ReturnType<typeof createUseCases>>
+
+/** Creates the use cases of providers and modules. `onList` learns of each new version list. */
+export async function createUseCases(foundation: Foundation, onList: OnList) {
+  const { config, sharedStore, sources, workspaces } = foundation
+  // Only a fleet loads the code for buckets.
+  const fleet: Fleet | undefined =
+    sharedStore && (await import('./fleet.ts')).createFleet(sharedStore, foundation, () => providers.releases)
+  const lists = listsParts(foundation, onList)
+  const providers = createProviders(foundation, lists, fleet)
+  const modules = createModules(foundation, lists, fleet)
+  const kinds: Kinds = {
+    provider: createProviderKind({
+      ...foundation,
+      ...providers,
+      upstreamFor: sources.providers,
+      maxArchiveBytes: () => config.archives.maxArchiveSize,
+    }),
+    module: createModuleKind({
+      ...foundation,
+      ...modules,
+      upstreamFor: sources.modules,
+      openPackedModule: (packed, signal) =>
+        openPackedModule(packed, { workspaces, limits: moduleLimits(config) }, signal),
+    }),
   }
+  return { ...providers, ...modules, kinds, fleet }
 }
 
-function listsParts({ config, folder, origins, shutdown, now, log }: UseCaseParts, clientWork: ClientWork) {
+function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
+  const { config, folder, blobs, space, cachedProviders, inventory, hashes, removal, usage } = foundation
+  const { sources, clientWork, metrics, shutdown, now, log } = foundation
+  const common = { cachedProviders, upstreamFor: sources.providers, hashes, log }
+  const fetching = {
+    ...common,
+    pending: inventory.pending,
+    blobs,
+    observer: metrics.verification,
+    clientWork,
+    shutdown,
+    now,
+  }
+  const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet?.providerVersions })
+  const replacement = new ReleaseReplacement({ cachedProviders, records: folder.records, removal, log })
+  const releases = new Releases({
+    ...fetching,
+    lists: providerLists,
+    rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
+    replacement,
+    fleet: fleet?.releases,
+    freshness: lists.freshness,
+  })
+  const archives = new Archives({
+    ...fetching,
+    releases,
+    fleet: fleet?.archives,
+    findUnsafety,
+    delivery: config.archives.delivery,
+    leases: space.leases,
+  })
+  const downloads = new DownloadDocuments({ ...common, releases, signerFor: sources.signer, fleet: fleet?.releases })
+  const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
+  const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
+  return { providers, providerLists, releases, replacement, archives }
+}
+
+function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
+  const { blobs, cachedModules, inventory, usage, sources, clientWork, metrics, shutdown, now, log } = foundation
+  const common = { cachedModules, upstreamFor: sources.modules, blobs, fleet: fleet?.modules, now, log }
+  const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet?.moduleVersions })
+  const moduleRecorder = new ModuleRecorder({ ...common, pending: inventory.pending })
+  const observer = metrics.verification
+  const fetches = new ModuleFetches({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
+  const moduleArchives = new ModuleArchives({ ...common, fetches, freshness: lists.freshness, clientWork })
+  const modules = new Modules({ lists: moduleLists, archives: moduleArchives, usage })
+  return { modules, moduleLists, moduleArchives, moduleRecorder }
+}
+
+function listsParts(
+  { config, folder, origins, clientWork, shutdown, now, log }: Foundation,
+  onList: OnList,
+): OriginListsParts {
   return {
     cache: folder.metadata,
     freshness: (hostname?: Hostname) => {
@@ -133,18 +130,10 @@ function listsParts({ config, folder, origins, shutdown, now, log }: UseCasePart
       }
     },
     onBackOff: (hostname, untilMs) => origins.postpone(hostname, untilMs),
+    onList,
     clientWork,
     shutdown,
     now,
     log,
-  } satisfies OriginListsParts
-}
-
-/** From now on, items that have not been used for long are removed when space is short. */
-function evictWhenFull({ space, blobs, inventory, usage, pins, removal, metrics, shutdown, log }: KindParts): void {
-  const { leases } = space
-  const observer = metrics.storage
-  const orphans = new OrphanSweep({ inventory, blobs, leases, observer, log })
-  const evictor = new Evictor({ inventory, usage, pins, removal, orphans, leases, observer, shutdown, log })
-  space.ledger.evictBy((options) => evictor.evict(options))
+  }
 }

@@ -67,5 +67,5 @@ export interface Kind<K extends ItemKind> {
   startImport(view: View, signal: AbortSignal): RecordReader
 }
 
-/** The table of kinds; `server/startup/kinds.ts` fills it. */
+/** The table of kinds; `server/startup/use-cases.ts` fills it. */
 export type Kinds = { readonly [K in ItemKind]: Kind<K> }

@@ -1,4 +1,5 @@
 import type { Explanation, Fact } from '../../../admin-api/explain.ts'
+import { redactUrl } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
@@ -29,9 +30,10 @@ const SEALED: ExplainedList = {
   ],
 }
 
+type OriginSettings = Partial<Record<'filesystem' | 'keys' | 'networkMirror', string | undefined>>
+
 export interface ExplainParts {
-  /** Where the content of an origin comes from; undefined for a registry. */
-  readonly describeSource?: (hostname: Hostname) => string | undefined
+  readonly settingsOf?: (hostname: Hostname) => OriginSettings | undefined
   readonly kinds: Kinds
   readonly sources: Sources
   readonly defaultHost: Hostname
@@ -69,7 +71,7 @@ export class Explain {
     const policy: Fact = { about: 'policy', verdict: 'ok', text: `This mirror serves the origin ${hostname}.` }
     const name = version === undefined ? address : `${address} ${version}`
     const { summary, facts } = await this.#explainServed(item, version)
-    const text = this.#parts.describeSource?.(hostname)
+    const text = describeSource(this.#parts.settingsOf?.(hostname))
     const source: Fact[] = text === undefined ? [] : [{ about: 'origin', verdict: 'ok', text }]
     return { ...subject, summary: `${name} ${summary}.`, findings: [policy, ...source, ...facts] }
   }
@@ -96,4 +98,15 @@ export class Explain {
 function explainVersions(cached: readonly Version[]): Fact {
   if (cached.length === 0) return { about: 'archive', verdict: 'missing', text: 'No version is cached.' }
   return { about: 'archive', verdict: 'ok', text: `Cached: ${nameVersions(cached)}.` }
+}
+
+/** Where the content of an origin comes from. Undefined for a registry. */
+function describeSource({ filesystem, keys, networkMirror }: OriginSettings = {}): string | undefined {
+  if (networkMirror !== undefined) {
+    return `Its providers come from the network mirror ${redactUrl(networkMirror)}, whose hashes are unsigned. Clients of the registry protocol get them signed with this mirror's key.`
+  }
+  if (filesystem === undefined) return undefined
+  const signer =
+    keys === undefined ? 'The mirror signs its providers' : `Its providers must be signed by a key in ${keys}`
+  return `It is an in-house origin with the directory ${filesystem}. ${signer}.`
 }

@@ -11,7 +11,7 @@ import { listRepositories } from './repository-stock.ts'
 import { exportRepository, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
-/** What operators and jobs do with repositories. Others import only this type, so nothing here loads without `git`. */
+/** What operators and jobs do with repositories. */
 export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 
 /** Binds the use cases to their parts. */

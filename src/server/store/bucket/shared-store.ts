@@ -1,4 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import { each } from '../../../base/concurrency/each.ts'
 import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { RecordStore } from '../record-store.ts'
@@ -104,6 +105,14 @@ export class SharedStore implements AsyncDisposable {
       } while (await sleep(isFailing ? retryMs : pauseMs, true, { signal }).catch(() => false))
     }
     this.#loops.push(loop())
+  }
+
+  /** While the fleet's key is being rotated, signs every record with the new key. */
+  async signAgain(signal: AbortSignal): Promise<void> {
+    if (!this.keys.isRotating) return
+    await each(await this.records.list([]), { atOnce: 8, signal }, ({ key }) =>
+      this.waits.patiently(() => this.records.signAgain(key), signal),
+    )
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

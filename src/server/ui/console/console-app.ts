@@ -47,7 +47,7 @@ const ACTIONS: Readonly<Record<string, Action>> = { ...ITEM_ACTIONS, warm: warmA
 
 export interface ConsoleParts {
   readonly operations: Operations
-  readonly catalog: () => Promise<Catalog>
+  readonly catalog: Catalog
   readonly operators: Operators
   /** Signs sessions; the same for all replicas of a fleet. Undefined for a single mirror. */
   readonly sessionKey: string | undefined
@@ -83,7 +83,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     attributeTo(incoming, session.operator)
     exchangeOf(incoming).fields.operator = session.operator.name
     const request = { url, signal: context.req.raw.signal, report: (error: unknown) => reportError(incoming, error) }
-    context.set('visit', { ...parts, ...session, ...request, catalog: await parts.catalog(), now: parts.now() })
+    context.set('visit', { ...parts, ...session, ...request, now: parts.now() })
     return await next()
   })
   const limit = limitBodies()

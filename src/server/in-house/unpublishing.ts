@@ -1,34 +1,40 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { formatItemAddress } from '../../terraform/protocol/item-address.ts'
-import type { Operations } from '../admin/operations.ts'
-import { Unpublisher } from '../in-house/unpublisher.ts'
+import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Activity } from '../operations/activity/activity.ts'
-import { CachedCopies } from '../operations/maintenance/cached-copies.ts'
-import type { OperationsParts } from './operations-parts.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { InHouseOrigins } from './origins.ts'
+import { type FleetCopies, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
 
 const TOPIC = 'unpublished'
 const PAUSE_MS = 5_000
 /** How long a mirror that starts waits for the tombstones, before it serves what it has cached. */
 const START_WAIT_MS = 3_000
 
+export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet'> {
+  readonly inHouse: InHouseOrigins
+  readonly activity: Activity
+  /** Undefined without other replicas. */
+  readonly fleet:
+    | { readonly replica: string; readonly store: SharedStore; readonly copies: Omit<FleetCopies, 'announce'> }
+    | undefined
+  readonly shutdown: AbortSignal
+}
+
 /** `unpublish`, and the work that finishes it after a crash and on other mirrors. */
-export function createUnpublishing(parts: OperationsParts, activity: Activity) {
-  const { inHouse, useCases, sharedStore, folder, pins, shutdown, log } = parts
-  const { fleet } = useCases
+export function createUnpublishing(parts: UnpublishingParts) {
+  const { inHouse, activity, fleet, shutdown, log } = parts
   const unpublisher = new Unpublisher({
+    ...parts,
     origins: () => inHouse.all(),
-    cache: new CachedCopies({ ...parts, ...useCases, deleteQuarantined: folder.deleteQuarantined }),
     fleet: fleet && {
       findDigests: (item) => fleet.copies.findDigests(item),
       remove: (...removal) => fleet.copies.remove(...removal),
-      announce: async (name) => await sharedStore?.changes.announce(TOPIC, [name]),
+      announce: (name) => fleet.store.changes.announce(TOPIC, [name]),
     },
-    pinsOf: (name) => pins.setsOf(name),
-    now: fleet?.now ?? parts.now,
-    log,
   })
   /** When the tombstones of each origin must be read again. */
   const dueAt = new Map<Hostname, number>()
@@ -37,7 +43,7 @@ export function createUnpublishing(parts: OperationsParts, activity: Activity) {
     dueAt.delete(host)
     await unpublisher.follow(host)
     // In a fleet, the change feed says when there is something new.
-    dueAt.set(host, performance.now() + (sharedStore?.scanEveryMs ?? 0))
+    dueAt.set(host, performance.now() + (fleet?.store.scanEveryMs ?? 0))
   }
   const forEachOrigin = async (work: (host: Hostname) => Promise<void>): Promise<void> => {
     const attempt = async (origin: Hostname): Promise<void> => {
@@ -53,21 +59,18 @@ export function createUnpublishing(parts: OperationsParts, activity: Activity) {
     await Promise.all([...inHouse.all().keys()].map(attempt))
   }
   const followAll = () => forEachOrigin(follow)
-  sharedStore?.changes.follow(TOPIC, { changed: followAll, changedAll: followAll })
-  const operation: Operations['unpublish'] = {
-    async preview(item) {
+  fleet?.store.changes.follow(TOPIC, { changed: followAll, changedAll: followAll })
+  return {
+    async preview(item: ItemVersion): Promise<UnpublishPreview> {
       const preview = await withStorageErrors('read', item.address.hostname, () => unpublisher.preview(item))
       const { items } = await activity.listFetches({ address: formatItemAddress(item), limit: Infinity })
       const fetches = items.filter((each) => each.item.split(' ')[1] === item.version)
       return { ...preview, fetches, recording: activity.recordsCallers }
     },
-    run: (item, options) =>
+    run: (item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult> =>
       withStorageErrors('unpublish from', item.address.hostname, () => unpublisher.unpublish(item, options)).then(
         (result) => ({ ...result, ...(fleet && { replica: fleet.replica }) }),
       ),
-  }
-  return {
-    ...operation,
     /** Call it before anything is served. Never rejects. */
     recover: () => settledWithin(followAll(), START_WAIT_MS),
     /** Runs until the process stops. Never rejects. */

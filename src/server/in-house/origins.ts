@@ -6,15 +6,16 @@ import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
-import type { InHouseOrigin } from '../in-house/origin.ts'
-import type { SignerFor } from '../mirror/upstreams.ts'
+import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
 import type { ListPublished } from '../operations/published.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
+import type { ModuleLimits } from '../upstream/module-upstream.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
-import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
+import { type InHouseOrigin, openInHouseOrigin } from './origin.ts'
+import { openOwnKey, signChecksums } from './signing.ts'
 
 /** The caller closes all of these. */
 export interface InHouseOriginsParts {
@@ -23,6 +24,7 @@ export interface InHouseOriginsParts {
   /** In `stateDir`. They remember which key files have worked. */
   readonly records: RecordStore
   readonly workspaces: Workspaces
+  readonly limitsOf: (config: Config) => ModuleLimits
   /** Undefined without other replicas. */
   readonly sharedStore: SharedStore | undefined
   readonly states: OriginStates
@@ -30,7 +32,7 @@ export interface InHouseOriginsParts {
   readonly log: Log
 }
 
-/** The origins with the setting `filesystem`, and the mirror's signing key. Their code is loaded when a configuration needs it. */
+/** The origins with the setting `filesystem`, and the mirror's signing key. */
 export class InHouseOrigins {
   readonly #parts: InHouseOriginsParts
   readonly #first = Promise.withResolvers<void>()
@@ -78,11 +80,9 @@ export class InHouseOrigins {
     await withStorageErrors('read', hostname, async () => await this.find(hostname)?.tombstones.assertUnused(item))
   }
 
-  /** Signs for origins with the setting `networkMirror`, which have no signatures of their own. */
-  signerFor(host: Hostname): ReturnType<SignerFor> {
-    if (findOriginConfig(this.#parts.config.origins, host)?.networkMirror === undefined) return undefined
-    return async (digests) => (await import('../in-house/signing.ts')).signChecksums(digests, await this.#openOwnKey())
-  }
+  /** Signs digests, by file name, with the mirror's own key. */
+  readonly sign = async (digests: ReadonlyMap<string, string>): Promise<SignedChecksums> =>
+    await signChecksums(digests, await this.#openOwnKey())
 
   /** Reads the key files of a configuration, and returns the function that applies it. @throws MirrorError `CONFIGURATION` */
   async prepare(config: Config): Promise<() => void> {
@@ -123,11 +123,12 @@ export class InHouseOrigins {
   }
 
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
-    const { sharedStore, records, ...shared } = this.#parts
+    const { sharedStore, records, limitsOf, ...shared } = this.#parts
     const hasWorked = async (file: string) => (await records.get(recordOf(file))) !== undefined
-    const parts = { ...shared, config, hasWorked, limits: moduleLimits(config), ownKey: () => this.#openOwnKey() }
-    const bucket = sharedStore && new (await import('../in-house/bucket-store.ts')).BucketStore(sharedStore, parts)
-    return await (await import('../in-house/origin.ts')).openInHouseOrigin(hostname, { ...parts, bucket })
+    const parts = { ...shared, config, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
+    // Only a fleet loads the code for buckets.
+    const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketStore(sharedStore, parts)
+    return await openInHouseOrigin(hostname, { ...parts, bucket })
   }
 
   /** Never rejects. */
@@ -145,8 +146,8 @@ export class InHouseOrigins {
     const { config, sharedStore } = this.#parts
     const open = async (): Promise<PrivateKey> =>
       sharedStore === undefined
-        ? await (await import('../in-house/signing.ts')).openOwnKey(config.stateDir)
-        : await (await import('../in-house/bucket-store.ts')).openSharedKey(sharedStore)
+        ? await openOwnKey(config.stateDir)
+        : await (await import('./bucket-store.ts')).openSharedKey(sharedStore)
     this.#ownKey ??= open().catch((error: unknown) => {
       this.#ownKey = undefined
       throw error

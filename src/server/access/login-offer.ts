@@ -3,7 +3,7 @@ import type { Log } from '../../base/log.ts'
 import { isYoung } from '../../base/runtime/age.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { type LoginEndpoints, type LoginSettings, loginService } from '../../terraform/protocol/login.ts'
-import type { LoginOffer } from '../http/service-discovery-routes.ts'
+import type { LoginOffer } from './gate.ts'
 
 const FRESH_MS = 3_600_000
 /** Anyone can request service discovery, so a failing issuer gets at most one request in this time. */

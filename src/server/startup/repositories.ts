@@ -1,7 +1,6 @@
 import { join } from 'node:path'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
-import type { Usage } from '../cache/inventory/usage.ts'
 import { FrozenTags } from '../mirror/repositories/frozen-tags.ts'
 import { Renames } from '../mirror/repositories/renames.ts'
 import { Repositories } from '../mirror/repositories/repositories.ts'
@@ -9,36 +8,21 @@ import { createOriginSource } from '../mirror/repositories/repository-source.ts'
 import { RepositorySpace } from '../mirror/repositories/repository-space.ts'
 import { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
 import { Spellings } from '../mirror/repositories/spellings.ts'
-import {
-  createRepositoryOperations,
-  type RepositoryOperations,
-} from '../operations/repositories/repository-operations.ts'
+import { createRepositoryOperations } from '../operations/repositories/repository-operations.ts'
 import { BareCopies } from '../upstream/repository/bare-copies.ts'
-import type { ConfiguredAccess } from './configured-access.ts'
-import type { PolicyView } from './policy-views.ts'
-import type { UseCaseParts } from './use-case-parts.ts'
+import type { ConfiguredAccess, PolicyView } from './configured-access.ts'
+import type { Fleet } from './fleet.ts'
+import type { Foundation } from './foundation.ts'
 
 /** Repositories that were not used for this long are evicted before archives. */
 const LONG_UNUSED_MS = 7 * 24 * 3_600_000
 
-/** The use cases of git repositories. */
-export interface RepositoryUseCases {
-  readonly repositories: Repositories
-  readonly operations: RepositoryOperations
-  readonly updates: Pick<RepositoryUpdates, 'drain' | 'idle'>
-}
-
-export interface RepositoryUseCaseParts extends UseCaseParts {
-  readonly usage: Usage
-  readonly access: Pick<ConfiguredAccess, 'views'>
-}
-
 /** Creates the use cases of git repositories. From now on they count as used space, and are evicted too. */
-export async function createRepositories(parts: RepositoryUseCaseParts): Promise<RepositoryUseCases> {
-  const { folder, sources, sharedStore: store, usage, pins, metrics, shutdown, now, log } = parts
+export function createRepositories(parts: Foundation, access: ConfiguredAccess, fleet: Fleet | undefined) {
+  const { folder, sources, usage, pins, metrics, shutdown, now, log } = parts
   const { records } = folder
   const { ledger } = parts.space
-  const copies = createCopies(parts)
+  const copies = createCopies(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
   const space = new RepositorySpace({ copies, pins, usage, observer: metrics.storage, onChange, now, log })
   ledger.alsoEvictBy({
@@ -48,21 +32,20 @@ export async function createRepositories(parts: RepositoryUseCaseParts): Promise
   })
   void space.load()
   const stored = { copies, space, tags: new FrozenTags(records, log), renames: new Renames(records, log), sources, log }
-  const fleet =
-    store && new (await import('../fleet/fleet-source.ts')).FleetSource({ ...stored, store, records, shutdown })
+  const fleetSource = fleet?.shareRepositories(stored)
   const isAllowed = (address: RepositoryAddress): boolean => isIncluded(parts, address)
-  const source = fleet ?? createOriginSource(stored)
+  const source = fleetSource ?? createOriginSource(stored)
   const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true
   const spellings = new Spellings({ ...stored, source, isAllowed, isCaseSensitive })
   const common = { ...stored, source, spellings, usage, pins, isAllowed, shutdown, now }
   const updates = new RepositoryUpdates({ ...common, observer: metrics.verification })
-  fleet?.follow(updates)
+  fleetSource?.follow(updates)
   const operations = createRepositoryOperations({ ...common, hosts: () => parts.config.git, updates })
   return { repositories: new Repositories({ ...common, updates }), operations, updates }
 }
 
-function createCopies(parts: RepositoryUseCaseParts): BareCopies {
-  const { config, folder, upstreams, workspaces, access } = parts
+function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
+  const { config, folder, upstreams, workspaces } = parts
   return new BareCopies({
     folder: join(folder.dataDir, 'git'),
     workspaces,
@@ -83,7 +66,7 @@ function createCopies(parts: RepositoryUseCaseParts): BareCopies {
   })
 }
 
-function isIncluded({ config: { git } }: UseCaseParts, address: RepositoryAddress): boolean {
+function isIncluded({ config: { git } }: Foundation, address: RepositoryAddress): boolean {
   const settings = Object.hasOwn(git, address.host) ? git[address.host] : undefined
   return settings !== undefined && matchesRepository(settings.include, address, settings)
 }

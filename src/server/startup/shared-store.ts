@@ -9,20 +9,12 @@ import { SharedStore } from '../store/bucket/shared-store.ts'
 import { locateBucket } from './bucket-location.ts'
 import type { Storage } from './storage.ts'
 
-/** The caller closes all of these. */
-export interface SharedStoreSetting {
-  readonly config: Config
-  readonly storage: Storage
-  readonly metrics: Metrics
-  readonly shutdown: AbortSignal
-  readonly log: Log
-}
-
 /** Connects to the bucket of a fleet. The caller disposes of the result. @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED` */
 export async function openSharedStore(
   shared: SharedConfig,
-  { config, storage, metrics, shutdown, log }: SharedStoreSetting,
+  parts: Storage & { config: Config; metrics: Metrics; shutdown: AbortSignal; log: Log },
 ): Promise<SharedStore> {
+  const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)
   const location = await locateBucket(shared, config.upstream, process.env)
   await using opened = new AsyncDisposableStack()
@@ -30,8 +22,8 @@ export async function openSharedStore(
     bucket: openS3Bucket(location, { observer, maxSilenceMs: shared.outageTimeout }),
     keys: new FleetKeys(shared.key),
     timing: shared,
-    state: storage.state.records,
-    blobs: storage.blobs,
+    state: state.records,
+    blobs,
     maxBlobBytes: () => config.archives.maxArchiveSize,
     observer,
     shutdown,

@@ -7,19 +7,25 @@ import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { readPem } from '../../config/ca-files.ts'
 import { errorCode } from '../../config/interpolation.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { Identities, type Identity } from '../access/identities.ts'
-import { IssuerKeys } from '../access/issuer-keys.ts'
-import type { LoginOffer } from '../http/service-discovery-routes.ts'
 import type { RecordStore } from '../store/record-store.ts'
+import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchIssuerKeys, fetchLoginEndpoints, KeySet, parseJsonAs } from '../upstream/openid-issuer.ts'
+import type { LoginOffer } from './gate.ts'
+import { Identities, type Identity } from './identities.ts'
+import { IssuerKeys } from './issuer-keys.ts'
 import { createLoginOffer } from './login-offer.ts'
-import type { OriginUpstreams } from './origin-upstreams.ts'
 
 const FETCH_MS = 20_000
 
+type Connection = Awaited<ReturnType<typeof readConnection>>
+
+interface Connections {
+  withClient<T>(hostname: Hostname, connection: Connection, work: (client: OriginClient) => Promise<T>): Promise<T>
+}
+
 export interface IssuersParts {
   /** Undefined if the mirror is sealed. */
-  readonly upstreams: Pick<OriginUpstreams, 'withClient'> | undefined
+  readonly upstreams: Connections | undefined
   /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
   readonly records: Pick<RecordStore, 'get' | 'put'>
   readonly now: () => number

@@ -3,11 +3,12 @@ import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import { matchesRepository, narrowToPath } from '../../terraform/protocol/repository-patterns.ts'
+import type { CachedModules } from '../mirror/modules/cached-modules.ts'
+import type { FleetModules } from '../mirror/modules/module-fleet.ts'
 import { findVisible, type View } from '../mirror/view.ts'
-import { findOriginConfig } from './origin-upstreams.ts'
 import { policiesOf } from './policies.ts'
-import type { UseCases } from './use-cases.ts'
 
 /** The origins and repositories that a caller may use, by the current configuration. */
 export function createClientProfile(config: Config, view: View): ClientProfile {
@@ -42,16 +43,17 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
 export async function allowsDirectDownload(
   view: View,
   item: ItemVersion,
-  { config, cachedModules, fleet }: { config: Config } & Pick<UseCases, 'cachedModules' | 'fleet'>,
+  { config, cachedModules, fleet }: { config: Config; cachedModules: CachedModules; fleet: FleetModules | undefined },
 ): Promise<boolean> {
-  const { filesystem, networkMirror, allowedHosts } = findOriginConfig(config.origins, item.address.hostname) ?? {}
+  const key = findOriginKey(Object.keys(config.origins), item.address.hostname)
+  const { filesystem, networkMirror, allowedHosts } = config.origins[key ?? ''] ?? {}
   if (config.mode === 'sealed' || (filesystem ?? networkMirror ?? allowedHosts) !== undefined) return false
   const isUnknown = async () =>
     item.kind === 'provider' ||
     !(
       (await cachedModules.recall(item)) ??
       (await cachedModules.recallOtherSpelling(item)) ??
-      (await fleet?.modules.find(item))
+      (await fleet?.find(item))
     )
   return (await findVisible(view, item, isUnknown)) === true
 }

@@ -4,7 +4,7 @@ import type { Config } from '../../config/schema.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 
 /** What a mirror is started with. */
-export interface ServerParts {
+export interface ServerOptions {
   /** Belongs to the server from then on: a reload replaces its sections. */
   readonly config: Config
   /** Of the program. */

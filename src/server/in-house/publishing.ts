@@ -1,0 +1,69 @@
+import type { PublishResult } from '../../admin-api/publish.ts'
+import { createDeadline } from '../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
+import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
+import { forAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
+import type { CachedModules } from '../mirror/modules/cached-modules.ts'
+import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
+import type { Kinds } from '../operations/kinds/kind.ts'
+import type { PolicyReview } from '../operations/policy-review.ts'
+import type { InHouseOrigins } from './origins.ts'
+import { type Digests, moduleDigests } from './publisher.ts'
+
+export interface PublishingParts {
+  readonly inHouse: InHouseOrigins
+  readonly kinds: Kinds
+  readonly cachedProviders: CachedProviders
+  readonly cachedModules: CachedModules
+  readonly policyReview: PolicyReview
+  readonly shutdown: AbortSignal
+  readonly log: Log
+}
+
+/** Publishes to in-house origins. This replica lists a new version before the request ends. */
+export function createPublish(parts: PublishingParts) {
+  const { inHouse, kinds, policyReview, shutdown, log } = parts
+  return async (
+    item: ItemScope,
+    body: AsyncIterable<Uint8Array>,
+    {
+      signal: leaving,
+      authorize,
+      force,
+    }: { signal: AbortSignal; authorize: (address: string) => void; force: boolean },
+  ): Promise<PublishResult> => {
+    const { hostname } = item.address
+    const origin = inHouse.find(hostname)
+    if (origin === undefined) {
+      const problem = `${hostname} is not an in-house origin; set "filesystem" for it under "origins"`
+      throw new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+    }
+    if (item.kind === 'module') {
+      for (const hostname of origin.moduleHosts) authorize(formatModuleAddress({ ...item.address, hostname }))
+    }
+    const signal = AbortSignal.any([leaving, shutdown])
+    const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
+    const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
+    await forAddress(kinds, item)
+      .fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
+      .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
+    // The version is published by now, so this must not fail the request.
+    const warnings = await policyReview.reviewPublished(result.address, result.version).catch((err: unknown) => {
+      log.warn({ err }, 'could not apply the policies to a published version')
+      return ['the policies could not be checked; terramirror explain shows whether clients can use this version']
+    })
+    return { ...result, warnings: [...result.warnings, ...warnings] }
+  }
+}
+
+async function findInstalled(item: ItemVersion, { cachedProviders, cachedModules }: PublishingParts): Promise<Digests> {
+  if (item.kind === 'module') {
+    const record = await cachedModules.recall(item)
+    return record === undefined ? new Map() : moduleDigests(record.state)
+  }
+  const { frozen, release } = await cachedProviders.find(item)
+  const platforms = Object.entries((frozen && release?.platforms) ?? {})
+  return new Map(platforms.map(([platform, { digest }]) => [platform, digest]))
+}

@@ -1,0 +1,95 @@
+import { randomUUID } from 'node:crypto'
+import type { Config } from '../../config/schema.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { InHouseOrigins } from '../in-house/origins.ts'
+import { Metrics } from '../metrics/metrics.ts'
+import { ClientWork } from '../mirror/client-work.ts'
+import type { View } from '../mirror/view.ts'
+import { OriginStates } from '../upstream/origin-states.ts'
+import { findOriginConfig, moduleLimits, OriginUpstreams } from './origin-upstreams.ts'
+import type { ServerOptions } from './server-options.ts'
+import { openCache, openStorage } from './storage.ts'
+
+/** What all use cases are built on: storage, the cache, and the ways to origins and to the bucket of a fleet. */
+export type Foundation = Awaited<ReturnType<typeof openFoundation>>
+
+/** `opened` closes the result. @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED` */
+export async function openFoundation(options: ServerOptions, shutdown: AbortSignal, opened: AsyncDisposableStack) {
+  const { config, version, now = Date.now, log } = options
+  let originKeys = Object.keys(config.origins)
+  const keyOf = (hostname: string): string | undefined => findOriginKey(originKeys, hostname)
+  const view: View = { id: 'everything', allowsOrigin: (hostname) => keyOf(hostname) !== undefined }
+  const metrics = new Metrics({ origins: originKeys, ...config.metrics })
+  metrics.instance.describe({ version, sealed: config.mode === 'sealed' })
+  const common = { config, version, metrics, shutdown, now, log }
+
+  const storage = await openStorage({ ...options, ...common }, opened)
+  const { folder, state, workspaces } = storage
+  // Only a fleet loads the AWS SDK.
+  const sharedStore = opened.use(
+    config.shared &&
+      (await (await import('./shared-store.ts')).openSharedStore(config.shared, { ...common, ...storage })),
+  )
+
+  const keyStateOf = (hostname: string) => inHouse.find(hostname)?.keys.describe()
+  const origins: OriginStates = new OriginStates({ origins: config.origins, keyOf, keyStateOf, now })
+  const instanceId = randomUUID()
+  const forOrigins = { ...common, workspaces, states: origins }
+  const connections = { instanceId, userAgent: `Terramirror/${version}`, observer: metrics.upstream }
+  const upstreams =
+    config.mode === 'sealed'
+      ? undefined
+      : opened.use(await OriginUpstreams.create({ ...forOrigins, ...connections, memory: folder.metadata }))
+  const inHouse = new InHouseOrigins({ ...forOrigins, records: state.records, limitsOf: moduleLimits, sharedStore })
+
+  return {
+    ...common,
+    ...storage,
+    ...(await openCache({ ...common, ...storage }, opened)),
+    /** Undefined without other replicas. */
+    sharedStore,
+    origins,
+    /** Undefined if the mirror is sealed. */
+    upstreams,
+    inHouse,
+    sources: createSources(config, { upstreams, inHouse, hasBucket: sharedStore !== undefined }),
+    /** All configured origins, as operators see them: policies do not apply to operators. */
+    view,
+    /** The name of this mirror in the hop header. */
+    instanceId,
+    clientWork: new ClientWork(),
+    /** Reads the files that the origins of a configuration name, and returns the function that applies it. */
+    async prepareOrigins(next: Config): Promise<() => void> {
+      const steps = [await upstreams?.prepare(next), await inHouse.prepare(next)]
+      return () => {
+        originKeys = Object.keys(next.origins)
+        origins.configure(next.origins)
+        metrics.upstream.configure(originKeys)
+        for (const step of steps) step?.()
+      }
+    },
+  }
+}
+
+/** Decides for every origin where its content comes from. A sealed mirror has no `upstreams`, but may have in-house origins. */
+function createSources(
+  config: Config,
+  {
+    upstreams,
+    inHouse,
+    hasBucket,
+  }: { upstreams: OriginUpstreams | undefined; inHouse: InHouseOrigins; hasBucket: boolean },
+) {
+  const upstreamsOf = (host: string) => (inHouse.has(host) ? undefined : upstreams)
+  const isSealed = (host: string): boolean => (inHouse.find(host) ?? upstreamsOf(host)) === undefined
+  return {
+    isSealed,
+    canFetch: (host: string) => hasBucket || !isSealed(host),
+    providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.for(host),
+    modules: (host: Hostname) => inHouse.find(host)?.modules ?? upstreamsOf(host)?.modulesFor(host),
+    /** A network mirror has no signatures of its own. */
+    signer: (host: Hostname) =>
+      findOriginConfig(config.origins, host)?.networkMirror === undefined ? undefined : inHouse.sign,
+  }
+}
