@@ -11,8 +11,10 @@ export const ExplainQuery = z.strictObject({
 
 /** One fact that an explanation rests on. */
 export const Fact = z.object({
-  /** What was looked at: `policy`, `list`, `release`, `platform linux_amd64`, `archive linux_amd64`, `pin`, `origin`. */
+  /** What was looked at, such as `policy`, `list`, `release` or `origin`. With a `part`, it is only a label for people. */
   about: z.string(),
+  /** Set if the fact is about one `platform`, `archive`, `tag` or `ref` of several. Older servers do not send it. */
+  part: z.object({ kind: z.string(), name: z.string() }).optional(),
   verdict: z.enum(['ok', 'missing', 'stale', 'hidden', 'refused', 'changed', 'damaged']),
   /** In words for people: what, why, what to do. */
   text: z.string(),

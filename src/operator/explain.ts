@@ -53,8 +53,8 @@ function formatExplanation({ address, version, summary, findings: all }: Explana
 
 /** Joins findings that say the same about several platforms, and drops what authenticates them after the first time. */
 function sayOnce(findings: readonly Fact[]): Fact[] {
-  const alike = Map.groupBy(findings, ({ about, verdict, text, code }) =>
-    [about.split(' ')[0], verdict, text, code].join(' '),
+  const alike = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
+    [part?.kind ?? about, verdict, text, code].join(' '),
   )
   const seen = new Set<string>()
   return [...alike.values()].flatMap(([first, ...others]) => {
@@ -63,11 +63,8 @@ function sayOnce(findings: readonly Fact[]): Fact[] {
     const proof = authentication && formatAuthentication(authentication)
     const isNew = proof !== undefined && !seen.has(proof)
     if (proof !== undefined) seen.add(proof)
-    const platforms = [first, ...others].map(({ about }) => about.replace(/^\S+ /, ''))
-    const joined =
-      others.length === 0
-        ? {}
-        : { about: `${first.about.split(' ')[0]}s`, text: `${first.text}\n${platforms.join(', ')}` }
+    const names = [first, ...others].map(({ part }) => part?.name).join(', ')
+    const joined = first.part && others.length > 0 && { about: `${first.part.kind}s`, text: `${first.text}\n${names}` }
     return [{ ...finding, ...joined, ...(isNew ? { authentication } : {}) }]
   })
 }

@@ -329,8 +329,14 @@ describe('terramirror explain', () => {
     api.answer('GET explain', Explanation, {
       ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
       findings: platforms.flatMap((name) => [
-        { about: `platform ${name}`, verdict: 'ok' as const, text: `aws_${name}.zip has SHA-256 1.`, authentication },
-        { about: `archive ${name}`, verdict: 'missing' as const, text: 'Not cached.' },
+        {
+          about: `platform ${name}`,
+          part: { kind: 'platform', name },
+          verdict: 'ok' as const,
+          text: `aws_${name}.zip has SHA-256 1.`,
+          authentication,
+        },
+        { about: `archive ${name}`, part: { kind: 'archive', name }, verdict: 'missing' as const, text: 'Not cached.' },
       ]),
     })
     const { stdout } = await run('explain', 'hashicorp/aws', '5.100.0')
@@ -343,6 +349,16 @@ describe('terramirror explain', () => {
       'ok  platform darwin_arm64  aws_darwin_arm64.zip has SHA-256 1.',
       '',
     ])
+  })
+
+  test('has a line for each platform if an older server does not name the parts', async () => {
+    const abouts = ['archive linux_amd64', 'archive linux_arm64']
+    api.answer('GET explain', Explanation, {
+      ...{ address: 'registry.terraform.io/hashicorp/aws', version: '5.100.0', summary: 'It is served.' },
+      findings: abouts.map((about) => ({ about, verdict: 'missing' as const, text: 'Not cached.' })),
+    })
+    const { stdout } = await run('explain', 'hashicorp/aws', '5.100.0')
+    expect(stdout.split('\n').slice(3, -1)).toEqual(abouts.map((about) => `-   ${about}  missing: Not cached.`))
   })
 })
 

@@ -21,7 +21,7 @@ export function explainList(
   version: Version | undefined,
   { now, freshForMs }: { now: number; freshForMs: number },
 ): ExplainedList {
-  const failed = failure === undefined ? [] : [factOf('origin', failure.error, failure.at)]
+  const failed = failure === undefined ? [] : [factOf({ about: 'origin' }, failure.error, failure.at)]
   if (found === undefined) {
     const text = 'No list of versions is cached: the next request fetches it from the origin.'
     return { listing: 'unknown', isStale: true, facts: [{ about: 'list', verdict: 'missing', text }, ...failed] }
@@ -29,7 +29,7 @@ export function explainList(
   const at = new Date(found.at).toISOString()
   const isStale = now - found.at >= freshForMs || failure !== undefined
   if ('absent' in found) {
-    return { listing: 'notListed', isStale, facts: [factOf('list', found.absent, found.at), ...failed] }
+    return { listing: 'notListed', isStale, facts: [factOf({ about: 'list' }, found.absent, found.at), ...failed] }
   }
   const { versions, problems } = found.list
   const isListed = version !== undefined && versions.some((listed) => listed.version === version)

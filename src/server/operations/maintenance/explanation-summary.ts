@@ -76,8 +76,8 @@ function summarizeAvailable({ list, cached, known, facts }: ExplainedVersion): s
 /** If nothing is cached, clients depend on the origin, so a failed download counts as an outage too. */
 function findOutage(facts: readonly Fact[], cached: number): Fact | undefined {
   return facts.find(
-    ({ about, verdict, code }) =>
-      (about === 'origin' || (cached === 0 && about.startsWith('archive '))) &&
+    ({ about, part, verdict, code }) =>
+      (about === 'origin' || (cached === 0 && part?.kind === 'archive')) &&
       verdict === 'stale' &&
       code?.startsWith('UPSTREAM_'),
   )

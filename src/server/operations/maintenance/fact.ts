@@ -1,11 +1,18 @@
 import type { Fact } from '../../../admin-api/explain.ts'
 import type { MirrorError } from '../../../base/errors.ts'
 
+type Topic = Pick<Fact, 'about' | 'part'>
+
+/** The topic of a fact about one of several parts, such as the archive for `linux_amd64`. */
+export function aboutPart(kind: 'platform' | 'archive' | 'tag', name: string): Topic {
+  return { about: `${kind} ${name}`, part: { kind, name } }
+}
+
 /** The fact that an error states. `at` is in milliseconds since 1970. */
-export function factOf(about: string, error: MirrorError, at?: number): Fact {
+export function factOf(topic: Topic, error: MirrorError, at?: number): Fact {
   const { upstreamUrl } = error.fields as { upstreamUrl?: unknown }
   return {
-    about,
+    ...topic,
     verdict: verdictOf(error),
     text: error.message,
     code: error.code,
@@ -36,11 +43,11 @@ export function ago(at: number, now: number): string {
 }
 
 /** The fact that an archive is not cached, and what happens when a client requests it. */
-export function notCachedFact(about: string, isSealed: boolean): Fact {
+export function notCachedFact(topic: Topic, isSealed: boolean): Fact {
   const then = isSealed
     ? 'clients cannot install it. Import it, or warm it while online'
     : 'the mirror fetches it when the first client requests it'
-  return { about, verdict: 'missing', text: `Not cached: ${then}.` }
+  return { ...topic, verdict: 'missing', text: `Not cached: ${then}.` }
 }
 
 /** What replaces a damaged or lost file. */

@@ -4,7 +4,7 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import { repositoryNotServed } from '../../mirror/view.ts'
 import type { MovedTag } from '../../upstream/repository-copies.ts'
-import { ago, factOf, notCachedFact } from '../maintenance/fact.ts'
+import { aboutPart, ago, factOf, notCachedFact } from '../maintenance/fact.ts'
 
 const LOOK_UP_MS = 30_000
 const NOT_AT_REPLICA: Fact = {
@@ -39,7 +39,9 @@ async function explainCopy(
   const isSealed = sources.isSealed(address.host)
   const copy = await space.find(address)
   if (copy === undefined || !(await copies.has(address)))
-    return [isSealed && sources.canFetch(address.host) ? NOT_AT_REPLICA : notCachedFact('repository', isSealed)]
+    return [
+      isSealed && sources.canFetch(address.host) ? NOT_AT_REPLICA : notCachedFact({ about: 'repository' }, isSealed),
+    ]
   const releases = await tags.read(address)
   const text = `Cached, ${copy.bytes} bytes, with ${pluralize(releases.size, 'release tag')}.`
   const cached: Fact = { about: 'repository', verdict: 'ok', text, at: new Date(copy.changedAt).toISOString() }
@@ -64,8 +66,8 @@ function explainOrigin({ updates, sources, now }: RepositoryParts, address: Repo
   const text = 'It is not updated from the origin, because its name conflicts with a release tag.'
   const conflicts = overruled
     .filter((name) => ref === undefined || name.endsWith(`/${ref}`))
-    .map((about): Fact => ({ about, verdict: 'refused', text }))
-  return [failure === undefined ? checked : factOf('origin', failure, at), ...moves, ...conflicts]
+    .map((name): Fact => ({ about: name, part: { kind: 'ref', name }, verdict: 'refused', text }))
+  return [failure === undefined ? checked : factOf({ about: 'origin' }, failure, at), ...moves, ...conflicts]
 }
 
 function explainRename(to: RepositoryAddress | undefined): Fact[] {
@@ -82,7 +84,7 @@ function explainMove({ tag, cached, offered }: MovedTag, isSealed: boolean): Fac
     ? 'purge the repository with `forget` and import it again'
     : 'refresh the repository with `accept`'
   const advice = offered === undefined ? '' : ` To accept the move, ${way}.`
-  return { about: `tag ${tag}`, verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
+  return { ...aboutPart('tag', tag), verdict: 'changed', text: `${there} ${here}${advice}`, code: 'RELEASE_CHANGED' }
 }
 
 function summarize(findings: readonly Fact[], isSealed: boolean): string {
@@ -98,6 +100,6 @@ function summarize(findings: readonly Fact[], isSealed: boolean): string {
 /** Explains a repository that the section `git` of the configuration does not include. */
 export function explainNotIncluded(address: RepositoryAddress, ref: string | undefined): Explanation {
   const name = formatRepositoryAddress(address)
-  const fact = factOf('policy', repositoryNotServed(address))
+  const fact = factOf({ about: 'policy' }, repositoryNotServed(address))
   return { address: name, version: ref ?? null, summary: `${name} is hidden: ${fact.text}.`, findings: [fact] }
 }

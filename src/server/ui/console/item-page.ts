@@ -16,14 +16,15 @@ import { fetchTable, NOT_RECORDED } from './usage-page.ts'
 
 const MAX_CALLERS = 20
 
-/** The questions that the mirror answers, in its order, by the first word of `Fact.about`. */
-const QUESTIONS: readonly (readonly [string, RegExp])[] = [
-  ['Is it allowed here?', /^policy/],
-  ['Does its origin list it?', /^list/],
-  ['Was it verified?', /^(?:release|platform|trust)/],
-  ['Is it cached?', /^(?:archive|first|repository|ref)/],
-  ['What does its origin say now?', /^/],
-]
+const ORIGIN_QUESTION = 'What does its origin say now?'
+/** The checks of the mirror in their order, each with the topics of its facts. Any other topic is about the origin. */
+const QUESTIONS: Readonly<Record<string, readonly string[]>> = {
+  'Is it allowed here?': ['policy'],
+  'Does its origin list it?': ['list'],
+  'Was it verified?': ['release', 'platform', 'trust'],
+  'Is it cached?': ['archive', 'first copy', 'repository', 'ref'],
+  [ORIGIN_QUESTION]: [],
+}
 const SEVERITY = {
   ok: 'ok',
   missing: 'off',
@@ -64,21 +65,24 @@ function severityOf(facts: readonly Fixed<Fact>[]): 'bad' | 'warn' | 'ok' | 'off
   )
 }
 
+function questionOf({ about, part, verdict }: Fixed<Fact>): string {
+  if (verdict === 'changed') return ORIGIN_QUESTION
+  return Object.entries(QUESTIONS).find(([, topics]) => topics.includes(part?.kind ?? about))?.[0] ?? ORIGIN_QUESTION
+}
+
 function steps(findings: readonly Fixed<Fact>[]): Markup {
-  const answers = Map.groupBy(findings, ({ about, verdict }) =>
-    QUESTIONS.find(([, pattern]) => pattern.test(verdict === 'changed' ? 'origin' : about)),
-  )
-  return html`<ol class="steps">${QUESTIONS.map((question) => {
-    const facts = answers.get(question)
+  const byQuestion = Map.groupBy(findings, questionOf)
+  return html`<ol class="steps">${Object.keys(QUESTIONS).map((question) => {
+    const facts = byQuestion.get(question)
     if (facts === undefined) return false
-    // Platforms often share one answer.
+    // Platforms often share one text.
     const lines = [...Map.groupBy(facts, ({ text }) => text)].map(([text, alike]) => {
-      const parts = alike.flatMap(({ about }) => /^(?:platform|archive|tag) (.+)/.exec(about)?.[1] ?? [])
+      const parts = alike.flatMap(({ part }) => part?.name ?? [])
       const signer = alike[0]?.authentication
       const details = [parts.join(', '), alike[0]?.code].filter(Boolean)
       return html`<p>${message(text)} ${details.map((detail) => html`<small><code>${detail}</code></small> `)}${signer?.rule === 'signed-checksums' && html`<small>signed by ${signer.signer.userId}</small>`}</p>`
     })
-    return html`<li class="${severityOf(facts)}">${icon(severityOf(facts))}<div><h3>${question[0]}</h3>${lines}</div></li>`
+    return html`<li class="${severityOf(facts)}">${icon(severityOf(facts))}<div><h3>${question}</h3>${lines}</div></li>`
   })}</ol>`
 }
 

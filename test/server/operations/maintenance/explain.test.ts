@@ -111,6 +111,7 @@ describe('a version is explained', () => {
     ])
     const find = (about: string) => answer.findings.find((each) => each.about === about)
     expect(find('platform linux_amd64')).toMatchObject({
+      part: { kind: 'platform', name: 'linux_amd64' },
       text: expect.stringContaining(digest),
       authentication: { rule: 'signed-checksums', signer: { keyId: expect.stringMatching(/^[0-9A-F]{16}$/) } },
     })

@@ -26,7 +26,9 @@ export async function explainModuleVersion(
   const isSealed = parts.sources.isSealed(id.address.hostname)
   const cached = record === undefined ? 0 : 1
   const facts =
-    record === undefined ? [notCachedFact('archive', isSealed)] : await explainModuleRecord(record, parts, isSealed)
+    record === undefined
+      ? [notCachedFact({ about: 'archive' }, isSealed)]
+      : await explainModuleRecord(record, parts, isSealed)
   return { cached, known: cached, facts: [...facts, ...explainSource(id, parts)] }
 }
 
@@ -58,6 +60,6 @@ function explainSource(id: ModuleId, { moduleArchives, now }: ExplainModuleParts
     const text = `The source was checked ${ago(checkedAt, now())}.`
     facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(checkedAt).toISOString() })
   }
-  if (failure !== undefined) facts.push(factOf('origin', failure.error, failure.at))
+  if (failure !== undefined) facts.push(factOf({ about: 'origin' }, failure.error, failure.at))
   return facts
 }

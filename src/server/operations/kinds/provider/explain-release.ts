@@ -13,7 +13,7 @@ import type { Sources } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { CheckedBlobStore } from '../../../store/checked-blob-store.ts'
 import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
-import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
+import { aboutPart, ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
 
 /** What a release is explained from. */
 export interface ExplainReleaseParts {
@@ -35,7 +35,7 @@ export async function explainRelease(
   const facts = [explainRecord(cached.release), ...explainFreeze(cached), ...explainCheck(id, parts)]
   for (const [name, { filename, digest, authentication }] of Object.entries(cached.release?.platforms ?? {})) {
     facts.push({
-      about: `platform ${name}`,
+      ...aboutPart('platform', name),
       verdict: 'ok',
       text: `${filename} has SHA-256 ${digest}.`,
       authentication: showAuthentication(authentication),
@@ -68,21 +68,21 @@ function explainFreeze({ frozen }: CachedVersion): Fact[] {
 
 function explainCheck(id: ReleaseId, { releases, now }: ExplainReleaseParts): Fact[] {
   const { check, failure } = releases.remembered(id)
-  const facts: Fact[] = failure === undefined ? [] : [factOf('origin', failure.error, failure.at)]
+  const facts: Fact[] = failure === undefined ? [] : [factOf({ about: 'origin' }, failure.error, failure.at)]
   if (check === undefined) return facts
   if (check.failure !== undefined) {
-    if (failure === undefined) facts.push(factOf('origin', check.failure, check.at))
+    if (failure === undefined) facts.push(factOf({ about: 'origin' }, check.failure, check.at))
   } else {
     const text = `The origin was last checked for this version ${ago(check.at, now())}.`
     facts.push({ about: 'origin', verdict: 'ok', text, at: new Date(check.at).toISOString() })
   }
   if (check.changed?.adopted === false) facts.push(explainChange(check.changed.files, check.at))
-  for (const [name, problem] of check.known.problems) facts.push(factOf(`platform ${name}`, problem, check.at))
+  for (const [name, problem] of check.known.problems) facts.push(factOf(aboutPart('platform', name), problem, check.at))
   for (const [name, { digest }] of check.known.inferred) {
     const text = `Its metadata was not fetched yet. SHA256SUMS states ${digest}, which is checked on the first request.`
-    facts.push({ about: `platform ${name}`, verdict: 'stale', text })
+    facts.push({ ...aboutPart('platform', name), verdict: 'stale', text })
   }
-  if (check.known.unanswered !== undefined) facts.push(factOf('release', check.known.unanswered, check.at))
+  if (check.known.unanswered !== undefined) facts.push(factOf({ about: 'release' }, check.known.unanswered, check.at))
   return facts
 }
 
@@ -100,24 +100,24 @@ async function explainArchive(
   { sources, archives, blobs, checked, now }: ExplainReleaseParts,
 ): Promise<Fact[]> {
   const isSealed = sources.isSealed(id.address.hostname)
-  const about = `archive ${name}`
+  const topic = aboutPart('archive', name)
   const platform = parsePlatformName(name)
   const failure = platform && archives.failureOf({ ...id, platform })
-  const failed = failure === undefined ? [] : [factOf(about, failure.error, failure.at)]
+  const failed = failure === undefined ? [] : [factOf(topic, failure.error, failure.at)]
   const archive = cached.archives.get(name)
-  if (archive === undefined) return failed.length > 0 ? failed : [notCachedFact(about, isSealed)]
+  if (archive === undefined) return failed.length > 0 ? failed : [notCachedFact(topic, isSealed)]
   const { digest, size, cachedAt } = archive
   const stat = await blobs.stat(digest)
   if (stat?.size !== size) {
     const problem = stat === undefined ? 'is missing' : 'has the wrong size'
     const text = `Recorded, but the file ${digest} ${problem}: ${describeRepair(isSealed)}.`
-    return [{ about, verdict: 'damaged', text, at: cachedAt }, ...failed]
+    return [{ ...topic, verdict: 'damaged', text, at: cachedAt }, ...failed]
   }
   const checkedAt = checked.checkedAt(digest)
   const check = checkedAt === undefined ? 'not verified since the start' : `verified ${ago(checkedAt, now())}`
   const text = `Cached, ${size} bytes, ${check}.`
   return [
-    { about, verdict: 'ok', text, at: cachedAt, authentication: showAuthentication(archive.authentication) },
+    { ...topic, verdict: 'ok', text, at: cachedAt, authentication: showAuthentication(archive.authentication) },
     ...failed,
   ]
 }
