@@ -55,6 +55,10 @@ export interface Objection {
   readonly until?: number
 }
 
+export function isEnforced({ enforced }: Objection): boolean {
+  return enforced
+}
+
 /** What is known about a version. A rule does not object to what is unknown. */
 export interface VersionFacts {
   readonly version: Version

@@ -9,6 +9,7 @@ import {
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import {
+  isEnforced,
   judgeAddress,
   judgeRepository,
   judgeVersion,
@@ -194,10 +195,6 @@ function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefine
 /** Callers may pass an item with a version, and ask about other versions. */
 function wholeOf(item: ItemAddress): ItemScope {
   return { ...item, version: undefined }
-}
-
-function isEnforced({ enforced }: Objection): boolean {
-  return enforced
 }
 
 /** What the other rules take out of a list follows from the configuration, and may be hundreds of versions. */

@@ -1,25 +1,18 @@
 import { distance } from 'fastest-levenshtein'
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
-import { forAddress, type ItemKind, parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
-import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { type ItemKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import {
   isRepositoryName,
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
 import type { Use } from '../../cache/inventory/usage.ts'
-import type { ModuleId } from '../../cache/item-name.ts'
-import type { ListPage } from '../../cache/list-page.ts'
-import { showAuthentication } from '../../mirror/providers/shown-authentication.ts'
-import type { Sources } from '../../mirror/upstreams.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
-import type { Objection } from '../../policy/policy.ts'
-import type { Kinds, Rows } from '../kinds/kind.ts'
+import { isEnforced } from '../../policy/policy.ts'
 import { type ListPublished, withPublished } from '../published.ts'
-import type { StockQuery } from '../stock.ts'
 import type { FleetContents } from '../transfer/export.ts'
+import { AddressDetails, type AddressDetailsParts } from './address-details.ts'
 import {
   type CachedAddress,
   type CatalogItem,
@@ -27,11 +20,9 @@ import {
   groupByAddress,
   isCached,
   matchesWords,
-  platformOf,
   sumUp,
   versionOf,
 } from './cached-address.ts'
-import type { ModuleDocs } from './module-docs.ts'
 import { Verdicts } from './verdicts.ts'
 
 export const PAGE_SIZE = 50
@@ -40,7 +31,6 @@ const COUNT_WAIT_MS = 3_000
 /** A cache with this many items is grouped at most once in `REUSE_MS`. */
 const LARGE_CACHE = 5_000
 const REUSE_MS = 5_000
-const DETAILS_WAIT_MS = 10_000
 const MAX_TYPOS = 2
 
 /** Who is browsing. What a viewer may not see is treated as not cached. */
@@ -84,28 +74,12 @@ export interface CatalogPage {
   readonly isIncomplete: boolean
 }
 
-/** A version that is cached or in-house, or that the origin listed last. */
-export interface CatalogVersion {
-  readonly version: Version
-  readonly items: readonly CatalogItem[]
-  /** What the origin's list names. Empty if that is unknown. */
-  readonly platforms: readonly string[]
-  readonly publishedAt: number | undefined
-  /** Set while the version is hidden only by its age. */
-  readonly availableAt: number | undefined
-}
-
-/** The data directory, or in a fleet the bucket. */
-export interface CatalogParts {
+export interface CatalogParts extends AddressDetailsParts {
+  /** Of the data directory, or in a fleet of the bucket. */
   readonly contents: (signal: AbortSignal) => Promise<FleetContents>
-  readonly list: <K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal) => Promise<ListPage<Rows[K]>>
   readonly useOf: (name: string) => Use
   readonly isPinned: (name: string) => boolean
-  readonly releaseTags: (address: RepositoryAddress) => Promise<ReadonlyMap<string, string>>
   readonly listPublished: ListPublished
-  readonly moduleDocs: (id: ModuleId, publishedAt?: number) => Promise<ModuleDocs | undefined>
-  readonly kinds: Kinds
-  readonly sources: Sources
   readonly now: () => number
 }
 
@@ -116,11 +90,13 @@ type Groups = Readonly<Record<CatalogKind, readonly CachedAddress[]>> & { readon
  * in-house origin. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`.
  */
 export class Catalog {
+  readonly details: AddressDetails
   readonly #parts: CatalogParts
   readonly #verdicts: Verdicts
   #recent: Groups | undefined
 
   constructor(parts: CatalogParts) {
+    this.details = new AddressDetails(parts)
     this.#parts = parts
     this.#verdicts = new Verdicts(parts.now)
   }
@@ -174,66 +150,6 @@ export class Catalog {
     return group && isServed(viewer, group) ? await this.#narrow(viewer, group, { isCurrent: true }) : undefined
   }
 
-  /** The versions of a provider or module that `find` returned for this viewer, newest first. */
-  async versions(viewer: Viewer, { address, items }: CachedAddress): Promise<CatalogVersion[]> {
-    const { kinds, sources } = this.#parts
-    const item = parseFullAddress(address)
-    const isSealed = sources.isSealed(item.address.hostname)
-    const found = isSealed ? undefined : (await forAddress(kinds, item).rememberedList()).found
-    const listed = new Map((found && 'list' in found ? found.list.versions : []).map((each) => [each.version, each]))
-    const cached = Map.groupBy(items, versionOf)
-    const versions = sortVersions(new Set([...cached.keys(), ...listed.keys()])).reverse()
-    const judged = await viewer.filter?.judgeVersions(item, versions)
-    return versions.flatMap((version) => {
-      const ends = (judged?.get(version) ?? []).filter(isEnforced).map(({ until }) => until ?? Number.POSITIVE_INFINITY)
-      if (ends.includes(Number.POSITIVE_INFINITY)) return []
-      const { platforms = [], publishedAt } = listed.get(version) ?? {}
-      const availableAt = ends.length === 0 ? undefined : Math.max(...ends)
-      return {
-        version,
-        items: cached.get(version) ?? [],
-        platforms: platforms.map(formatPlatform),
-        publishedAt,
-        availableAt,
-      }
-    })
-  }
-
-  /** The details of up to `limit` cached items of one version. */
-  async details<K extends ItemKind>(
-    kind: K,
-    address: string,
-    version: Version,
-    limit = 100,
-  ): Promise<readonly Rows[K][]> {
-    const segments = address.split('/')
-    const query = Object.fromEntries(SYNTAX[kind].segments.map((name, index) => [name, segments[index]]))
-    return (await this.#parts.list(kind, { ...query, version, limit }, AbortSignal.timeout(DETAILS_WAIT_MS))).items
-  }
-
-  /** The packages of one version of a provider, cached or in-house. */
-  async packages({ address, items }: CachedAddress, version: Version) {
-    const rows: Pick<Rows['provider'], 'platform' | 'digest' | 'size' | 'authentication'>[] = [
-      ...(await this.details('provider', address, version)),
-    ]
-    const uncached = items.filter((item) => !isCached(item) && versionOf(item) === version)
-    if (uncached.length === 0) return rows
-    const call = { deadline: createDeadline(DETAILS_WAIT_MS), hops: [] }
-    const release = await forAddress(this.#parts.kinds, parseFullAddress(address)).getRelease?.(version, call)
-    for (const item of uncached) {
-      const platform = platformOf(item)
-      const found = release?.platforms[platform]
-      if (found === undefined) continue
-      rows.push({
-        platform,
-        digest: found.digest,
-        size: item.size,
-        authentication: showAuthentication(found.authentication),
-      })
-    }
-    return rows.sort((a, b) => (a.platform < b.platform ? -1 : 1))
-  }
-
   /** The totals of some items of an address. */
   sumUp(address: string, items: readonly CatalogItem[]): CachedAddress {
     return sumUp(address, items, this.#parts.useOf)
@@ -246,18 +162,6 @@ export class Catalog {
   /** True if nothing can be fetched from its origin. An in-house origin is never sealed. */
   isSealed({ origin }: CachedAddress): boolean {
     return this.#parts.sources.isSealed(origin)
-  }
-
-  /** The commit of each release tag of a repository. */
-  releaseTags(address: string): Promise<ReadonlyMap<string, string>> {
-    return this.#parts.releaseTags(parseRepositoryName(address))
-  }
-
-  /** The README, inputs and outputs of a module version. Undefined if it was removed meanwhile. */
-  async moduleDocs({ address, items }: CachedAddress, version: Version): Promise<ModuleDocs | undefined> {
-    const item = items.find((each) => versionOf(each) === version)
-    const publishedAt = item === undefined || isCached(item) ? undefined : item.publishedAt
-    return await this.#parts.moduleDocs({ address: SYNTAX.module.parse(address), version }, publishedAt)
   }
 
   async #groups(): Promise<Groups | undefined> {
@@ -324,8 +228,4 @@ function isServed(viewer: Viewer, { address, origin, path }: CachedAddress): boo
   return isRepositoryName(address)
     ? viewer.allowsRepository({ host: origin, path })
     : viewer.allowsOrigin(origin as Hostname)
-}
-
-function isEnforced({ enforced }: Objection): boolean {
-  return enforced
 }

@@ -35,7 +35,7 @@ export async function listPage(visit: CatalogVisit, kind: CatalogKind): Promise<
   if (page === 'counting') return html`${heading(title)}${COUNTING}`
   const signers = new Map<CachedAddress, ShownAuthentication | undefined>()
   const findSigner = async (row: CachedAddress) =>
-    signers.set(row, (await catalog.details('provider', row.address, newestOf(row), 1))[0]?.authentication)
+    signers.set(row, (await catalog.details.rows('provider', row.address, newestOf(row), 1))[0]?.authentication)
   if (kind === 'provider') await Promise.all(page.rows.map(findSigner))
   const list = table(`Cached ${path}, last used first`, page.rows, [
     {

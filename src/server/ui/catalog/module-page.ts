@@ -30,9 +30,9 @@ type ModuleOutput = ModuleDocs['outputs'][number]
 export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
-  const versions = await catalog.versions(viewer, cached)
-  const [details] = await catalog.details('module', cached.address, version)
-  const { docs, failure } = await catalog.moduleDocs(cached, version).then(
+  const versions = await catalog.details.versions(viewer.filter, cached)
+  const [details] = await catalog.details.rows('module', cached.address, version)
+  const { docs, failure } = await catalog.details.moduleDocs(cached, version).then(
     (docs) => ({ docs, failure: undefined }),
     (error: unknown) => ({ docs: undefined, failure: errorNotice(visit.report(error)) }),
   )

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
+import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
 import { type CachedAddress, isCached, platformOf } from '../../operations/catalog/cached-address.ts'
-import type { CatalogVersion } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, errorNotice, section, table } from '../elements.ts'
 import { formatDate } from '../format.ts'
@@ -24,9 +24,9 @@ const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_
 export async function providerPage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
-  const versions = await catalog.versions(viewer, cached)
+  const versions = await catalog.details.versions(viewer.filter, cached)
   // An in-house version may fail verification, which must not hide the other versions.
-  const { packages, failure } = await catalog.packages(cached, version).then(
+  const { packages, failure } = await catalog.details.packages(cached, version).then(
     (packages) => ({ packages, failure: undefined }),
     (error: unknown) => ({ packages: [], failure: errorNotice(visit.report(error)) }),
   )

@@ -10,7 +10,7 @@ import type { CatalogVisit } from './catalog-visit.ts'
 /** A git repository: its snippet, and its release tags. */
 export async function repositoryPage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, url } = visit
-  const tags = [...(await catalog.releaseTags(cached.address))]
+  const tags = [...(await catalog.details.releaseTags(cached.address))]
     .map(([ref, commit]) => ({ tag: ref.replace('refs/tags/', ''), commit }))
     .sort((a, b) => b.tag.localeCompare(a.tag, 'en', { numeric: true }))
   const chosen =

@@ -1,0 +1,112 @@
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { forAddress, type ItemKind, parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { parseRepositoryName, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import type { ListPage } from '../../cache/list-page.ts'
+import { showAuthentication } from '../../mirror/providers/shown-authentication.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
+import { isEnforced } from '../../policy/policy.ts'
+import type { Kinds, Rows } from '../kinds/kind.ts'
+import type { StockQuery } from '../stock.ts'
+import { type CachedAddress, type CatalogItem, isCached, platformOf, versionOf } from './cached-address.ts'
+import type { ModuleDocs } from './module-docs.ts'
+
+const WAIT_MS = 10_000
+
+/** A version that is cached or in-house, or that the origin listed last. */
+export interface CatalogVersion {
+  readonly version: Version
+  readonly items: readonly CatalogItem[]
+  /** What the origin's list names. Empty if that is unknown. */
+  readonly platforms: readonly string[]
+  readonly publishedAt: number | undefined
+  /** Set while the version is hidden only by its age. */
+  readonly availableAt: number | undefined
+}
+
+export interface AddressDetailsParts {
+  readonly list: <K extends ItemKind>(kind: K, query: StockQuery, signal: AbortSignal) => Promise<ListPage<Rows[K]>>
+  readonly releaseTags: (address: RepositoryAddress) => Promise<ReadonlyMap<string, string>>
+  readonly moduleDocs: (id: ModuleId, publishedAt?: number) => Promise<ModuleDocs | undefined>
+  readonly kinds: Kinds
+  readonly sources: Sources
+}
+
+/** What the page of one address in the catalog shows. Methods throw MirrorError `STORAGE_*` and `BUCKET_*`. */
+export class AddressDetails {
+  readonly #parts: AddressDetailsParts
+
+  constructor(parts: AddressDetailsParts) {
+    this.#parts = parts
+  }
+
+  /** The versions of a provider or module that `Catalog.find` returned for a viewer with this filter, newest first. */
+  async versions(filter: PolicyFilter | undefined, { address, items }: CachedAddress): Promise<CatalogVersion[]> {
+    const { kinds, sources } = this.#parts
+    const item = parseFullAddress(address)
+    const isSealed = sources.isSealed(item.address.hostname)
+    const found = isSealed ? undefined : (await forAddress(kinds, item).rememberedList()).found
+    const listed = new Map((found && 'list' in found ? found.list.versions : []).map((each) => [each.version, each]))
+    const cached = Map.groupBy(items, versionOf)
+    const versions = sortVersions(new Set([...cached.keys(), ...listed.keys()])).reverse()
+    const judged = await filter?.judgeVersions(item, versions)
+    return versions.flatMap((version) => {
+      const ends = (judged?.get(version) ?? []).filter(isEnforced).map(({ until }) => until ?? Number.POSITIVE_INFINITY)
+      if (ends.includes(Number.POSITIVE_INFINITY)) return []
+      const { platforms = [], publishedAt } = listed.get(version) ?? {}
+      const availableAt = ends.length === 0 ? undefined : Math.max(...ends)
+      return {
+        version,
+        items: cached.get(version) ?? [],
+        platforms: platforms.map(formatPlatform),
+        publishedAt,
+        availableAt,
+      }
+    })
+  }
+
+  /** The rows of up to `limit` cached items of one version. */
+  async rows<K extends ItemKind>(kind: K, address: string, version: Version, limit = 100): Promise<readonly Rows[K][]> {
+    const segments = address.split('/')
+    const query = Object.fromEntries(SYNTAX[kind].segments.map((name, index) => [name, segments[index]]))
+    return (await this.#parts.list(kind, { ...query, version, limit }, AbortSignal.timeout(WAIT_MS))).items
+  }
+
+  /** The packages of one version of a provider, cached or in-house. */
+  async packages({ address, items }: CachedAddress, version: Version) {
+    const rows: Pick<Rows['provider'], 'platform' | 'digest' | 'size' | 'authentication'>[] = [
+      ...(await this.rows('provider', address, version)),
+    ]
+    const uncached = items.filter((item) => !isCached(item) && versionOf(item) === version)
+    if (uncached.length === 0) return rows
+    const call = { deadline: createDeadline(WAIT_MS), hops: [] }
+    const release = await forAddress(this.#parts.kinds, parseFullAddress(address)).getRelease?.(version, call)
+    for (const item of uncached) {
+      const platform = platformOf(item)
+      const found = release?.platforms[platform]
+      if (found === undefined) continue
+      rows.push({
+        platform,
+        digest: found.digest,
+        size: item.size,
+        authentication: showAuthentication(found.authentication),
+      })
+    }
+    return rows.sort((a, b) => (a.platform < b.platform ? -1 : 1))
+  }
+
+  /** The commit of each release tag of a repository. */
+  releaseTags(address: string): Promise<ReadonlyMap<string, string>> {
+    return this.#parts.releaseTags(parseRepositoryName(address))
+  }
+
+  /** The README, inputs and outputs of a module version. Undefined if it was removed meanwhile. */
+  async moduleDocs({ address, items }: CachedAddress, version: Version): Promise<ModuleDocs | undefined> {
+    const item = items.find((each) => versionOf(each) === version)
+    const publishedAt = item === undefined || isCached(item) ? undefined : item.publishedAt
+    return await this.#parts.moduleDocs({ address: SYNTAX.module.parse(address), version }, publishedAt)
+  }
+}
