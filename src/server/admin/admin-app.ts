@@ -1,12 +1,14 @@
 import { OpenAPIHono } from '@hono/zod-openapi'
 import type { MiddlewareHandler } from 'hono'
 import { except } from 'hono/combine'
+import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
-import { MirrorError } from '../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { errorAnswer } from '../http/error-response.ts'
 import { exchangeOf } from '../http/exchange.ts'
-import type { AdminObserver } from '../metrics/admin-observer.ts'
-import { ADMIN_BASE } from './admin-base.ts'
+import type { AdminObserver } from '../metrics/admin-metrics.ts'
 import type { AdminEnv, Change } from './admin-env.ts'
+import { ADMIN_BASE } from './admin-request-listener.ts'
 import type { AuditLog } from './audit-log.ts'
 import { auditChanges } from './audited.ts'
 import { createChangeRoutes } from './change-routes.ts'
@@ -15,10 +17,10 @@ import { createDocumentRoutes } from './openapi-document.ts'
 import type { Operations } from './operations.ts'
 import { operatorOf } from './operators.ts'
 import { createPinRoutes } from './pin-routes.ts'
-import { problemOf, problemResponse } from './problem.ts'
 import { createPublishRoutes } from './publish-routes.ts'
 import { createRepositoryRoutes } from './repository-routes.ts'
 import { limitBodies, limitTransfers } from './request-limits.ts'
+import { requestInvalid } from './request-problems.ts'
 import { createStockRoutes } from './stock-routes.ts'
 import { createTransferRoutes } from './transfer-routes.ts'
 import { createUnpublishRoutes } from './unpublish-routes.ts'
@@ -131,4 +133,22 @@ function refuseOtherMethods(app: OpenAPIHono<AdminEnv>): void {
       throw new MirrorError('METHOD_NOT_ALLOWED', `${method} is not served here; use ${allow}`, { method, allow })
     })
   }
+}
+
+/** What the errors of a request are in the admin API, where everything wrong with a request is one code. */
+function problemOf(error: unknown): Error {
+  if (error instanceof HTTPException) {
+    // The two that validation throws; there are no others here.
+    const problem = error.status === 415 ? 'Content-Type: expected application/json' : 'body: expected JSON'
+    return requestInvalid([problem], error)
+  }
+  if (isMirrorError(error) && error.is('INVALID_ADDRESS')) return requestInvalid([error.message], error)
+  return error instanceof Error ? error : new Error(String(error))
+}
+
+/** The answer for any error: `Problem` as JSON. */
+function problemResponse(error: Error, requestId: string): Response {
+  const { status, headers, body } = errorAnswer(error, requestId)
+  const { 'Terramirror-Cache': _, ...own } = headers
+  return new Response(body, { status, headers: own })
 }

@@ -5,11 +5,14 @@ import type { Log } from '../../base/log.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import { logRequest, secondsOf } from '../http/request-account.ts'
 import { createRequestListener, findHostileTarget, type RequestListenerParts } from '../http/request-listener.ts'
-import type { AdminObserver } from '../metrics/admin-observer.ts'
+import type { AdminObserver } from '../metrics/admin-metrics.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { AuditLog } from './audit-log.ts'
 import { clientOf } from './audited.ts'
 import type { Operators, TokenRefusal } from './operators.ts'
+
+/** Path of the admin API on its listener. */
+export const ADMIN_BASE = '/admin/api/v1'
 
 /** What the listener needs besides the app. */
 export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {

@@ -3,12 +3,20 @@ import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshRefusal, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { Fixed } from '../../admin-api/common.ts'
 import { type ErrorFields, isMirrorError, redactInput } from '../../base/errors.ts'
-import { formatItemName, type ItemKind, type ItemScope } from '../../terraform/protocol/item-address.ts'
+import {
+  assertItemVersion,
+  formatItemName,
+  type ItemKind,
+  type ItemScope,
+} from '../../terraform/protocol/item-address.ts'
+import { parseModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { parsePlatform } from '../../terraform/protocol/platform.ts'
+import { parseProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { assertVersion } from '../../terraform/protocol/version.ts'
 import { errorDocument } from '../http/error-response.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { moduleScope, packageScope } from './purge-scope.ts'
 import { answer, body, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
 
 const MAX_TARGET_LENGTH = 700
@@ -116,4 +124,37 @@ export function createChangeRoutes({ purge, refresh: refreshing }: Parts): OpenA
 
 function changedResult({ address, version, changes }: ErrorFields['ACCEPT_REQUIRED']): Fixed<RefreshResult> {
   return { address, version, outcome: 'changed', added: [], changes }
+}
+
+/** The scope of a path below `/packages`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+function packageScope(path: {
+  origin: string
+  namespace: string
+  type: string
+  version?: string
+  platform?: string
+}): ItemScope {
+  const { origin: hostname, namespace, type, version, platform } = path
+  return {
+    kind: 'provider',
+    address: parseProviderAddress({ hostname, namespace, type }),
+    ...(version === undefined ? {} : { version: assertVersion(version) }),
+    ...(platform === undefined ? {} : { platform: parsePlatform(platform) }),
+  }
+}
+
+/** The scope of a path below `/modules`. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT` */
+function moduleScope(path: {
+  origin: string
+  namespace: string
+  name: string
+  system: string
+  version?: string
+}): ItemScope {
+  const { origin: hostname, namespace, name, system: targetSystem, version } = path
+  return {
+    kind: 'module',
+    address: parseModuleAddress({ hostname, namespace, name, targetSystem }),
+    ...(version === undefined ? {} : { version: assertItemVersion('module', version) }),
+  }
 }

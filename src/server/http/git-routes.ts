@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
+import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
@@ -12,7 +13,6 @@ import { waitInSilence } from './client-call.ts'
 import { errorAnswer } from './error-response.ts'
 import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { GitRequestBodies } from './git-request-body.ts'
-import { nextTurn } from './next-turn.ts'
 
 /** Path of the repositories. */
 export const GIT_BASE = '/git/'
@@ -146,4 +146,12 @@ function askForToken(error: Error, { auth, caller }: Exchange): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
+}
+
+let lastTurn: Promise<void> = Promise.resolve()
+
+/** Lets one caller continue in each turn of the event loop, so that other requests run between steps that block it. */
+function nextTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => setImmediate())
+  return lastTurn
 }

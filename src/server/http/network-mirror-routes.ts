@@ -1,19 +1,27 @@
 import { Hono } from 'hono'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { indexDocument, versionDocument } from '../../terraform/protocol/network-mirror.ts'
-import { formatReleaseName } from '../cache/item-name.ts'
-import { alsoWhile } from '../mirror/call.ts'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
+import { alsoWhile, type Call } from '../mirror/call.ts'
+import type { Providers } from '../mirror/providers/providers.ts'
+import type { View } from '../mirror/view.ts'
 import { signLink, viewOf } from './caller.ts'
 import { callOf } from './client-call.ts'
 import { acceptsOnlyH1, isOpenTofu } from './client-program.ts'
 import { sendDocument } from './document-response.ts'
 import { isAbsence } from './error-response.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
-import { ensureH1 } from './h1-hashes.ts'
 import { giveHeadStart } from './head-start.ts'
 import type { HotDocuments } from './hot-documents.ts'
 import { archiveLink } from './links.ts'
 import { answerPackageArchive } from './package-archive.ts'
 import { type ProviderRouteParts, providerAddressOf, releaseIdOf } from './provider-request.ts'
+
+/** Clients do not say their platform. Most run on the first one, or on the same machine as the mirror. */
+const LIKELY_PLATFORMS = ['linux_amd64', process.arch === 'arm64' ? 'linux_arm64' : 'linux_amd64']
+/** Left for the document itself. */
+const RESERVE_MS = 500
 
 /** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
 export function createNetworkMirrorRoutes(
@@ -67,4 +75,19 @@ export function createNetworkMirrorRoutes(
   })
 
   return routes
+}
+
+/**
+ * Caches the archives of a release for the platforms that are most likely asked for, because `h1:` hashes are computed from
+ * archives. Waits as long as the client can; what takes longer continues. A failure shows when the document is asked for.
+ */
+async function ensureH1(providers: Providers, view: View, id: ReleaseId, call: Call): Promise<void> {
+  const { value: packages } = await providers.listPackages(view, id, call)
+  const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
+  const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))
+  const work = likely.map(async ({ platform }) => {
+    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { call })
+    await providers.hashArchive(archive)
+  })
+  await settledWithin(Promise.allSettled(work), call.deadline.remainingMs() - RESERVE_MS)
 }

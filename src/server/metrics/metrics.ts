@@ -1,11 +1,10 @@
-import { Registry } from 'prom-client'
+import { collectDefaultMetrics, Registry } from 'prom-client'
 import { AccessMetrics } from './access-metrics.ts'
 import { AdminMetrics } from './admin-metrics.ts'
 import { ClientMetrics } from './client-metrics.ts'
 import { InstanceMetrics } from './instance-metrics.ts'
 import { JobMetrics } from './job-metrics.ts'
 import { PrefetchMetrics } from './prefetch-metrics.ts'
-import { processMetrics } from './process-metrics.ts'
 import { StorageMetrics } from './storage-metrics.ts'
 import { UpstreamMetrics } from './upstream-metrics.ts'
 import { VerificationMetrics } from './verification-metrics.ts'
@@ -75,4 +74,22 @@ export class Metrics {
   async #update(): Promise<void> {
     await Promise.all(this.#updates.map((update) => update()))
   }
+}
+
+/** Gauges with names that end like counters, which promtool rejects. */
+const MISNAMED = ['nodejs_active_handles_total', 'nodejs_active_requests_total', 'nodejs_active_resources_total']
+
+let processRegistry: Registry | undefined
+
+/**
+ * The default metrics of prom-client: CPU time, memory, open files, event loop delay, garbage collection. There is one registry
+ * per process, because its observers cannot be removed.
+ */
+export function processMetrics(): Registry {
+  if (processRegistry === undefined) {
+    processRegistry = new Registry()
+    collectDefaultMetrics({ register: processRegistry })
+    for (const name of MISNAMED) processRegistry.removeSingleMetric(name)
+  }
+  return processRegistry
 }

@@ -1,7 +1,6 @@
-import { Counter, Gauge, type Registry } from 'prom-client'
+import { Counter, Gauge, type GaugeConfiguration, type Registry } from 'prom-client'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { EvictionReason, ScrubObserver, SpaceObserver } from '../cache/observer.ts'
-import { MeasuredGauge } from './measured-gauge.ts'
 import { sum } from './sum.ts'
 
 const KIND_LABELS: Record<ItemKind, string> = { provider: 'package', module: 'module' }
@@ -155,5 +154,21 @@ export class StorageMetrics implements SpaceObserver, ScrubObserver {
   /** Updates the given values of the disk usage. */
   showDisk(use: DiskUse): void {
     for (const [key, gauge] of this.#disk) if (key in use) gauge.set(use[key])
+  }
+}
+
+/** A gauge that is left out of the metrics while its value is unknown, instead of showing zero. */
+class MeasuredGauge {
+  readonly #gauge: Gauge
+
+  constructor(config: Omit<GaugeConfiguration<never>, 'labelNames'>) {
+    this.#gauge = new Gauge(config)
+    this.#gauge.remove()
+  }
+
+  /** Undefined for unknown. */
+  set(value: number | undefined): void {
+    if (value === undefined) this.#gauge.remove()
+    else this.#gauge.set(value)
   }
 }

@@ -1,6 +1,6 @@
-/** Stores bytes under the SHA-256 of their content. Independent of Terraform. One conformance suite tests every implementation. */
-
 import type { BlobClients } from './blob-clients.ts'
+
+/** Stores bytes under the SHA-256 of their content. Independent of Terraform. One conformance suite tests every implementation. */
 
 /** Facts about one stored blob. */
 export interface BlobStat {
@@ -89,4 +89,17 @@ export interface BlobStore {
   delete(digest: string): Promise<void>
   /** All blobs, or those whose digest starts with `prefix`, in any order. */
   list(prefix?: string): AsyncIterable<BlobStat>
+}
+
+const PIECE_BYTES = 256 * 1024
+
+/** Reads a whole blob in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */
+export async function* blobBytes(blob: BlobReader): AsyncGenerator<Uint8Array, void, undefined> {
+  for (let position = 0; ; ) {
+    const piece = Buffer.allocUnsafe(PIECE_BYTES)
+    const count = await blob.read(piece, position, piece.length)
+    if (count === 0) return
+    yield piece.subarray(0, count)
+    position += count
+  }
 }

@@ -1,6 +1,5 @@
 import { BucketMetrics } from '../../../src/server/metrics/bucket-metrics.ts'
-import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { processMetrics } from '../../../src/server/metrics/process-metrics.ts'
+import { Metrics, processMetrics } from '../../../src/server/metrics/metrics.ts'
 
 /** One metric that a mirror has, under some configuration. */
 export interface DeclaredMetric {

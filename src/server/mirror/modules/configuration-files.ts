@@ -3,8 +3,7 @@ import { pipeline } from 'node:stream/promises'
 import { createGunzip } from 'node:zlib'
 import { extract as createExtract } from 'tar-stream'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
-import { blobBytes } from '../../store/blob-bytes.ts'
-import type { BlobReader } from '../../store/blob-store.ts'
+import { type BlobReader, blobBytes } from '../../store/blob-store.ts'
 
 /** No configuration file that people write is larger. Bytes. */
 export const MAX_FILE_BYTES = 1_000_000

@@ -1,18 +1,30 @@
+import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { GitHosts } from '../../../terraform/protocol/git-rules.ts'
-import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import {
+  formatRepositoryAddress,
+  parseRepositoryName,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
 import { openCommitFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { JobOutcome } from '../jobs/job.ts'
-import { explainRepository } from './repository-explanation.ts'
-import { purgeRepository } from './repository-purge.ts'
+import { explainNotIncluded, explainRepository } from './repository-explanation.ts'
 import { refreshRepository } from './repository-refresh.ts'
-import { listRepositories } from './repository-stock.ts'
+import { listRepositories, repositoryNotFound } from './repository-stock.ts'
 import { exportRepository, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 /** What operators and jobs do with repositories. */
 export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
+
+/** The answers of a mirror that serves no git repositories to an operator who asks for one. */
+export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
+  list: async () => ({ items: [] }),
+  explain: async (address, ref) => explainNotIncluded(address, ref),
+  refresh: async ({ address }) => Promise.reject(repositoryNotFound(parseRepositoryName(address))),
+  purge: (address) => Promise.reject(repositoryNotFound(address)),
+}
 
 /** Binds the use cases to their parts. */
 export function createRepositoryOperations(parts: RepositoryParts & { readonly hosts: () => GitHosts }) {
@@ -41,6 +53,23 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     warm: anySpelling(warmRepository),
     openFiles: anySpelling(openCommitFiles),
   }
+}
+
+/**
+ * Removes a repository unless it is pinned. Its release tags stay frozen, except with `forget`.
+ * @throws MirrorError `ITEM_NOT_FOUND` if there is nothing to remove or forget; `STORAGE_FAILED`
+ */
+async function purgeRepository(
+  { space, tags, source, updates, pins }: RepositoryParts,
+  address: RepositoryAddress,
+  { forget }: { forget: boolean },
+): Promise<PurgeResult> {
+  const name = formatRepositoryAddress(address)
+  await source.syncPins?.()
+  const isCached = (await space.find(address)) !== undefined || (await source.isShared?.(address))
+  if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotFound(address)
+  if (isCached && pins.isPinned(name)) return { removed: [], pinned: [name], bytes: 0 }
+  return { removed: isCached ? [name] : [], pinned: [], bytes: await updates.purge(address, { forget }) }
 }
 
 /** Caches or updates a repository. If the origin cannot be asked, the cached copy counts, as it does for clients. */

@@ -1,8 +1,8 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { repositoryNotFound } from '../../mirror/repositories/repository-errors.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+import { repositoryNotFound } from './repository-stock.ts'
 
 /**
  * Asks the origin of a repository again. With `accept`, a release tag that the origin has moved follows it.

@@ -1,5 +1,10 @@
 import type { CachedRepository } from '../../../admin-api/stock.ts'
-import { formatRepositoryAddress, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import {
+  formatRepositoryAddress,
+  parseRepositoryName,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
 import type { ListPage } from '../../cache/list-page.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
@@ -59,4 +64,11 @@ async function toRow(
     hits,
     pins: pins.setsOf(name),
   }
+}
+
+/** The error for an operator who names a repository that is not cached. */
+export function repositoryNotFound(address: RepositoryAddress): MirrorError<'ITEM_NOT_FOUND'> {
+  const item = formatRepositoryAddress(address)
+  const message = `${item} is not cached; \`terramirror list --repositories\` shows the cached repositories`
+  return new MirrorError('ITEM_NOT_FOUND', message, { item })
 }

@@ -7,7 +7,6 @@ import type { Markup } from '../code-block.ts'
 import { CONTENT_STYLE } from '../content-style.ts'
 import { breakable, type Content, errorNotice } from '../elements.ts'
 import { brand, navigation, renderFrame } from '../frame.ts'
-import { LIVE_SCRIPT } from './live-script.ts'
 
 /** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
 export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, ConsoleSession {
@@ -99,3 +98,27 @@ export async function orNotice({ report }: ConsoleVisit, render: () => Promise<C
     return errorNotice(report(error))
   }
 }
+
+/**
+ * While a page has a running job, this fetches the page again every second and updates the elements with `data-live`. Screen
+ * readers hear only the end.
+ */
+const LIVE_SCRIPT = `(async () => {
+  while (document.querySelector('[data-running]')) {
+    await new Promise((resolve) => setTimeout(resolve, 1000))
+    if (document.hidden) continue
+    const text = await fetch(location.href).then((response) => response.ok && response.text()).catch(() => false)
+    if (!text) continue
+    const fresh = new DOMParser().parseFromString(text, 'text/html')
+    const isOver = !fresh.querySelector('[data-running]')
+    for (const element of document.querySelectorAll('[data-live]')) {
+      const next = fresh.querySelector('[data-live="' + element.dataset.live + '"]')
+      const keepsFocus = !isOver && element.contains(document.activeElement)
+      if (next && !keepsFocus && !element.isEqualNode(next)) element.replaceWith(next)
+    }
+    if (isOver) {
+      document.getElementById('copied').textContent = 'The job has ended.'
+      return
+    }
+  }
+})()`

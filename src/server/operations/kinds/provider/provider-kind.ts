@@ -1,22 +1,24 @@
 import { createDeadline } from '../../../../base/concurrency/deadline.ts'
 import { DOCUMENT_LIMIT_MS } from '../../../../terraform/protocol/document-limit.ts'
+import type { ItemScope } from '../../../../terraform/protocol/item-address.ts'
+import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/version.ts'
-import type { PackageId } from '../../../cache/item-name.ts'
+import { formatReleaseName, type PackageId } from '../../../cache/item-name.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
+import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
 import type { ProviderLists } from '../../../mirror/providers/provider-lists.ts'
-import type { Release } from '../../../mirror/providers/release-record.ts'
+import { packageItem, type Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
 import type { UpstreamFor } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { Fetched } from '../../prefetch/prefetch.ts'
 import { originCall } from '../../warm/origin-call.ts'
-import type { AddressOperations, Kind, Part } from '../kind.ts'
+import type { AddressOperations, Kind, Part, Purging } from '../kind.ts'
 import { type ExplainReleaseParts, explainRelease, explainTrust } from './explain-release.ts'
 import { describePackages } from './package-rows.ts'
 import { exportPackage, type PackageTransferParts, startPackageImport } from './package-transfer.ts'
-import { purgeProvider } from './purge-provider.ts'
 import { refreshRelease } from './refresh-release.ts'
 
 export interface ProviderKindParts extends ExplainReleaseParts, PackageTransferParts {
@@ -104,4 +106,30 @@ async function prefetchPackage(
     if (!tooLarge.signal.aborted) throw error
     return { outcome: 'too large', bytes }
   }
+}
+
+/** As `AddressOperations.purge`. Also deletes unreadable records of archives. */
+async function purgeProvider(
+  { address, version, platform }: Omit<ItemScope, 'kind' | 'address'> & { address: ProviderAddress },
+  { forget, remove }: Purging,
+  { cachedProviders, releases }: { cachedProviders: CachedProviders; releases: Releases },
+): Promise<boolean> {
+  let hasEvidence = false
+  let keepsAny = false
+  for (const each of version === undefined ? await cachedProviders.records.versions(address) : [version]) {
+    const id = { address, version: each }
+    const { release, frozen, archives } = await cachedProviders.read(id)
+    const items = [...archives]
+      .filter(([name]) => platform === undefined || name === formatPlatform(platform))
+      .map(([name, archive]) => packageItem(`${formatReleaseName(id)} ${name}`, archive))
+    const keepsSome = await remove(items)
+    keepsAny ||= keepsSome
+    hasEvidence ||= release !== undefined || frozen !== undefined
+    if (platform !== undefined || keepsSome) continue
+    const deleteVersion = () => cachedProviders.deleteVersion(id, { forget })
+    await (forget ? releases.forget(id, deleteVersion) : deleteVersion())
+  }
+  const isTrusted = forget && version === undefined && (await cachedProviders.findTrust(address)) !== undefined
+  if (isTrusted && !keepsAny) await cachedProviders.deleteTrust(address)
+  return forget && (hasEvidence || isTrusted)
 }
