@@ -11,7 +11,7 @@ export const JobItem = z.object({
   item: z.string(),
   /** Null while it is not decided. */
   outcome: JobOutcome.nullable(),
-  /** The reason, unless all went well; with an error code where there is one. */
+  /** Why it was not successful, with an error code if there is one; or why a policy hides it. */
   reason: z.string().optional(),
   code: z.string().optional(),
   /** So far. */
@@ -48,6 +48,7 @@ export type Coverage = z.infer<typeof Coverage>
 export const Job = z.object({
   id: z.string(),
   kind: z.enum(['warm', 'verify']),
+  /** `done` means that every item has an outcome, which may be a failure. The last three states are final. */
   state: z.enum(['queued', 'running', 'done', 'failed', 'cancelled']),
   /** Why it failed as a whole. */
   reason: z.string().optional(),

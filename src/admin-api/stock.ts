@@ -170,10 +170,14 @@ export type ItemPage = z.infer<typeof ItemPage>
 export const OriginState = z.object({
   /** As configured; patterns too. */
   host: z.string(),
-  /** `unknown`: not asked since the start. `backingOff`: not asked until `retryAt`. */
+  /**
+   * `unknown`: no request since the start. `well`, `failing`: the result of the last request. `backingOff`: a host
+   * limits our requests, and gets none until `retryAt`.
+   */
   health: z.enum(['unknown', 'well', 'failing', 'backingOff']),
   lastAnswerAt: time.nullable(),
   lastError: z.object({ at: time, error: z.string(), code: z.string() }).nullable(),
+  /** What failed last is not requested again before this time. */
   retryAt: time.nullable(),
   signatures: z.enum(['required', 'whenListed']),
   /** Only for an in-house origin with `keys` or `signingKeyFile`. `warning` is set if the key is unusable or expires soon. */

@@ -15,7 +15,7 @@ import { type Directory, digestOf, type Entry, inspectOnce } from './directory.t
 import type { FileProblem, ProviderPackage, ProviderRelease } from './releases.ts'
 
 /** The limit for SHA256SUMS, a signature or a manifest. */
-export const MAX_METADATA_BYTES = 1_000_000
+const MAX_METADATA_BYTES = 1_000_000
 /** What the public registry assumes without a manifest. Clients negotiate the real version when they start a provider. */
 const DEFAULT_PROTOCOLS = ['5.0']
 /** `VERSION/OS_ARCH/terraform-provider-…`, as in a plugin cache. */

@@ -1,10 +1,9 @@
 import type { PublishResult } from '../../admin-api/publish.ts'
-import { createDeadline } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 import { forAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { ownCall } from '../mirror/call.ts'
 import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import type { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import type { Kinds } from '../operations/kinds/kind.ts'
@@ -47,7 +46,7 @@ export function createPublish(parts: PublishingParts) {
     const findUsed = (id: ItemVersion) => origin.tombstones.assertUnused(id).then(() => findInstalled(id, parts))
     const result = await origin.publish({ item, body, force, signal, findInstalled: findUsed })
     await forAddress(kinds, item)
-      .fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
+      .fetchList(ownCall())
       .catch((err: unknown) => log.warn({ err }, 'could not refresh the version list after publishing'))
     // The version is published by now, so this must not fail the request.
     const warnings = await policyReview.reviewPublished(result.address, result.version).catch((err: unknown) => {

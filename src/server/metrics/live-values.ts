@@ -1,7 +1,7 @@
 import { statfs } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
+import type { OriginState } from '../../admin-api/stock.ts'
 import { ITEM_KINDS, type ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { OriginState } from '../upstream/origin-states.ts'
 import type { Metrics } from './metrics.ts'
 
 /** Values that are read each time somebody requests the metrics. */

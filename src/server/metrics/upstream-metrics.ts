@@ -1,8 +1,8 @@
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
+import type { OriginState } from '../../admin-api/stock.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import type { RetryReason } from '../upstream/failure.ts'
 import type { UpstreamObserver } from '../upstream/observer.ts'
-import type { OriginState } from '../upstream/origin-states.ts'
 import { sum } from './sum.ts'
 
 const MAX_HOSTS = 100

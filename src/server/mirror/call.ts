@@ -1,5 +1,6 @@
-import type { Deadline } from '../../base/concurrency/deadline.ts'
+import { createDeadline, type Deadline } from '../../base/concurrency/deadline.ts'
 import type { MirrorError } from '../../base/errors.ts'
+import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 
 /** What a use case needs to know about the request, apart from what it asks for. */
 export interface Call {
@@ -11,6 +12,17 @@ export interface Call {
   readonly leaving?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
+}
+
+/** A call that the mirror makes for itself, or for an operator. It waits `ms` at most. */
+export function ownCall(ms = DOCUMENT_LIMIT_MS): Call {
+  return { deadline: createDeadline(ms), hops: [] }
+}
+
+/** A call for background work. It waits `ms` at most, and ends early when `leaving` aborts. */
+export function originCall(leaving: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
+  const { signal, remainingMs } = createDeadline(ms)
+  return { deadline: { signal: AbortSignal.any([signal, leaving]), remainingMs }, hops: [], leaving }
 }
 
 /**

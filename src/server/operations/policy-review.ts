@@ -1,8 +1,6 @@
 import type { Explanation, Fact } from '../../admin-api/explain.ts'
 import type { HiddenItem } from '../../admin-api/policy.ts'
-import { createDeadline } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 import {
   assertItemVersion,
   forAddress,
@@ -12,7 +10,7 @@ import {
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../terraform/protocol/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
-import type { Call } from '../mirror/call.ts'
+import { type Call, ownCall } from '../mirror/call.ts'
 import { listedVersions } from '../mirror/origin-lists.ts'
 import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
 import { formatObjection, type Objection } from '../policy/policy.ts'
@@ -106,10 +104,7 @@ export class PolicyReview {
   /** Says why the common policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
   async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
-    const [objection] =
-      filter === undefined
-        ? []
-        : await judge(filter, name, asksOrigin ? { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] } : undefined)
+    const [objection] = filter === undefined ? [] : await judge(filter, name, asksOrigin ? ownCall() : undefined)
     return objection && `it ${verdictOf(objection)}`
   }
 
@@ -119,7 +114,7 @@ export class PolicyReview {
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
+    const call = ownCall()
     const views = [...this.#parts.views()]
     const judged = await Promise.all(
       views.map(async ([policy, { filter }]) => {

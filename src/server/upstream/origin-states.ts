@@ -1,3 +1,4 @@
+import type { OriginState } from '../../admin-api/stock.ts'
 import { type ErrorCode, isMirrorError } from '../../base/errors.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 
@@ -17,26 +18,6 @@ export interface KeyState {
   readonly expiresAt: string | null
   /** Set if the key is unusable or expires soon. */
   readonly warning: string | null
-}
-
-/** The health of one configured origin, as the admin API shows it. Times are RFC 3339 texts. */
-export interface OriginState {
-  /** As configured; may be a pattern. */
-  readonly host: string
-  /**
-   * `unknown`: no request since the start. `well`, `failing`: the result of the last request. `backingOff`: a host
-   * limits our requests, and gets none until `retryAt`.
-   */
-  readonly health: 'unknown' | 'well' | 'failing' | 'backingOff'
-  readonly lastAnswerAt: string | null
-  readonly lastError: { readonly at: string; readonly error: string; readonly code: ErrorCode } | null
-  /** What failed last is not requested again before this time. */
-  readonly retryAt: string | null
-  readonly signatures: 'required' | 'whenListed'
-  readonly key?: KeyState | undefined
-  /** Number of cached provider archives and module versions of this origin. */
-  readonly packages: number
-  readonly modules: number
 }
 
 /** A cached item. Its name begins with the host of its origin. */

@@ -1,10 +1,10 @@
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { forAddress, type ItemKind, parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { parseRepositoryName, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import type { ListPage } from '../../cache/list-page.ts'
+import { ownCall } from '../../mirror/call.ts'
 import { showAuthentication } from '../../mirror/providers/shown-authentication.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
@@ -82,7 +82,7 @@ export class AddressDetails {
     ]
     const uncached = items.filter((item) => !isCached(item) && versionOf(item) === version)
     if (uncached.length === 0) return rows
-    const call = { deadline: createDeadline(WAIT_MS), hops: [] }
+    const call = ownCall(WAIT_MS)
     const release = await forAddress(this.#parts.kinds, parseFullAddress(address)).getRelease?.(version, call)
     for (const item of uncached) {
       const platform = platformOf(item)

@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
+import { ownCall } from '../../mirror/call.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { type CachedAddress, isCached, versionOf } from './cached-address.ts'
 
@@ -39,7 +39,7 @@ export class Verdicts {
   /** The hidden versions of a provider or module. Contacts only in-house origins. @throws MirrorError `STORAGE_FAILED` */
   async judge(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
     const item = parseFullAddress(group.address)
-    const call = { deadline: createDeadline(LEARN_MS), hops: [] }
+    const call = ownCall(LEARN_MS)
     const hidden = new Set<Version>()
     // No client has requested these, so nothing is known about them yet, and a policy would let them pass.
     const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]

@@ -1,11 +1,10 @@
 import type { Removal } from '../../../admin-api/publish.ts'
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { forAddress, ITEM_KINDS, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
+import { ownCall } from '../../mirror/call.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { Kinds, Purging } from '../kinds/kind.ts'
 
@@ -74,10 +73,9 @@ export class CachedCopies {
 
   /** Replaces the remembered version list, and with it the cached responses. */
   async refreshList(item: ItemVersion): Promise<void> {
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
     // It fails if this was the last version. Whatever the reason, the old list expires within seconds.
     await forAddress(this.#parts.kinds, item)
-      .fetchList(call)
+      .fetchList(ownCall())
       .catch(() => undefined)
   }
 }

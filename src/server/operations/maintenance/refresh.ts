@@ -1,7 +1,5 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
@@ -10,6 +8,7 @@ import {
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { ownCall } from '../../mirror/call.ts'
 import { listedVersions } from '../../mirror/origin-lists.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import { assertOriginAllowed, type View } from '../../mirror/view.ts'
@@ -46,7 +45,7 @@ export class Refresh {
     if (sources.isSealed(item.address.hostname)) throw sealed()
     const address = formatItemAddress(item)
     const operations = forAddress(kinds, item)
-    const fetchList = () => operations.fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
+    const fetchList = () => operations.fetchList(ownCall())
     operations.forgetRefusals?.(version)
     if (version !== undefined) {
       await fetchList()

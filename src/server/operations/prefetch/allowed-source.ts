@@ -1,10 +1,10 @@
 import { forAddress, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
+import { originCall } from '../../mirror/call.ts'
 import type { View } from '../../mirror/view.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import type { Objection } from '../../policy/policy.ts'
 import type { Kinds } from '../kinds/kind.ts'
-import { originCall } from '../warm/origin-call.ts'
 import type { Fetched, PrefetchSource } from './prefetch.ts'
 import type { ListedVersion } from './watch-list.ts'
 

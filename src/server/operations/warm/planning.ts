@@ -1,9 +1,10 @@
+import type { PlannedItem } from '../../../admin-api/warm.ts'
 import { each } from '../../../base/concurrency/each.ts'
 import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { ModuleId } from '../../cache/item-name.ts'
-import { formatModuleName } from '../../cache/item-name.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { originCall } from '../../mirror/call.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
@@ -13,22 +14,11 @@ import type { JobCoverage } from '../jobs/job.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { Coverage } from './coverage.ts'
 import { explainRejection, findRejection } from './lock-comparison.ts'
-import { originCall } from './origin-call.ts'
 import type { Refusal } from './outcomes.ts'
 import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
 
 /** Items that are looked up in parallel. */
 const AT_ONCE = 4
-
-/** What a dry run reports for one item. */
-export interface PlannedItem {
-  readonly item: string
-  /** `fetch`: it would be downloaded; `held`: it is cached. Any other value says why it cannot be cached. */
-  readonly outcome: 'fetch' | 'held' | Refusal['outcome']
-  readonly reason?: string
-  /** Bytes, if known. */
-  readonly size?: number
-}
 
 /** The result of a dry run. `bytes` is the sum of the known sizes of all items to fetch. */
 export interface WarmPlan {

@@ -3,12 +3,11 @@ import { formatModuleAddress, type ModuleAddress } from '../../../terraform/prot
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import { ANY_VERSION, newestMatching, newestMatchingModule } from '../../../terraform/protocol/version-constraint.ts'
-import type { Answer } from '../../mirror/call.ts'
+import { type Answer, originCall } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
 import { notCached, type Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
-import { originCall } from './origin-call.ts'
 import { LATEST, type WantedVersion } from './wanted-version.ts'
 
 export interface VersionChoiceParts {

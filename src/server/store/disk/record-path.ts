@@ -14,7 +14,7 @@ const ENCODED = /^(?:[a-z0-9._~+=@-]|%[0-9a-f]{2})+$/
  * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a directory
  * with such a name would collide with the file of another record.
  */
-export function encodeName(name: string): string {
+function encodeName(name: string): string {
   assertRecordName(name)
   const encoded = ALL_PLAIN.test(name) ? name : encode(name, PLAIN)
   if (encoded.length > MAX_PIECE) return encode(name, PLAIN_WITHOUT_DOT)

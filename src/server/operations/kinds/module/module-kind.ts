@@ -1,13 +1,12 @@
-import { createDeadline } from '../../../../base/concurrency/deadline.ts'
 import type { ModuleAddress } from '../../../../terraform/protocol/module-address.ts'
 import type { ItemRemoval } from '../../../cache/inventory/item-removal.ts'
 import { formatModuleName } from '../../../cache/item-name.ts'
+import { originCall, ownCall } from '../../../mirror/call.ts'
 import type { ModuleArchives } from '../../../mirror/modules/module-archives.ts'
 import type { ModuleCallsReader } from '../../../mirror/modules/module-calls-reader.ts'
 import type { ModuleLists } from '../../../mirror/modules/module-lists.ts'
 import { moduleItem, statesOf } from '../../../mirror/modules/module-record.ts'
 import type { ModuleUpstreamFor } from '../../../mirror/upstreams.ts'
-import { originCall } from '../../warm/origin-call.ts'
 import type { AddressOperations, Kind } from '../kind.ts'
 import { type ExplainModuleParts, explainModuleVersion } from './explain-module.ts'
 import { describeModules } from './module-rows.ts'
@@ -74,7 +73,7 @@ function moduleOperations(address: ModuleAddress, parts: ModuleKindParts): Addre
       return found
     },
     async restore({ version }, leaving) {
-      await archives.get({ address, version }, { deadline: createDeadline(RESTORE_MS), hops: [], leaving })
+      await archives.get({ address, version }, { ...ownCall(RESTORE_MS), leaving })
     },
     prefetch: ({ version }, { shutdown }) => archives.get({ address, version }, originCall(shutdown, PREFETCH_MS)),
     export: ({ version }) => exportModule({ address, version }, parts),

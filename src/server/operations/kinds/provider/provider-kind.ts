@@ -1,10 +1,9 @@
-import { createDeadline } from '../../../../base/concurrency/deadline.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../../terraform/protocol/document-limit.ts'
 import type { ItemScope } from '../../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/version.ts'
 import { formatReleaseName, type PackageId } from '../../../cache/item-name.ts'
+import { originCall, ownCall } from '../../../mirror/call.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
 import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
@@ -14,7 +13,6 @@ import type { Releases } from '../../../mirror/providers/releases.ts'
 import type { UpstreamFor } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { Fetched } from '../../prefetch/prefetch.ts'
-import { originCall } from '../../warm/origin-call.ts'
 import type { AddressOperations, Kind, Part, Purging } from '../kind.ts'
 import { type ExplainReleaseParts, explainRelease, explainTrust } from './explain-release.ts'
 import { describePackages } from './package-rows.ts'
@@ -74,7 +72,7 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
       return files.length > 0 || frozen ? [{ id, digests: files.map(({ digest }) => digest) }] : []
     },
     async restore({ version, platform }, leaving) {
-      const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [], leaving }
+      const call = { ...ownCall(), leaving }
       if (platform !== undefined)
         return await (await archives.open({ address, version, platform }, call)).value[Symbol.asyncDispose]()
       const { reason } = await releases.refresh({ address, version }, call)
