@@ -19,7 +19,6 @@ export interface LinkOwner {
   readonly fingerprint: string
 }
 
-/** How links are signed. */
 export interface SignedLinksOptions {
   /** The first key signs; all are accepted. */
   readonly keys: readonly [string, ...string[]]

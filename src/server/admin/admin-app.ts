@@ -31,7 +31,7 @@ const PUBLISH = `${ADMIN_BASE}/publish`
 export interface AdminAppParts extends Operations {
   readonly audit: AuditLog
   readonly observer: AdminObserver
-  /** Of the program. */
+  /** The version of the program. */
   readonly version: string
   /** Fires when the mirror stops: streams of events end. */
   readonly stopping: AbortSignal

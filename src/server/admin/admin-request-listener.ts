@@ -14,7 +14,6 @@ import type { Operators, TokenRefusal } from './operators.ts'
 /** Path of the admin API on its listener. */
 export const ADMIN_BASE = '/admin/api/v1'
 
-/** What the listener needs besides the app. */
 export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {
   readonly operators: Operators
   readonly audit: AuditLog

@@ -11,7 +11,6 @@ import { operatorOf } from './operators.ts'
 /** The client of a Unix socket has no address. */
 const SOCKET = 'socket'
 
-/** What the audit needs to know. */
 export interface AuditParts {
   readonly audit: AuditLog
   readonly observer: AdminObserver

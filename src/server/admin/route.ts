@@ -29,7 +29,6 @@ export function createRoute<
 /** The query of a route that takes none. */
 export const noQuery = z.strictObject({})
 
-/** A JSON body. */
 export function body<Schema extends z.ZodType>(schema: Schema) {
   return { required: true, content: { 'application/json': { schema } } } as const
 }

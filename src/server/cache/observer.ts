@@ -34,7 +34,6 @@ export interface SpaceObserver {
   spaceRefused(): void
 }
 
-/** The states of jobs. */
 export type ObservedJobState = 'queued' | 'running' | 'done' | 'failed' | 'cancelled'
 
 /** The progress of jobs. */

@@ -28,7 +28,6 @@ const BRIEF_MS = 1_500
 /** A bundle has the whole history, so a busy branch alone replaces it no more often than this. */
 const BUNDLE_MS = 10 * 60_000
 
-/** One update of a copy. */
 interface Update {
   readonly address: RepositoryAddress
   /** What the bucket said when the update began. */

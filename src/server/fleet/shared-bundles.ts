@@ -16,7 +16,6 @@ const MAX_UPLOADS = 2
 
 type Contents = Pick<NonNullable<SharedRepository['bundle']>, 'refs' | 'releases'>
 
-/** How to publish a copy. */
 export interface PublishOptions {
   /** The record that the update of the copy began with. */
   readonly seen: SharedRepository

@@ -61,7 +61,6 @@ export class HotDocuments {
   }
 }
 
-/** The key of a request. */
 export function keyOf({ id }: View, { headers, url }: IncomingMessage): string {
   return `${id} ${headers.host} ${url}`
 }

@@ -41,9 +41,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'docs/adr/0010-hcl-by-tree-sitter.md': 'docs/adr/0010-own-hcl-reader.md',
 }
 
-/** One page of the documentation. */
 export interface ManualPage {
-  /** The file name. */
   readonly name: string
   readonly title: string
 }

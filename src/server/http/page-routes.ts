@@ -17,7 +17,6 @@ export interface WrongPath {
   readonly baseUrl: string
 }
 
-/** What the page is about. */
 export interface PageVisit {
   /** Where clients reach this mirror; ends with `/`. */
   readonly baseUrl: URL

@@ -6,7 +6,6 @@ import type { Answer } from '../mirror/call.ts'
 /** Smaller documents fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
 
-/** What a request accepts. */
 export interface Accepted {
   readonly ifNoneMatch: string | undefined
   readonly gzip: boolean

@@ -9,7 +9,6 @@ import { findHostility } from './hostile-target.ts'
 import type { RequestAccount } from './request-account.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
 
-/** What a request listener needs besides its app. */
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
   /** Why a request is refused before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */

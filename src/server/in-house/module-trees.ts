@@ -10,7 +10,6 @@ import { openPackedModule } from '../upstream/module-source/packed-module.ts'
 import type { ModuleFile, ModuleLimits, ModuleTree } from '../upstream/module-upstream.ts'
 import { digestOf } from './directory.ts'
 
-/** What opening a module needs. */
 export interface ModuleParts {
   readonly workspaces: Workspaces
   readonly limits: ModuleLimits

@@ -25,7 +25,6 @@ const Manifest = z.object({
   metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
 })
 
-/** What the files are read for. */
 export interface ProviderReading {
   readonly directory: Directory
   readonly type: string

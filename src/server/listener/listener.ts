@@ -21,7 +21,6 @@ const REQUEST_MS = 300_000
 /** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
-/** How to listen. */
 export interface ListenerOptions extends HeaderLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */

@@ -9,7 +9,6 @@ const LINGER_MS = 1_000
 /** The statuses that Node.js itself would send; all other parse errors get 400. */
 const STATUSES: Readonly<Record<string, number>> = { HPE_CHUNK_EXTENSIONS_OVERFLOW: 413, ERR_HTTP_REQUEST_TIMEOUT: 408 }
 
-/** The options of `rejectMalformedRequests`. */
 export interface HeaderLimitOptions {
   /** Whether the larger limit applies to a new connection. Every connection can hold that much memory. Default: no. */
   readonly takesJwts?: () => boolean

@@ -10,7 +10,6 @@ export interface AdminObserver {
   auditFailed(): void
 }
 
-/** Metrics of the admin API. */
 export class AdminMetrics implements AdminObserver {
   readonly #requests: Counter<'route' | 'status'>
   readonly #seconds: Histogram<'route'>

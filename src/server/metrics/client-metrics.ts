@@ -24,7 +24,6 @@ export interface CountedAnswer {
 const MAX_PROVIDERS = 200
 const PROVIDER_IDLE_MS = 3_600_000
 
-/** Metrics of the answers to clients. */
 export class ClientMetrics {
   readonly #requests: Counter<'route' | 'status' | 'outcome'>
   readonly #seconds: Histogram<'route' | 'outcome'>
@@ -73,7 +72,6 @@ export class ClientMetrics {
     return { answers, sentBytes: sum(await this.#bytes.get()) }
   }
 
-  /** Counts answers. */
   count(answer: CountedAnswer): void {
     const { route, status, bytes, seconds, provider, staleForMs, times } = answer
     const outcome = answer.outcome ?? 'none'

@@ -1,4 +1,3 @@
-/** Limits for the values of a label. */
 export interface LimitedLabelsOptions {
   readonly max: number
   /** A value that was not used for this long may be replaced. */

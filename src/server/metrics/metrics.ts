@@ -9,7 +9,6 @@ import { StorageMetrics } from './storage-metrics.ts'
 import { UpstreamMetrics } from './upstream-metrics.ts'
 import { VerificationMetrics } from './verification-metrics.ts'
 
-/** Configuration of the metrics. */
 export interface MetricsOptions {
   /** Keys of the configured origins: hosts, and patterns such as `*.corp.example`. */
   readonly origins: Iterable<string>

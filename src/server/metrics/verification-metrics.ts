@@ -2,7 +2,6 @@ import { Counter, Gauge, type Registry } from 'prom-client'
 import { REFUSALS } from '../../base/errors.ts'
 import type { MirrorObserver } from '../cache/observer.ts'
 
-/** Metrics of verification and downloads. */
 export class VerificationMetrics implements MirrorObserver {
   readonly #verdicts: Counter<'verdict'>
   readonly #releaseChanges: Counter

@@ -12,7 +12,6 @@ export interface Flight<T, Progress = undefined> {
   progress(): Progress
 }
 
-/** What all flights of a `SingleFlight` have in common. */
 export interface FlightOptions<Progress> {
   /** Creates the progress of one piece of work. Default: there is none. */
   readonly createProgress?: () => Progress

@@ -9,7 +9,6 @@ import type { OriginClientOptions } from '../upstream/origin-client.ts'
 /** Always the same version: some registries vary their answers by it. */
 const TERRAFORM_VERSION = '1.11.4'
 
-/** What the connections to all origins share. */
 export interface ConnectionParts {
   readonly config: Config
   readonly observer: UpstreamObserver

@@ -50,7 +50,6 @@ export function moduleLimits({ archives: { maxArchiveSize: bytes } }: Config): M
   return { downloadBytes: bytes, unpackedBytes: bytes, files: MAX_MODULE_FILES }
 }
 
-/** What all origins share. */
 export interface OriginUpstreamsParts extends ConnectionParts {
   readonly memory: DiscoveryStore
   readonly workspaces: Workspaces

@@ -3,11 +3,10 @@ import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 
-/** What a mirror is started with. */
 export interface ServerOptions {
   /** Belongs to the server from then on: a reload replaces its sections. */
   readonly config: Config
-  /** Of the program. */
+  /** The version of the program. */
   readonly version: string
   readonly log: Log
   /** Milliseconds since 1970; tests bring their own clock. */

@@ -26,7 +26,6 @@ export interface BlobReader extends AsyncDisposable {
   read(buffer: Uint8Array, position: number, length: number): Promise<number>
 }
 
-/** An open blob. */
 export interface OpenBlob extends BlobReader {
   readonly digest: string
   readonly size: number

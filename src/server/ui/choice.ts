@@ -10,7 +10,6 @@ export interface Choice {
   readonly options: readonly { readonly value: string; readonly label: string }[]
 }
 
-/** The radio buttons. */
 export function choiceButtons({ name, legend, options }: Choice): Markup {
   return html`<fieldset class="choice">
 <legend>${legend}</legend>

@@ -14,7 +14,6 @@ import { type Choice, choiceButtons } from './choice.ts'
 import { CLIENTS, FORMS } from './client-section.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
-/** What the jobs depend on. */
 export interface JobSubject {
   readonly baseUrl: string
   readonly origins: readonly string[]

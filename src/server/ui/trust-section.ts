@@ -65,7 +65,6 @@ const systemsFor = (bundle: string): readonly System[] => [
   },
 ]
 
-/** The choice of the system. */
 export const SYSTEM_CHOICE: Choice = { name: 'system', legend: 'Your system', options: systemsFor('') }
 
 /** How to trust the mirror's own certificate authority, on every system. */

@@ -8,7 +8,6 @@ import { type OriginRules, openAnswer } from './redirects.ts'
 import { Retries, type RetryOptions } from './retry.ts'
 import { assertNoOutage, type StatusOptions, statusFailure } from './status.ts'
 
-/** One archive to download. */
 export interface ArchiveJob {
   readonly url: URL
   readonly dispatcher: Dispatcher

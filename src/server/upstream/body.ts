@@ -5,7 +5,6 @@ import { findHeader, type OriginAnswer } from './answer.ts'
 import { type FailureContext, failureOf, invalid, torn, WaitExceeded } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'
 
-/** How to read a body. */
 export interface BodyOptions {
   readonly signal: AbortSignal
   readonly observer: UpstreamObserver

@@ -4,7 +4,6 @@ import { buildConnector } from 'undici'
 import { findRefusal } from './address-guard.ts'
 import { lookUpHost } from './name-lookup.ts'
 
-/** How connections to one server are made. */
 export interface ConnectorOptions {
   /** The server's name or IP address (IPv6 without brackets), which its certificate must cover. */
   readonly hostname: string

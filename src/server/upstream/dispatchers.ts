@@ -9,7 +9,6 @@ import type { TrustedRoots } from './trusted-roots.ts'
 /** Clients accept far more than the usual 16 kB. */
 const maxHeaderSize = 1_000_000
 
-/** How an origin's connections are made. */
 export interface DispatcherOptions {
   /** The origin's `host[:port]`. */
   readonly hostname: string

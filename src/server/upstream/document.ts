@@ -11,7 +11,6 @@ import { type OriginRules, openAnswer } from './redirects.ts'
 import { Retries, type RetryOptions } from './retry.ts'
 import { assertNoOutage, type StatusOptions } from './status.ts'
 
-/** One document to fetch. */
 export interface DocumentJob {
   readonly url: URL
   readonly dispatcher: Dispatcher

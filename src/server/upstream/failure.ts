@@ -32,10 +32,8 @@ export class WaitExceeded extends Error {
   }
 }
 
-/** The URL of a failed request and the signal that controls it. */
 export interface FailureContext {
   readonly url: URL
-  /** The caller's signal. */
   readonly signal: AbortSignal
 }
 

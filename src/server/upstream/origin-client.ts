@@ -17,7 +17,6 @@ import type { StatusOptions } from './status.ts'
 import { createTrustedRoots } from './trusted-roots.ts'
 import { createUrlRules } from './url-rules.ts'
 
-/** The rules of one origin. */
 export interface OriginClientOptions {
   /** The origin's host as in provider addresses. */
   readonly hostname: Hostname

@@ -7,7 +7,6 @@ import { connectThroughSocks, type SocksProxy } from '../../base/net/socks.ts'
 import { withLenientResponses } from './lenient-responses.ts'
 import { lookUpHost } from './name-lookup.ts'
 
-/** How to reach one server through a proxy. */
 export interface ProxyDispatcherOptions<Proxy> {
   readonly proxy: Proxy
   readonly connections: number
@@ -18,7 +17,6 @@ export interface ProxyDispatcherOptions<Proxy> {
   readonly secureContext: SecureContext
 }
 
-/** How to reach one server through an http or https proxy. */
 export interface HttpProxyDispatcherOptions extends ProxyDispatcherOptions<HttpProxy> {
   /** Trusted roots for the proxy itself, if its URL is https. */
   readonly proxySecureContext: SecureContext

@@ -14,7 +14,6 @@ export interface MovedTag {
   readonly offered: string | undefined
 }
 
-/** How to update a copy. */
 export interface UpdateOptions {
   /** The release tags that were seen before. */
   readonly releases: ReleaseTags
@@ -29,7 +28,6 @@ export interface UpdateOptions {
   readonly signal: AbortSignal
 }
 
-/** The result of an update. */
 export interface UpdatedCopy {
   /** False if every ref stayed as it was. */
   readonly isChanged: boolean
@@ -75,7 +73,6 @@ export interface CommitTree extends AsyncDisposable {
   readonly submodules: readonly Submodule[]
 }
 
-/** How to check a copy for damage. */
 export interface CheckOptions {
   readonly signal: AbortSignal
   /** Awaited after each piece that was read. */

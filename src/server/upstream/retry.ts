@@ -4,7 +4,6 @@ import { backoffMs, wait } from './backoff.ts'
 import { AttemptFailed, abortOf } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'
 
-/** The limits of repeated attempts. */
 export interface RetryOptions {
   /** The requested URL, with which every attempt starts. */
   readonly url: URL

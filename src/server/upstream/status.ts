@@ -7,7 +7,6 @@ import { AttemptFailed, placeOf } from './failure.ts'
 import { findOriginText } from './origin-text.ts'
 import type { RateLimits } from './rate-limits.ts'
 
-/** What is needed to judge the status of an answer. */
 export interface StatusOptions extends BodyOptions {
   readonly rateLimits: RateLimits
   readonly credentials: Credentials

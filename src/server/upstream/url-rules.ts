@@ -3,7 +3,6 @@ import { MirrorError, redactUrl } from '../../base/errors.ts'
 import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
 import { findRefusal } from './address-guard.ts'
 
-/** Which URLs an origin's requests may use. */
 export interface UrlRuleOptions {
   /** The origin's `host[:port]`. */
   readonly hostname: string

@@ -1,6 +1,5 @@
 import type { SpaceReservation } from './space-reservation.ts'
 
-/** A request for more space. */
 export interface SpaceRequest extends PromiseWithResolvers<void> {
   readonly reservation: SpaceReservation
   readonly bytes: number

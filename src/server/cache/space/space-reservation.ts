@@ -18,7 +18,6 @@ export interface ReservationLedger {
   change(reserved: number, unwritten: number): void
   /** @throws MirrorError `STORAGE_FULL` if that many bytes can never be reserved */
   assertPossible(bytes: number): Promise<void>
-  /** Ends the reservation. */
   close(reservation: SpaceReservation): void
 }
 

@@ -6,7 +6,6 @@ import type { IncomingBlob } from '../../store/blob-store.ts'
 import { addTarFile } from '../../store/tar-file.ts'
 import type { ModuleTree } from '../../upstream/module-upstream.ts'
 
-/** The result of packing a module. */
 export interface PackingResult {
   /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lower-case hexadecimal. */
   readonly tarDigest: string

@@ -14,7 +14,6 @@ import { readConfigurationFiles, UnreadableArchive } from './configuration-files
 import { CurrentCallsRecord, type ModuleCalls, summarizeCalls } from './module-calls.ts'
 import type { ModuleRecord } from './module-record.ts'
 
-/** What `ModuleCallsReader` is made of. */
 export interface ModuleCallsReaderParts {
   readonly records: RecordStore
   readonly blobs: BlobStore

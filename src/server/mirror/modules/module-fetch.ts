@@ -24,7 +24,6 @@ const FILES_MS = 15 * 60_000
 /** Modules of one origin that are fetched at the same time. Each may run git, or a thread that unpacks. */
 const MAX_AT_ONCE = 8
 
-/** The circumstances of one fetch. */
 export interface FetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]

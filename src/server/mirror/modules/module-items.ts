@@ -10,7 +10,6 @@ import type { CachedModules } from './cached-modules.ts'
 import { CallsRecord } from './module-calls.ts'
 import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
 
-/** The records of module versions. */
 export class ModuleItems implements ItemRecords, RecordSchemas {
   readonly kind = 'module'
   readonly schemas = { 'modules/*/*/*/*/*': ModuleRecord }

@@ -52,7 +52,6 @@ export function statesOf(record: ModuleRecord | undefined): readonly ModuleState
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 
-/** The item for the record of a module version. */
 export function moduleItem(name: string, { state: { digest, size, cachedAt }, earlier }: ModuleRecord): CachedItem {
   const item = { name, kind: 'module', digest, size, cachedAt: Date.parse(cachedAt) } as const
   return earlier.length === 0 ? item : { ...item, earlier: earlier.map((state) => state.digest) }

@@ -12,7 +12,6 @@ import type { ReleasePackage } from './release-record.ts'
  */
 export type Delivery = 'verified' | 'progressive'
 
-/** One archive to download. */
 export interface ArchiveDownload {
   /** The name of the package, for messages. */
   readonly name: string

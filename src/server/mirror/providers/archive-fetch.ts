@@ -39,7 +39,6 @@ export interface ArchiveFetchParts extends DownloadParts {
   readonly log: Log
 }
 
-/** The circumstances of one fetch. */
 export interface ArchiveFetch {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]

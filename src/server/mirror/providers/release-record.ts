@@ -150,7 +150,6 @@ export type TrustRecord = z.infer<typeof TrustRecord>
 export const HashRecord = z.object({ format: z.literal(1), h1: z.array(packageHash), reason: z.string().optional() })
 export type HashRecord = z.infer<typeof HashRecord>
 
-/** The item for the record of an archive. */
 export function packageItem(name: string, { digest, size, cachedAt }: ArchiveRecord): CachedItem {
   return { name, kind: 'provider', digest, size, cachedAt: Date.parse(cachedAt) }
 }

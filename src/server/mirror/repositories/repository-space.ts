@@ -16,7 +16,6 @@ export interface RepositorySpaceParts {
   readonly log: Log
 }
 
-/** A copy with its name as an item. */
 export interface NamedCopy extends StoredCopy {
   readonly name: string
 }

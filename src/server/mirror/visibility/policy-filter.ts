@@ -27,7 +27,6 @@ import { researchLikelyChoices } from './likely-choices.ts'
 import type { ObjectionReport } from './objection-report.ts'
 import type { Needs, VersionResearch } from './version-research.ts'
 
-/** What all filters share. */
 export interface PolicyFilterParts {
   readonly research: VersionResearch
   readonly report: ObjectionReport

@@ -3,7 +3,6 @@ import type { Version } from '../../../terraform/protocol/version.ts'
 import type { Use } from '../../cache/inventory/usage.ts'
 import type { PublishedItem } from '../published.ts'
 
-/** What the catalog lists. */
 export type CatalogKind = ItemKind | 'repository'
 
 /** A cached package, module version or repository. Times here are in milliseconds since 1970. */
@@ -47,7 +46,6 @@ export function groupByAddress(items: readonly CatalogItem[], useOf: (name: stri
   return groups
 }
 
-/** Adds up items of one address. */
 export function sumUp(address: string, items: readonly CatalogItem[], useOf: (name: string) => Use): CachedAddress {
   const name = address.replace('git::https://', '')
   const slash = name.indexOf('/')

@@ -15,7 +15,6 @@ export interface JobKind<Request> {
   run(request: Request, job: JobContext): Promise<void>
 }
 
-/** What a running job is given. */
 export interface JobContext {
   /** Aborts when the job is cancelled or the process stops. All work must end soon then. */
   readonly signal: AbortSignal

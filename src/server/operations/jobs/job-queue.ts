@@ -20,7 +20,6 @@ export interface JobQueueParts {
   readonly log: Log
 }
 
-/** A running job. */
 interface Running {
   readonly live: LiveJob
   /** Why the job has to stop early. */
@@ -49,7 +48,6 @@ export class JobQueue {
     return this.#waiting.size
   }
 
-  /** Queues a job. */
   add(live: LiveJob): void {
     this.#waiting.set(live.id, live)
     this.#beginNext()

@@ -4,7 +4,6 @@ import { isFinal, type Job, type JobEvent, type JobItem } from './job.ts'
 /** Time between two batches of events. Several changes of an item in that time become one event. */
 const BATCH_MS = 100
 
-/** The watched job. */
 export interface Watched {
   readonly job: Job
   item(name: string): JobItem | undefined

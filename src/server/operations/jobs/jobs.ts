@@ -17,7 +17,6 @@ const MAX_WAITING = 100
 const TIME_DIGITS = 9
 
 export interface JobsParts {
-  /** Where the journals are. */
   readonly store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
   readonly clientWork: ClientWork
   readonly observer?: JobObserver
@@ -220,7 +219,6 @@ function timeOfId(id: string): number {
   return /^[0-9a-z]{9}-/.test(id) ? Number.parseInt(id.slice(0, TIME_DIGITS), 36) : 0
 }
 
-/** The error for an id that no job has. */
 export function unknownJob(id: string): MirrorError<'ITEM_NOT_FOUND'> {
   return new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id.slice(0, 80))}`, {
     item: id.slice(0, 80),

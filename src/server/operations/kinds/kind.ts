@@ -63,7 +63,6 @@ export interface Kind<K extends ItemKind> {
   at(address: Addresses[K]): AddressOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */
   describe(items: readonly CachedItem[], usageOf: UsageOf): Promise<Rows[K][]>
-  /** Creates the reader for one import. */
   startImport(view: View, signal: AbortSignal): RecordReader
 }
 

@@ -32,7 +32,6 @@ const MAX_GROUPS = 50_000
 const CHECKS_AT_ONCE = 100
 const REST_MS = 20
 
-/** What to verify. */
 export const VerifyRequest = z.object({
   /** Only items whose name begins with this. If empty, everything is verified, including records and orphans. */
   prefix: z.string(),

@@ -9,7 +9,6 @@ import { describeRepair } from '../maintenance/fact.ts'
 
 const DAMAGED = 'its files were damaged'
 
-/** How to verify a repository. */
 export interface VerificationOptions extends CheckOptions {
   /** Clones a damaged repository again, if there is an origin or a bucket; copies to the bucket what it lacks. */
   readonly repair: boolean

@@ -29,7 +29,6 @@ const MAX_DEPTH = 10
 /** How many modules and commits keep their parsed files in memory for further calls. */
 const MAX_OPEN = 250
 
-/** What `ModuleWalk` works with. */
 export interface ModuleWalkParts {
   readonly choice: VersionChoice
   readonly calls: Pick<ModuleCallsReader, 'open'>

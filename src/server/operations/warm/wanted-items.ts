@@ -20,7 +20,6 @@ export interface WantedProvider {
 /** A provider version in a lock file. */
 export type Lock = LockedProvider & Origin
 
-/** A registry module. */
 export interface WantedModule {
   readonly address: ModuleAddress
   readonly wanted: WantedVersion
@@ -28,7 +27,6 @@ export interface WantedModule {
   readonly subfolder: string | undefined
 }
 
-/** A git repository. */
 export interface WantedRepository {
   /** For messages, without secrets. */
   readonly source: string

@@ -20,7 +20,6 @@ export interface BlobObject extends Pick<ObjectStat, 'name' | 'size' | 'modified
   readonly digest: string
 }
 
-/** How a blob is uploaded. */
 export interface UploadOptions {
   /** By default, the blob of this replica. */
   readonly source?: UploadSource
@@ -205,7 +204,6 @@ export class BucketBlobs {
   }
 }
 
-/** The name of a blob in the bucket. */
 export function blobName(digest: string): string {
   return `blobs/sha256/${digest.slice(0, 2)}/${digest}`
 }

@@ -20,7 +20,6 @@ export interface ObjectBody {
   readonly bytes: AsyncIterable<Uint8Array>
 }
 
-/** The content of an upload. */
 export interface UploadSource {
   readonly size: number
   /** May be called several times, and starts at the first byte each time. */

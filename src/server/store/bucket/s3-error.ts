@@ -37,7 +37,6 @@ export interface SdkError {
   readonly $response?: { readonly headers?: Readonly<Record<string, string>> }
 }
 
-/** The failed request. */
 export interface FailedRequest {
   readonly bucket: string
   readonly operation: Operation

@@ -22,7 +22,6 @@ import { DiskWorkspaces, isWorkspaceName } from './workspaces.ts'
 /** The format that this version reads and writes. */
 export const FORMAT = 1
 
-/** How to open a data directory. */
 export interface DataFolderOptions {
   /** Created if it does not exist, with its parents. */
   readonly dataDir: string

@@ -11,7 +11,6 @@ import { DurableFolders, PRIVATE_MODES } from './durable-folders.ts'
 import { makeRootFolder, rootFolderError } from './root-folder.ts'
 import { StartReserve } from './start-reserve.ts'
 
-/** How to open a state directory. */
 export interface StateFolderOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
   readonly stateDir: string

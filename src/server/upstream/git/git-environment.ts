@@ -8,7 +8,6 @@ import type { GitCredentials } from './git-credentials.ts'
 import { findLogin } from './git-login.ts'
 import type { TunnelProxy } from './tunnel-proxy.ts'
 
-/** What the environment of one fetch depends on. */
 export interface GitEnvironmentParts {
   /** A directory for this fetch only. The caller deletes it. */
   readonly folder: string

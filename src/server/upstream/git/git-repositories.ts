@@ -15,7 +15,6 @@ import type { GitPlace } from './git-objects.ts'
 import { type ConnectedGit, GitSession } from './git-session.ts'
 import { TunnelProxy } from './tunnel-proxy.ts'
 
-/** How repositories are fetched, under the rules of one origin. */
 export interface GitRepositoriesOptions {
   readonly urlRules: UrlRules
   readonly dial: Dial

@@ -9,7 +9,6 @@ import { failureOf } from '../failure.ts'
 import { refused, type UrlRules } from '../url-rules.ts'
 import type { Dial } from './dial.ts'
 
-/** What a tunnel proxy allows. */
 export interface TunnelProxyOptions {
   /** Checks every host before a connection is made. */
   readonly urlRules: UrlRules

@@ -6,7 +6,6 @@ import type { OriginClientOptions } from '../origin-client.ts'
 import { createTrustedRoots } from '../trusted-roots.ts'
 import { createUrlRules } from '../url-rules.ts'
 
-/** What git needs in addition to the options of an origin's client. */
 export type OriginRepositoriesOptions = Pick<GitRepositoriesOptions, 'workspaces' | 'limits' | 'allowFile'> & {
   readonly credentials: ReadonlyMap<string, GitCredentials>
 }

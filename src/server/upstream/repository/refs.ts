@@ -56,7 +56,6 @@ export function parseKeptRefs(text: string): Map<string, string> {
   return new Map([...parseOtherRefs(text)].filter(([ref]) => ref.startsWith(KEPT_REFS)))
 }
 
-/** The release tags among the refs. */
 export function releasesOf({ tags }: Refs): ReleaseTags {
   return new Map([...tags].filter(([tag]) => RELEASE.test(tag)).map(([tag, { commit }]) => [tag, commit]))
 }

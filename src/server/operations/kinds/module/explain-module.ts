@@ -8,7 +8,6 @@ import type { BlobStore } from '../../../store/blob-store.ts'
 import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
 import { ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
 
-/** What a module is explained from. */
 export interface ExplainModuleParts {
   readonly sources: Sources
   readonly cachedModules: CachedModules

@@ -15,7 +15,6 @@ import type { CheckedBlobStore } from '../../../store/checked-blob-store.ts'
 import type { ExplainedVersion } from '../../maintenance/explanation-summary.ts'
 import { aboutPart, ago, describeRepair, factOf, notCachedFact } from '../../maintenance/fact.ts'
 
-/** What a release is explained from. */
 export interface ExplainReleaseParts {
   readonly sources: Sources
   readonly cachedProviders: CachedProviders

@@ -7,7 +7,6 @@ import type { GitContext, GitExit, LauncherReport, LauncherRequest, Numbered } f
 
 const PROGRAM = new URL(import.meta.url.endsWith('.ts') ? './git-launcher.ts' : './git-launcher.js', import.meta.url)
 
-/** The time limits of a launcher. */
 export interface LauncherLimits {
   /** A launcher without work exits after this time, and the next git starts another one. */
   readonly idleMs: number
