@@ -8,7 +8,7 @@ export type PurgeResult = z.infer<typeof PurgeResult>
 /** `?forget=true` also drops the evidence, and with it the promise that the version never changes. */
 export const PurgeQuery = z.strictObject({ forget: z.enum(['true', 'false']).prefault('false') })
 
-/** `POST /refresh`: asks the origin again, now. Without a version: the list of versions. */
+/** `POST /refresh`: queries the origin again, now. Without a version: the list of versions. */
 export const RefreshRequest = z.strictObject({
   /** A provider's `hashicorp/aws`, or a module's `terraform-aws-modules/vpc/aws`; with a host before it or not. */
   address: z.string().max(512),
@@ -32,7 +32,7 @@ export const RefreshResult = z.object({
 })
 export type RefreshResult = z.infer<typeof RefreshResult>
 
-/** The 409 of a refresh: a refusal like all others, and what was refused. */
+/** The 409 of a refresh: a rejection like all others, and what was rejected. */
 export const RefreshRefusal = RefreshResult.extend(Problem.shape)
 export type RefreshRefusal = z.infer<typeof RefreshRefusal>
 

@@ -11,7 +11,7 @@ export const time = z.string().meta({ format: 'date-time' })
 /** A number of bytes. */
 export const bytes = z.int().nonnegative()
 
-/** SHA-256, lower-case hexadecimal. */
+/** SHA-256, lowercase hexadecimal. */
 export const digest = z.string().regex(/^[0-9a-f]{64}$/)
 
 /** A page of a list; `next` is the `cursor` of the following one, null at the end. */
@@ -25,7 +25,7 @@ export const pageQuery = z.strictObject({
   limit: z.coerce.number().int().min(1).max(500).prefault(100),
 })
 
-/** Every answer that is no success. */
+/** Every response that is not a success. */
 export const Problem = z.object({
   /** What happened, why, and what to do, for people. */
   error: z.string(),

@@ -5,7 +5,7 @@ import { Authentication } from './common.ts'
 export const ExplainQuery = z.strictObject({
   address: z.string().max(512),
   version: z.string().max(128).optional(),
-  /** A named policy; without it, only the common one is applied. */
+  /** A named policy; without it, only the global policy is applied. */
   policy: z.string().max(64).optional(),
 })
 
@@ -25,7 +25,7 @@ export const Fact = z.object({
 })
 export type Fact = z.infer<typeof Fact>
 
-/** Why a client sees what it sees, without asking any origin. */
+/** Why a client sees what it sees, without querying any origin. */
 export const Explanation = z.object({
   address: z.string(),
   version: z.string().nullable(),

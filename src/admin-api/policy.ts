@@ -1,13 +1,13 @@
 import { z } from 'zod'
 import { page, pageQuery, time } from './common.ts'
 
-/** `GET /policy`. Without `policy`, only the common one is applied. */
+/** `GET /policy`. Without `policy`, only the global policy is applied. */
 export const PolicyQuery = pageQuery.extend({
   policy: z.string().max(64).optional(),
   days: z.coerce.number().int().min(1).max(3_650).prefault(7),
 })
 
-/** Something that clients asked for, and that a policy hides or would hide. */
+/** Something that clients requested, and that a policy hides or would hide. */
 export const HiddenItem = z.object({
   item: z.string(),
   lastRequestedAt: time,

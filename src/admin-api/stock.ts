@@ -222,9 +222,9 @@ export const Statistics = z.object({
     free: bytes,
     minFree: bytes.nullable(),
   }),
-  /** Answers by outcome: `hit`, `miss`, `coalesced`, `stale`, `negative`. */
+  /** Responses by outcome: `hit`, `miss`, `coalesced`, `stale`, `negative`. */
   answers: z.record(z.string(), z.int()),
-  /** Hits and coalesced answers among all that had an outcome; null before the first. */
+  /** Hits and coalesced responses among all that had an outcome; null before the first. */
   hitRatio: z.number().min(0).max(1).nullable(),
   /** Bytes sent to clients, received from origins, and the difference that origins did not have to send. */
   sentBytes: bytes,
@@ -236,7 +236,7 @@ export const Statistics = z.object({
   quarantine: z.object({ files: z.int(), bytes }),
   /** Prefetched items of all time, and how many of them clients used. Missing if prefetching is off. */
   prefetch: PrefetchFigures.optional(),
-  /** The last reload: why it was refused, or null, and the changed keys that wait for a restart. Missing before the first. */
+  /** The last reload: why it was rejected, or null, and the changed keys that wait for a restart. Missing before the first. */
   reload: z.object({ at: time, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
 })
 export type Statistics = z.infer<typeof Statistics>

@@ -91,7 +91,7 @@ export const PlannedItem = z.object({
 })
 export type PlannedItem = z.infer<typeof PlannedItem>
 
-/** The answer to a dry run (200). `bytes` sums up the known sizes of what would be fetched. */
+/** The response to a dry run (200). `bytes` sums up the known sizes of what would be fetched. */
 export const WarmPlan = z.object({
   items: z.array(PlannedItem),
   bytes,
@@ -100,5 +100,5 @@ export const WarmPlan = z.object({
 })
 export type WarmPlan = z.infer<typeof WarmPlan>
 
-/** The answer otherwise (202). */
+/** The response otherwise (202). */
 export const WarmStarted = Job

@@ -13,7 +13,7 @@ const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
 
 export interface AuthGateParts {
   readonly auth: AuthConfig
-  /** The view of a named policy, or of the common one alone. */
+  /** The view of a named policy, or of the global policy alone. */
   readonly viewOf: (policy: string | undefined) => View
   readonly links: SignedLinks
   /** Undefined if there are none. */

@@ -19,7 +19,7 @@ export interface SignedLink {
   readonly isCurrent: () => boolean
 }
 
-/** Who asks. */
+/** Who sent a request. */
 export interface Caller {
   /** What the log says about the caller. Empty for anonymous ones. */
   readonly fields: Readonly<Record<string, string>>
@@ -34,12 +34,12 @@ export interface Caller {
   readonly assertScope?: (scope: string | undefined) => void
 }
 
-/** Decides who asks, by one state of the configuration. A reload makes a new gate. */
+/** Identifies callers, by one state of the configuration. A reload creates a new gate. */
 export interface Gate {
-  /** The caller without credentials; undefined if those are refused. */
+  /** The caller without credentials; undefined if those are denied. */
   readonly anonymous: Caller | undefined
   /**
-   * Undefined without `auth`: then everybody is anonymous. Synchronous, except for a JWT that is seen for the first time.
+   * Undefined without `auth`: then every caller is anonymous. Synchronous, except for a JWT that is seen for the first time.
    * @throws MirrorError with a code of `DENIALS`
    */
   readonly identify?: (credentials: Credentials) => Caller | Promise<Caller>

@@ -4,7 +4,7 @@ import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { findProject, findUnmatched } from './claims.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
-/** Only asymmetric ones: with any other, the public key would be enough to make a token. */
+/** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
 /** How far the clock of an issuer may be ahead. */
 const CLOCK_SKEW_MS = 60_000

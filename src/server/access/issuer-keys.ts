@@ -14,7 +14,7 @@ import { isYoung } from '../../base/runtime/age.ts'
 
 /** Keys are loaded again after this time, so that a withdrawn one stops working. */
 const FRESH_MS = 10 * 60_000
-/** Anybody can send tokens that no known key verifies, so those cause at most one request in this time. */
+/** Anyone can send tokens that no known key verifies, so those cause at most one request in this time. */
 const UNKNOWN_KEY_MS = 60_000
 /** The pause between attempts while no key at all is known. */
 const RETRY_MS = 5_000

@@ -41,7 +41,7 @@ export class Issuers {
     this.#parts = parts
   }
 
-  /** Reads the files that the identities name, and connects to nobody. @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED` */
+  /** Reads the files that the identities name, and makes no connection. @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED` */
   async open(configs: readonly IdentityConfig[]): Promise<Identities> {
     const identities: Identity[] = []
     for (const [index, config] of configs.entries()) {

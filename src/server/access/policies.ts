@@ -4,7 +4,7 @@ import type { Policy } from '../policy/policy.ts'
 const EVERYTHING = { exclude: [] }
 
 /**
- * The policies that apply to the callers of a named policy, or to those without one. The common policy lets kinds pass that
+ * The policies that apply to the callers of a named policy, or to those without one. The global policy allows kinds that
  * it does not mention; a named one hides them.
  */
 export function policiesOf(config: Pick<Config, 'policy' | 'policies'>, name: string | undefined): Policy[] {

@@ -38,7 +38,7 @@ export interface AdminAppParts extends Operations {
 }
 
 /**
- * Everything that the admin listener answers. It asks for no token: `createAdminRequestListener` does, before anything of
+ * Everything that the admin listener serves. It checks no token: `createAdminRequestListener` does, before anything of
  * a request is looked at.
  */
 export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
@@ -146,7 +146,7 @@ function problemOf(error: unknown): Error {
   return error instanceof Error ? error : new Error(String(error))
 }
 
-/** The answer for any error: `Problem` as JSON. */
+/** The response for any error: `Problem` as JSON. */
 function problemResponse(error: Error, requestId: string): Response {
   const { status, headers, body } = errorAnswer(error, requestId)
   const { 'Terramirror-Cache': _, ...own } = headers

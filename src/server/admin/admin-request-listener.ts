@@ -23,7 +23,7 @@ export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'p
 
 /**
  * The request listener of the admin API. A request without a valid token gets 401, whatever the method, the path and the
- * rest of the request: it is asked for here, where no route can forget it, and before anything is looked at.
+ * rest of the request: it is checked here, where no route can forget it, and before anything is looked at.
  */
 export function createAdminRequestListener(
   app: Pick<Hono<AdminEnv>, 'fetch'>,

@@ -1,6 +1,6 @@
 import type { Journal } from '../store/journal.ts'
 
-/** One line: what somebody did or tried to do. */
+/** One line: what someone did or tried to do. */
 export interface AuditEntry {
   /** The name of the operator; null for requests without a valid token. */
   readonly who: string | null
@@ -13,7 +13,7 @@ export interface AuditEntry {
   /** Of the error, unless it was done. */
   readonly code?: string
   readonly requestId: string
-  /** How many were refused since the last such line, this one included. */
+  /** How many were rejected since the last such line, this one included. */
   readonly attempts?: number
 }
 
@@ -65,7 +65,7 @@ export class AuditLog {
     })
   }
 
-  /** Records requests that were refused for lack of a token, at most one line a minute. Never fails. */
+  /** Records requests that were rejected for lack of a token, at most one line a minute. Never fails. */
   async recordUnauthorized(entry: Pick<AuditEntry, 'client' | 'requestId'>): Promise<void> {
     const state = this.#unauthorized
     state.attempts += 1
@@ -75,7 +75,7 @@ export class AuditLog {
     const { attempts } = state
     Object.assign(state, { notedAt: this.#now(), attempts: 0 })
     const line = { who: null, action: 'authenticate', target: '', result: 'refused', code: 'UNAUTHORIZED' } as const
-    // The log has every single one; a full disk is no reason to answer otherwise.
+    // The log has every single one; a full disk is no reason to send another response.
     await this.record({ ...line, ...entry, attempts }).catch(() => undefined)
   }
 

@@ -45,7 +45,7 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
     } catch (failure) {
       observer.auditFailed()
       if (!change.isChange) return
-      // Else Hono would put the headers of the answer that is not given on the one that is.
+      // Else Hono would put the headers of the response that is not sent on the one that is.
       context.res = undefined
       throw failure
     }

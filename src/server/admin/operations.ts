@@ -33,7 +33,7 @@ import type { ExportSelection, PreparedExport } from '../operations/transfer/exp
 
 /*
  * What an operator can do, as the admin app needs it: the use cases of `mirror`, put together in `src/server/startup/admin-operations.ts`.
- * Answers are documents of `schema/`. Errors are `MirrorError`s.
+ * Results have the types of `admin-api/`. Errors are `MirrorError`s.
  */
 
 /** Which part of a list: what comes behind `after`, at most `limit`. */
@@ -133,7 +133,7 @@ export interface Operations {
     preview(item: ItemVersion): Promise<UnpublishPreview>
     run(item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult>
   }
-  /** Asks no origin. */
+  /** Contacts no origin. */
   readonly explain: {
     explain(address: string, version: string | undefined, policy?: string): Promise<Fixed<Explanation>>
   }

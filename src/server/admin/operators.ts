@@ -12,7 +12,7 @@ export interface Operator {
   readonly addresses?: readonly AddressPattern[]
   /** The SHA-256 of the operator's token, in hex. */
   readonly sha256: string
-  /** The first millisecond since the epoch at which the token is refused. */
+  /** The first millisecond since the epoch at which the token is rejected. */
   readonly expires?: number
 }
 

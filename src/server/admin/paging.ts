@@ -3,13 +3,13 @@ import type { ListPage } from '../cache/list-page.ts'
 import type { PageRequest } from './operations.ts'
 import { plain } from './route.ts'
 
-/** What a client asks for: `cursor` is what it was given as `next`, and nothing else to it. */
+/** The page that a client requests: `cursor` is what it was given as `next`, and nothing else to it. */
 interface PageQuery {
   readonly cursor?: string | undefined
   readonly limit: number
 }
 
-/** Which part of a list a client asks for. A cursor that we never gave is one like any other: behind some name. */
+/** Which part of a list a client requests. A cursor that we never gave is one like any other: behind some name. */
 export function pageRequest({ cursor, limit }: PageQuery): PageRequest {
   return { limit, ...(cursor === undefined ? {} : { after: Buffer.from(cursor, 'base64url').toString() }) }
 }

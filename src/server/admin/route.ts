@@ -6,7 +6,7 @@ import { invalidRequest } from './request-problems.ts'
 
 const PARTS: Readonly<Record<string, 'body' | 'query' | 'path'>> = { json: 'body', query: 'query', param: 'path' }
 
-/** An empty set of routes. What does not fit a route's schemas is refused with all that is wrong with it. */
+/** An empty set of routes. What does not fit a route's schemas is rejected with all that is wrong with it. */
 export function createRoutes(): OpenAPIHono<AdminEnv> {
   return new OpenAPIHono<AdminEnv>({
     defaultHook: (result) => {
@@ -33,12 +33,12 @@ export function body<Schema extends z.ZodType>(schema: Schema) {
   return { required: true, content: { 'application/json': { schema } } } as const
 }
 
-/** An answer with a JSON document. */
+/** A response with a JSON document. */
 export function answer<Schema extends z.ZodType>(schema: Schema, description: string) {
   return { description, content: { 'application/json': { schema } } } as const
 }
 
-/** Every answer that is no success. */
+/** Every response that is not a success. */
 export const failure = answer(Problem, 'What went wrong, why, and what to do.')
 
 /** A document as Hono's types take it. Hono does not change it either. */

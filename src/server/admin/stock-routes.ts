@@ -135,7 +135,7 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
   return routes
 }
 
-/** Without what is not asked for. */
+/** Without what was not requested. */
 function queryOf({ scope: _scope, published: _published, cursor, limit, ...filters }: ListQuery): StockQuery {
   const given = Object.entries(filters).filter(([, value]) => value !== undefined)
   return { ...pageRequest({ cursor, limit }), ...Object.fromEntries(given) }

@@ -98,7 +98,7 @@ function formatWarnings(warnings: readonly string[]): string {
 /** A request's body as a stream. @throws MirrorError `REQUEST_INVALID` if the client leaves before its end */
 export async function* bodyOf(incoming: IncomingMessage): AsyncGenerator<Uint8Array> {
   try {
-    // An answer may come before the end of the request: the connection must stay for it.
+    // A response may come before the end of the request: the connection must stay for it.
     yield* incoming.iterator({ destroyOnReturn: false }) as AsyncIterable<Uint8Array>
   } catch (error) {
     throw requestInvalid(['body: the upload was interrupted'], error)

@@ -9,9 +9,9 @@ import type { Objection } from '../policy/policy.ts'
 
 /** Fetching and verifying. */
 export interface MirrorObserver {
-  /** One platform of a release was accepted by a rule, or it or its archive was refused for a reason. */
+  /** One platform of a release was accepted by a rule, or it or its archive was rejected for a reason. */
   judged(verdict: Authentication['rule'] | ErrorCode): void
-  /** An origin offered other bytes for a frozen version; they were refused. `kept` names it if clients get its first copy. */
+  /** An origin offered other bytes for a frozen version; they were rejected. `kept` names it if clients get its first copy. */
   releaseChanged(kept?: string): void
   /** A download of an archive began (1) or ended (-1). */
   downloading(change: 1 | -1): void
@@ -19,7 +19,7 @@ export interface MirrorObserver {
 
 /** What policies hide. */
 export interface PolicyObserver {
-  /** A caller asked for something that a policy hides, or would hide. */
+  /** A caller requested something that a policy hides, or would hide. */
   objected(objection: Objection): void
 }
 
@@ -30,7 +30,7 @@ export type EvictionReason = 'unused' | 'orphan'
 export interface SpaceObserver {
   /** One item, or one orphan, was deleted; `bytes` are the disk blocks that it freed, 0 if another item shares its blob. */
   evicted(eviction: { readonly reason: EvictionReason; readonly bytes: number }): void
-  /** A download was refused with `STORAGE_FULL`, because nothing could be evicted for it. */
+  /** A download was rejected with `STORAGE_FULL`, because nothing could be evicted for it. */
   spaceRefused(): void
 }
 

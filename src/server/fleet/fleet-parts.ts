@@ -18,7 +18,7 @@ export interface FleetParts {
   readonly store: SharedStore
   /** For a sealed origin, the bucket is the only source. */
   readonly sources: Sources
-  /** How long answers of origins count. Milliseconds. */
+  /** How long responses of origins stay fresh. Milliseconds. */
   readonly freshForMs: number
   readonly blobs: BlobStore
   readonly pending: PendingBlobs

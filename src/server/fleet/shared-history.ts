@@ -49,7 +49,7 @@ export class SharedHistory implements FleetHistory {
   }
 }
 
-/** The earliest sighting counts. But 0 only says that a version was in somebody's first list, so any real date beats it. */
+/** The earliest sighting counts. But 0 only says that a version was in someone's first list, so any real date beats it. */
 function joinHistories(shared: History, own: History): History {
   const published = { ...own.published, ...shared.published }
   if (shared.appeared === undefined && own.appeared === undefined) return { ...shared, published }

@@ -22,7 +22,7 @@ const LISTINGS_PER_HINT = 2
 
 /**
  * The jobs of a fleet, with the methods of `Jobs`; they throw MirrorError `BUCKET_*` too. A job runs at one replica, any replica
- * answers for it, and another one continues it when its owner stops or falls silent.
+ * responds for it, and another one continues it when its owner stops or falls silent.
  */
 export class SharedJobs {
   readonly #store: SharedStore

@@ -44,7 +44,7 @@ export interface SharedJournalParts {
  * paused cannot write over its successor. After one failed write all later ones fail, and the job is left to be taken over.
  */
 export class SharedJournal implements Journal {
-  /** Somebody asked another replica to cancel the job, as of the last write. */
+  /** Someone asked another replica to cancel the job, as of the last write. */
   isCancelled = false
   /** `ended`: the final state is in the bucket. `lost`: a write has failed. */
   state: 'open' | 'ended' | 'lost' = 'open'

@@ -40,7 +40,7 @@ export class SharedPins implements ChangeFollower {
     return true
   }
 
-  /** Takes the latest changes if the bucket answers soon, so that operators see at any replica what they just did at another. */
+  /** Takes the latest changes if the bucket responds soon, so that operators see at any replica what they just did at another. */
   async catchUp(): Promise<void> {
     await this.#store.waits.briefly(() => this.#store.changes.poll())
   }

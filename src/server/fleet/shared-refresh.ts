@@ -21,7 +21,7 @@ export interface SharedRefreshParts extends Pick<FleetParts, 'store' | 'sources'
   readonly defaultHost: Hostname
 }
 
-/** Refreshes for all replicas. Lists are not shared, so each replica asks the origin for its own. */
+/** Refreshes for all replicas. Lists are not shared, so each replica queries the origin for its own. */
 export class SharedRefresh implements ChangeFollower {
   readonly #parts: SharedRefreshParts
   readonly #local: Pick<Refresh, 'refresh'>

@@ -72,7 +72,7 @@ export class SharedTags {
     return (await this.#parts.store.records.list(['git', host])).map(({ key }) => key.slice(2).join('/'))
   }
 
-  /** Records where the origin redirects to, for replicas that cannot ask it. */
+  /** Records where the origin redirects to, for replicas that cannot query it. */
   async rename(address: RepositoryAddress, renamedTo: RepositoryAddress | undefined): Promise<void> {
     const change = (current = UNKNOWN): SharedRepository => ({ ...current, renamedTo })
     await this.#parts.store.records.update(recordKey(address), SharedRepository, change)

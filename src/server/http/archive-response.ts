@@ -12,7 +12,7 @@ import { exchangeOf, type HttpEnv } from './exchange.ts'
 const ZIP = 'application/zip'
 
 /**
- * Answers HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
+ * Responds to HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
  * Terraform 1.11.0 to 1.12.0 takes that header without a length for a complete empty file.
  */
 export function headArchive(
@@ -105,7 +105,7 @@ async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: Byte
   try {
     await writeBlob(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
-    // The headers are sent and the connection is closed: only the log can be told. Hono would try to answer.
+    // The headers are sent and the connection is closed: only the log can be told. Hono would try to respond.
     exchange.error = error instanceof Error ? error : new Error(String(error))
   }
   return RESPONSE_ALREADY_SENT

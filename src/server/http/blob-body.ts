@@ -22,11 +22,11 @@ export interface BodySource extends BlobReader {
 
 /** Fits the second-level cache of common processors; larger ones measured slower. */
 const CHUNK_BYTES = 256 * 1024
-/** Up to this many downloads read their next chunk while they send one. More keep the processor busy without that. */
+/** Up to this many downloads read their next chunk while they send one. More keep the CPU busy without that. */
 const MAX_READING_AHEAD = 2
 /** A TLS connection keeps buffers for its largest write until it closes. So more downloads than this write in pieces. */
 const MAX_WHOLE_CHUNKS = 8
-/** Half of this measured a sixth more processor time. */
+/** Half of this measured a sixth more CPU time. */
 const PIECE_BYTES = 64 * 1024
 
 const CLIENT_LEFT = new Error('the client disconnected')
@@ -43,8 +43,8 @@ interface Group {
 }
 
 /**
- * Writes a range of a blob as the body of an answer, at the pace of the client. All downloads share one pool of 12 MB, and
- * none waits for another one's client or origin. An `end` of Infinity means: up to where `blob` ends. Ends the answer cleanly
+ * Writes a range of a blob as the body of a response, at the pace of the client. All downloads share one pool of 12 MB, and
+ * none waits for another one's client or origin. An `end` of Infinity means: up to where `blob` ends. Ends the response cleanly
  * only when every byte was written; if the blob is shorter than it should be or cannot be read, the connection is closed, so
  * that no client takes a part for the whole. Returns early if the client disconnects.
  * @throws what `blob` throws; MirrorError `STORAGE_FAILED` if it is too short
@@ -169,7 +169,7 @@ class Download implements Disposable {
   }
 
   #unlessLeft(start: (done: (error?: unknown) => void) => void): Promise<void> {
-    // The answer to a pipelined request has no socket yet, and is not told when the connection closes.
+    // The response to a pipelined request has no socket yet, and is not told when the connection closes.
     const { socket } = this.#outgoing.req
     return new Promise((resolve, reject) => {
       const onClose = (): void => reject(CLIENT_LEFT)

@@ -1,7 +1,7 @@
 /** A fixed number of equal buffers, allocated at their first use. When all are in use, callers wait in the order of their arrival. */
 export class BufferPool {
   readonly #bufferBytes: number
-  /** The last one is used first, because it is probably still in the processor's cache. */
+  /** The last one is used first, because it is probably still in the CPU cache. */
   readonly #idle: Buffer[] = []
   readonly #waiting: PromiseWithResolvers<Buffer>[] = []
   #unallocated: number

@@ -11,7 +11,7 @@ const MALFORMED = 1
 
 /**
  * Reads a `Range` header against a size (RFC 9110, section 14.2). Undefined: serve the whole body (no header, another
- * unit, several ranges, nonsense). `unsatisfiable`: answer 416.
+ * unit, several ranges, nonsense). `unsatisfiable`: respond with 416.
  */
 export function parseByteRange(header: string | undefined, size: number): ByteRange | 'unsatisfiable' | undefined {
   if (header === undefined || header.length > 100) return undefined

@@ -21,7 +21,7 @@ export function signLink({ env }: Context<HttpEnv>, scope: string): SignedLink |
 }
 
 /**
- * `Cache-Control` for an answer. With `auth` it is private, or a shared proxy would hand it to anybody. Lock files record
+ * `Cache-Control` for a response. With `auth` it is private, or a shared proxy would hand it to anyone. Lock files record
  * hashes of the very bytes, so no proxy may recompress them.
  */
 export function cacheControl({ env }: Context<HttpEnv>, kind: 'document' | 'file'): string {

@@ -1,6 +1,6 @@
 /*
- * Which program a request comes from, by its `User-Agent`. Only answers that are right for every client may depend on it:
- * anybody can send any.
+ * Which program a request comes from, by its `User-Agent`. Only responses that are right for every client may depend on it:
+ * anyone can send any.
  */
 
 /** True for OpenTofu, which repeats archive requests after any 5xx, and then shows no status. */

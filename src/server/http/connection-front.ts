@@ -31,10 +31,10 @@ const EXCLUDED_HEADERS = [
 const GRACE_MS = 1_000
 
 /**
- * Answers repeated requests on the bare connection, before Node's HTTP server, which takes more processor time than all of
+ * Serves repeated requests on the bare connection, before Node's HTTP server, which takes more CPU time than all of
  * nginx. It parses nothing: it compares whole requests, byte by byte, with those that Node has parsed before. If anything
  * else arrives, it hands the connection over to Node for good: a partial request, two at once, a document that is no
- * longer cached here, or a client that does not read its answers.
+ * longer cached here, or a client that does not read its responses.
  */
 export class ConnectionFront {
   readonly #documents: HotDocuments
@@ -64,7 +64,7 @@ export class ConnectionFront {
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
       const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
-      // TLS reports the end of a write only in the next turn, so the last answer may still count as unsent.
+      // TLS reports the end of a write only in the next turn, so the last response may still count as unsent.
       const isReading = socket.writableLength <= lastAnswerBytes && !this.#writes.has(socket)
       const form = isAllowed && isReading ? this.#documents.find(known.key, known) : undefined
       if (known === undefined || form === undefined) {

@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import type { Credentials } from '../access/gate.ts'
 
-/** Only before the protocols: a front proxy that passes `/t/` must not expose anything else by that. */
+/** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
 const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|(?:[^/?]+\/)?\.well-known)\/)/
 /** No host, name or version begins with `~`. Git repositories may, but they have no links. */
 const LINK = /^(\/(?:providers|v1)\/[^?~]*\/)(~[^/?]*)\//

@@ -69,27 +69,27 @@ const STATUS: Readonly<Record<ErrorCode, number>> = {
   SHUTTING_DOWN: 503,
 }
 
-/** For a refusal, where the client would repeat its request after any 5xx and hide the cause. */
+/** For a rejection, where the client would repeat its request after any 5xx and hide the cause. */
 const REFUSAL_TO_RETRYING_CLIENT = 422
 
 /** Terraform sleeps for the whole of Retry-After, however long it is. */
 const MAX_RETRY_AFTER_S = 3
 
-/** The answer to a failed request. */
+/** The response to a failed request. */
 export interface ErrorAnswer {
   readonly status: number
-  /** Follows the status in the first line of the answer. Clients print it, and nothing else of a failed answer. */
+  /** Follows the status in the first line of the response. Clients print it, and nothing else of a failed response. */
   readonly reasonPhrase: string
   readonly headers: Readonly<Record<string, string>>
   readonly body: string
 }
 
-/** True if the error means "not found here", so that clients may ask another source. */
+/** True if the error means "not found here", so that clients may try another source. */
 export function isAbsence(error: unknown): error is MirrorError {
   return isMirrorError(error) && STATUS[error.code] === 404
 }
 
-/** What a refusal says, as JSON. */
+/** What a rejection says, as JSON. */
 export interface ErrorDocument {
   /** What happened, why, and what to do, for people. */
   readonly error: string
@@ -134,7 +134,7 @@ export interface ErrorRecipient {
   readonly printsText?: boolean
 }
 
-/** The answer for any error; a bug is a 500. */
+/** The response for any error; a bug is a 500. */
 export function errorAnswer(
   error: unknown,
   requestId: string,
@@ -172,7 +172,7 @@ function statusOf(error: unknown, retriesServerErrors: boolean): number {
   return retriesServerErrors && isRefusal(error) ? REFUSAL_TO_RETRYING_CLIENT : STATUS[error.code]
 }
 
-/** Basic makes browsers and git ask for a password. The admin API does not accept it. */
+/** Basic makes browsers and git prompt for a password. The admin API does not accept it. */
 function challengesFor(code: string): string {
   return `${code === 'UNAUTHORIZED' ? '' : 'Basic realm="Terramirror", '}Bearer realm="Terramirror"`
 }

@@ -7,14 +7,14 @@ import type { Caller } from '../access/gate.ts'
 import type { CacheOutcome } from '../mirror/call.ts'
 import { nextRequestId } from './request-id.ts'
 
-/** What is known about a request while it is answered. It becomes one log line and one count in the metrics. */
+/** What is known about a request while it is handled. It becomes one log line and one count in the metrics. */
 export interface Exchange {
-  /** The request id, as it stands in the answer and in the log. */
+  /** The request id, as it stands in the response and in the log. */
   readonly id: string
   readonly startedAt: number
   /** Address of the client, or of a proxy that is not trusted to name it. */
   readonly client: string | undefined
-  /** Undefined on paths that are open to everybody, and at the admin listener. */
+  /** Undefined on paths that are open to everyone, and at the admin listener. */
   caller?: Caller | undefined
   /** Set if the mirror has `auth`. */
   auth?: { readonly hasPathToken: boolean } | undefined
@@ -24,7 +24,7 @@ export interface Exchange {
   readonly fields: Record<string, string>
   /** Bytes sent of an archive's body; other bodies are counted by their length. */
   sentBytes: number
-  /** The client repeats this request after any 5xx, and does not show the last answer. */
+  /** The client repeats this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
   outcome?: CacheOutcome
   /** See `Answer.staleForMs`. */
@@ -52,7 +52,7 @@ export function beginExchange(
   return exchange
 }
 
-/** The account of a request that a route has begun to answer: it is logged and counted under the template of that route. */
+/** The account of a request that a route has begun to handle: it is logged and counted under the template of that route. */
 export function accountForRoute<Env extends HttpEnv>(context: Context<Env>): Exchange {
   const exchange = exchangeOf((context.env as HttpBindings).incoming)
   // A parameter with an expression is shown without it: `:version{[^/]+\\.json}` as `:version.json`, `:path{.+}` as `:path`.

@@ -9,7 +9,7 @@ import { nextRequestId } from './request-id.ts'
 /** As Node spells the names of headers. */
 const HOPS = HOPS_HEADER.toLowerCase()
 
-/** Answers a request if it can do so at once. False: nothing was done, and the app must answer. */
+/** Serves a request if it can do so at once. False: nothing was done, and the app must respond. */
 export type FrontPath = (
   incoming: IncomingMessage,
   outgoing: ServerResponse,
@@ -18,8 +18,8 @@ export type FrontPath = (
 ) => boolean
 
 /**
- * Answers requests for documents that were just rendered, before they reach the app: look up, write and account, all
- * synchronous. The answer is always the one that the app would give; see `Answer.isCurrent`.
+ * Serves requests for documents that were just rendered, before they reach the app: look up, write and account, all
+ * synchronous. The response is always the one that the app would give; see `Answer.isCurrent`.
  */
 export function createFrontPath(documents: HotDocuments): FrontPath {
   return (incoming, outgoing, view, client) => {

@@ -17,9 +17,9 @@ import { GitRequestBodies } from './git-request-body.ts'
 /** Path of the repositories. */
 export const GIT_BASE = '/git/'
 
-/** How long one answer may take. */
+/** How long one response may take. */
 const MAX_ANSWER_MS = 60 * 60_000
-/** How long a client may take nothing of an answer; Node may wait up to twice as long. Git sends something every few seconds. */
+/** How long a client may read nothing of a response; Node may wait up to twice as long. Git sends something every few seconds. */
 const MAX_STALL_MS = 60_000
 
 /**
@@ -30,7 +30,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   const routes = new Hono<HttpEnv>()
   const bodies = new GitRequestBodies()
 
-  // The jobs of a pipeline ask at the same moment. Taking all of them in one turn would delay documents.
+  // The jobs of a pipeline send their requests at the same moment. Taking all of them in one turn would delay documents.
   routes.use((_context, next) => nextTurn().then(next))
 
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
@@ -75,7 +75,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   return routes
 }
 
-/** True for the only POST that the public listener answers. */
+/** True for the only POST that the public listener accepts. */
 export function isGitRequest({ method, url = '' }: IncomingMessage): boolean {
   return method === 'POST' && url.startsWith(GIT_BASE) && url.endsWith('/git-upload-pack')
 }
@@ -133,7 +133,7 @@ async function answer(
   return RESPONSE_ALREADY_SENT
 }
 
-/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful answer. */
+/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful response. */
 function errorPacket(text: string): Response {
   const packet = `ERR ${text.trimEnd()}`
   const length = (Buffer.byteLength(packet) + 4).toString(16).padStart(4, '0')

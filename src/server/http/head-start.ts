@@ -9,7 +9,7 @@ const RESERVE_MS = 150
 
 /**
  * If the list of versions came slowly, spends the rest of its deadline on fetching the newest release. The client's next
- * request needs a download document and then its checksums, and OpenTofu neither waits longer nor asks again. If it chooses
+ * request needs a download document and then its checksums, and OpenTofu neither waits longer nor retries. If it chooses
  * another version, the newest still shows where the checksums are. `versions` is in ascending order. Never throws.
  */
 export async function giveHeadStart(

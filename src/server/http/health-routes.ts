@@ -7,7 +7,7 @@ import { accountForRoute, type HttpEnv } from './exchange.ts'
 export type Lifecycle = 'starting' | 'ready' | 'program-missing' | 'draining'
 
 /**
- * `/healthz` (the process answers), `/readyz` (503 unless `ready`; origins do not matter, because a mirror
+ * `/healthz` (the process responds), `/readyz` (503 unless `ready`; origins do not matter, because a mirror
  * whose origin is down still serves what is cached) and `/metrics` (Prometheus).
  */
 export function createHealthRoutes(parts: { lifecycle: () => Lifecycle; metrics: Metrics }): Hono<HttpEnv> {

@@ -1,7 +1,7 @@
 const MAX_LENGTH = 2_048
 
 /**
- * Why a request target is refused: too long, control characters, backslashes, broken percent encoding, or dot segments,
+ * Why a request target is rejected: too long, control characters, backslashes, broken percent encoding, or dot segments,
  * plain or encoded. No real client sends any of these. Undefined for all others. Expects the raw target, before anything
  * normalizes it.
  */

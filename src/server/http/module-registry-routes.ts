@@ -97,7 +97,7 @@ function moduleAddressOf(context: Context<HttpEnv>): ModuleAddress {
   return address
 }
 
-/** In whatever spelling the version is asked for. @throws MirrorError as `moduleAddressOf` */
+/** In whatever spelling the version is requested. @throws MirrorError as `moduleAddressOf` */
 function moduleIdOf(context: Context<HttpEnv>): ModuleId {
   const address = moduleAddressOf(context)
   const version = assertItemVersion('module', context.req.param('version') ?? '')

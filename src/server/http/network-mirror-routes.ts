@@ -61,7 +61,7 @@ export function createNetworkMirrorRoutes(
         documents,
       )
     } catch (error) {
-      // A client with several sources asks all of them for the version that it chose, and takes a 404 here for fatal;
+      // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
       // an empty document sends it on to the next source.
       if (!isAbsence(error)) throw error
       exchange.error = error
@@ -78,8 +78,8 @@ export function createNetworkMirrorRoutes(
 }
 
 /**
- * Caches the archives of a release for the platforms that are most likely asked for, because `h1:` hashes are computed from
- * archives. Waits as long as the client can; what takes longer continues. A failure shows when the document is asked for.
+ * Caches the archives of a release for the platforms that are most likely requested, because `h1:` hashes are computed from
+ * archives. Waits as long as the client can; what takes longer continues. A failure shows when the document is requested.
  */
 async function ensureH1(providers: Providers, view: View, id: ReleaseId, call: Call): Promise<void> {
   const { value: packages } = await providers.listPackages(view, id, call)

@@ -8,7 +8,7 @@ import { isOpenTofu } from './client-program.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
 import { type ProviderRouteParts, packageIdOf } from './provider-request.ts'
 
-/** Answers GET and HEAD for the archive of one package, in either protocol. @throws MirrorError as `Providers.openArchive` */
+/** Serves GET and HEAD for the archive of one package, in either protocol. @throws MirrorError as `Providers.openArchive` */
 export async function answerPackageArchive(
   context: Context<HttpEnv>,
   { providers, instanceId, delivery }: ProviderRouteParts,
@@ -22,7 +22,7 @@ export async function answerPackageArchive(
   if (context.req.method === 'HEAD') return headArchive(context, await providers.describeArchive(view, id, call), rules)
   if (!wantsWhole(context))
     return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), rules)
-  // To a client of HTTP/1.0 an answer without a length ends where the connection does, well or badly.
+  // To a client of HTTP/1.0 a response without a length ends where the connection does, well or badly.
   const sized = incoming.httpVersion === '1.0'
   const { value, ...answer } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
   if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...answer, value })

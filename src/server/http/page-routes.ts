@@ -10,7 +10,7 @@ import { type ErrorDocument, errorAnswer, errorDocument } from './error-response
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
 
-/** What is wrong with the path that a browser asked for, and the right base URL for clients. */
+/** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPath {
   /** The path is a base URL, which only clients can use; or nothing is there. */
   readonly kind: 'base-url' | 'nothing-here'
@@ -136,7 +136,7 @@ export async function sendError(context: Context<HttpEnv>, parts: PageParts, err
   )
 }
 
-/** Answers every request with the error of its exchange. It serves browsers that were denied access. */
+/** Responds to every request with the error of its exchange. It serves browsers that were denied access. */
 export function createDenialApp(parts: PageParts): Hono<HttpEnv> {
   return new Hono<HttpEnv>().all('*', (context) => sendError(context, parts, exchangeOf(context.env.incoming).error))
 }

@@ -28,7 +28,7 @@ import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
 export interface PublicAppParts extends PageParts {
   readonly providers: Providers
   readonly modules: Modules
-  /** All configured origins. Only for what is the same for every caller; routes ask `viewOf`. */
+  /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
   readonly everything: View
   readonly profileOf: (view: View) => ClientProfile
   readonly allowsDirectDownload: (view: View, item: ItemVersion) => Promise<boolean>
@@ -44,7 +44,7 @@ export interface PublicAppParts extends PageParts {
   readonly repositories?: Repositories | undefined
 }
 
-/** Everything that the public listener answers. */
+/** Everything that the public listener serves. */
 export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   const { everything, originOf } = parts
   const app = new Hono<HttpEnv>({

@@ -18,20 +18,20 @@ const OPEN_PATH =
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'account'> {
   readonly gate: () => Gate
   readonly proxies: () => TrustedProxies
-  /** Why a request is refused, no matter who sends it. */
+  /** Why a request is rejected, no matter who sends it. */
   readonly findRefusal: (incoming: IncomingMessage) => MirrorError | undefined
   /** Requests that the app works on at a time; more get 503. Open paths and metrics do not count. Default: no limit. */
   readonly maxRequests?: number
   readonly publicUrl?: string | undefined
-  /** Answers browsers that were denied access; see `createDenialApp`. */
+  /** Responds to browsers that were denied access; see `createDenialApp`. */
   readonly denialApp?: Pick<Hono<HttpEnv>, 'fetch'>
   readonly serveHot?: FrontPath
   readonly front?: ConnectionFront
 }
 
 /**
- * The request listener for clients. It finds out who asks before anything is answered, here where no route can forget it.
- * Then it answers a repeated request itself, or passes the request to the app.
+ * The request listener for clients. It identifies the caller before anything is served, here where no route can forget it.
+ * Then it serves a repeated request itself, or passes the request to the app.
  */
 export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: PublicListenerParts): RequestListener {
   const { account, proxies, findRefusal, serveHot, front, maxRequests = Number.POSITIVE_INFINITY } = parts

@@ -4,7 +4,7 @@ import { STATUS_CODES } from 'node:http'
 const MAX_LENGTH = 200
 
 /**
- * The text after the status in the first line of an answer: the usual words, and the cause in parentheses, as in
+ * The text after the status in the first line of a response: the usual words, and the cause in parentheses, as in
  * `Bad Gateway (SIGNATURE_INVALID: …)`. Only printable ASCII, because clients and proxies disagree about everything else
  * (RFC 9112, section 4).
  */

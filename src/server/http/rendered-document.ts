@@ -46,7 +46,7 @@ export class RenderedDocument {
 
   /**
    * The body compressed with gzip; undefined if that is not worth it. Compressed at the first call, in less time than a
-   * document takes to render, so that every answer to the same request has the same length.
+   * document takes to render, so that every response to the same request has the same length.
    */
   get compressed(): Buffer<ArrayBuffer> | undefined {
     if (this.bytes.length < MIN_COMPRESSED_BYTES) return undefined

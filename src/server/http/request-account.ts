@@ -10,11 +10,11 @@ export interface Ending {
   readonly incoming: IncomingMessage
   /** 0 if no status was sent. */
   readonly status: number
-  /** Whether the whole answer was sent. */
+  /** Whether the whole response was sent. */
   readonly complete: boolean
 }
 
-/** An answer that is sent repeatedly. */
+/** A response that is sent repeatedly. */
 export interface RepeatedAnswer {
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
@@ -23,13 +23,13 @@ export interface RepeatedAnswer {
   readonly bytes: number
 }
 
-/** Accounts for one GET that was answered at once. */
+/** Accounts for one GET that was served at once. */
 export type Tally = (requestId: string, client: string | undefined) => void
 
 /** Is told about requests, for the history that operators see. Methods never throw. */
 export interface RequestHistory {
   ended(exchange: Exchange, ending: Ending): void
-  /** An answer was repeated at least once since the metrics were last read. */
+  /** A response was repeated at least once since the metrics were last read. */
   repeated(answer: RepeatedAnswer): void
 }
 
@@ -67,7 +67,7 @@ export class RequestAccount {
   }
 
   /**
-   * Accounts for an answer that will be sent many times, with the same log line as `end`, but in a tenth of the processor
+   * Accounts for a response that will be sent many times, with the same log line as `end`, but in a tenth of the CPU
    * time: everything that does not change is prepared here.
    */
   repeated(answer: RepeatedAnswer): Tally {
@@ -123,7 +123,7 @@ export function logRequest(log: Log, exchange: Exchange, { incoming, status, com
   log[levelOf(status, error)](line, 'request')
 }
 
-/** Bugs are errors, failures and refusals are warnings, the rest is information. */
+/** Bugs are errors, failures and rejections are warnings, the rest is information. */
 function levelOf(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
   if (error !== undefined && !isMirrorError(error)) return 'error'
   return status >= 400 || error !== undefined ? 'warn' : 'info'

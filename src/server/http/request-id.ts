@@ -9,7 +9,7 @@ let count = IDS_PER_PREFIX
 
 /**
  * A unique id in the form of a UUID: the last two digits are a counter, the others are random. It is no secret.
- * New random bytes for each request would take longer than the rest of a short answer.
+ * New random bytes for each request would take longer than the rest of a short response.
  */
 export function nextRequestId(): string {
   if (count === IDS_PER_PREFIX) {

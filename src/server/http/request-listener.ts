@@ -11,13 +11,13 @@ import type { TrustedProxies } from './trusted-proxies.ts'
 
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
-  /** Why a request is refused before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
+  /** Why a request is rejected before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
   readonly findRefusal?: (incoming: IncomingMessage) => MirrorError | undefined
   /** The proxies that may name the client. A reload changes them. Default: none. */
   readonly proxies?: (() => TrustedProxies) | undefined
 }
 
-/** A Node request listener around an app. It refuses hostile requests before their path is parsed, and accounts for all. */
+/** A Node request listener around an app. It rejects hostile requests before their path is parsed, and accounts for all. */
 export function createRequestListener<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   { account, proxies, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
@@ -29,7 +29,7 @@ export function createRequestListener<Env extends HttpEnv>(
   }
 }
 
-/** Answers requests whose exchange has begun, with their refusal or else by the app, and accounts for them when they end. */
+/** Responds to requests whose exchange has begun, with their rejection or else by the app, and accounts for them when they end. */
 export function createDispatch<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   account: RequestListenerParts['account'],
@@ -38,7 +38,7 @@ export function createDispatch<Env extends HttpEnv>(
     overrideGlobalObjects: false,
     // HTTP/1.0 clients, such as the health checks of load balancers, send no Host.
     hostname: 'localhost',
-    // Called only for requests without a valid URL, which are answered below.
+    // Called only for requests without a valid URL, which are rejected below.
     errorHandler: () => undefined,
   })
   return (incoming, outgoing, refusal) => {
@@ -60,7 +60,7 @@ export function createDispatch<Env extends HttpEnv>(
   }
 }
 
-/** Refuses hostile targets, and every method but GET and HEAD, except for requests that `isGitPost` knows. */
+/** Rejects hostile targets, and every method but GET and HEAD, except for requests that `isGitPost` knows. */
 export function findPublicRefusal(
   incoming: IncomingMessage,
   isGitPost: (incoming: IncomingMessage) => boolean = () => false,
@@ -72,7 +72,7 @@ export function findPublicRefusal(
   return findHostileTarget(url)
 }
 
-/** The refusal of a hostile request target; undefined for all others. */
+/** The rejection of a hostile request target; undefined for all others. */
 export function findHostileTarget(target: string): MirrorError | undefined {
   const reason = findHostility(target)
   return reason === undefined ? undefined : hostile(reason)

@@ -35,7 +35,7 @@ export interface ServiceDiscoveryParts {
  * `findOwnOrigin`. 404 if that origin is not served and there is no login, which tells clients that the host has no services.
  *
  * Below the name of an origin, the same document leads to the services of that origin, for tools that take one registry URL.
- * It is the same for every host name, so that nobody learns from it which origins are served.
+ * It is the same for every host name, so that no one learns from it which origins are served.
  *
  * The client profile does tell that, so it needs credentials like any other metadata.
  */

@@ -3,7 +3,7 @@ import type { BufferPool } from './buffer-pool.ts'
 /** Bytes in a buffer of the pool. They stay valid until this is disposed of; doing that again has no effect. */
 export interface Chunk extends Disposable {
   readonly bytes: Buffer
-  /** Asks to keep the chunk for as long as a client takes. If the answer is false, dispose of it before any such wait. */
+  /** Asks to keep the chunk for as long as a client takes. If the result is false, dispose of it before any such wait. */
   reserve(): boolean
 }
 
@@ -23,7 +23,7 @@ interface Filled {
 
 /**
  * Lets downloads of one file share what they read, as when all jobs of a pipeline install the same provider. A chunk that
- * nobody uses stays until its buffer is needed, so clients that are a little behind catch up with the first one.
+ * no one uses stays until its buffer is needed, so clients that are a little behind catch up with the first one.
  */
 export class SharedChunks {
   readonly #pool: BufferPool

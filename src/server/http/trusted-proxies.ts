@@ -55,7 +55,7 @@ export function isForwardedFrom(url: URL, headers: IncomingHttpHeaders): boolean
   return host === url.hostname || host === `${url.hostname}:${url.port || (url.protocol === 'http:' ? 80 : 443)}`
 }
 
-/** The host that the first proxy says its client requested, in lower case. */
+/** The host that the first proxy says its client requested, in lowercase. */
 export function forwardedHostOf({ 'x-forwarded-host': list, forwarded }: IncomingHttpHeaders): string | undefined {
   const first = list?.toString().split(',', 1)[0] ?? (forwarded && /(?:^|;)\s*host="?([^";,]*)/i.exec(forwarded)?.[1])
   return first?.trim().toLowerCase() || undefined

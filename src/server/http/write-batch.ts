@@ -1,18 +1,18 @@
 import type { Socket } from 'node:net'
 
 /**
- * Writes the short answers of one turn of the event loop together, after all its reads. That takes a fifth less processor time
+ * Writes the short responses of one turn of the event loop together, after all its reads. That takes a fifth less CPU time
  * than reading and writing by turns.
  */
 export class WriteBatch {
   #waiting = new Map<Socket, string>()
 
-  /** Whether an answer for this socket is waiting. */
+  /** Whether a response for this socket is waiting. */
   has(socket: Socket): boolean {
     return this.#waiting.has(socket)
   }
 
-  /** Writes `text`, one byte for each character, at the end of this turn. No other answer may be waiting for the socket. */
+  /** Writes `text`, one byte for each character, at the end of this turn. No other response may be waiting for the socket. */
   add(socket: Socket, text: string): void {
     if (this.#waiting.set(socket, text).size === 1) setImmediate(() => this.flush())
   }
@@ -20,7 +20,7 @@ export class WriteBatch {
   /** Writes everything now. Call it before anything else writes to one of the sockets, or ends it. */
   flush(): void {
     for (const [socket, text] of this.#waiting) socket.write(text, 'latin1')
-    // With `clear()`, V8 moves the dead answers to its old generation, which measured 75 MB more.
+    // With `clear()`, V8 moves the dead responses to its old generation, which measured 75 MB more.
     this.#waiting = new Map()
   }
 }

@@ -55,7 +55,7 @@ export class DirectoryTombstones implements TombstoneStore {
 
   async delete(tombstone: Tombstone): Promise<void> {
     for (const path of this.#places.map((place) => fileOf(place, tombstone))) {
-      // A read-only file system also refuses to delete what does not exist.
+      // A read-only file system also fails to delete what does not exist.
       if (await unlessMissing(lstat(path), undefined)) await withStorageErrors('delete', path, () => rm(path))
     }
   }

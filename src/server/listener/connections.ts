@@ -16,7 +16,7 @@ export class Connections {
   /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
   readonly #open = new Map<string | Socket, { readonly socket: Socket; answers: number }>()
 
-  /** Beyond `max`, each new connection closes the oldest one without a running answer, which may be the new one itself. */
+  /** Beyond `max`, each new connection closes the oldest one without a running response, which may be the new one itself. */
   constructor(server: Server, max: number) {
     server.on('connection', (socket: Socket) => {
       const ends = endsOf(socket)
@@ -36,7 +36,7 @@ export class Connections {
     })
   }
 
-  /** Closes connections without a running answer, the oldest first. */
+  /** Closes connections without a running response, the oldest first. */
   closeIdle(count = Number.POSITIVE_INFINITY): void {
     let closed = 0
     for (const [ends, { socket, answers }] of this.#open) {

@@ -42,7 +42,7 @@ export interface ListenerOptions extends HeaderLimitOptions {
 export interface Listener {
   /** The port, chosen by the system if 0 was configured; 0 for a socket. */
   readonly port: number
-  /** Accepts nothing new, gives running answers up to `graceMs`, then closes all connections. */
+  /** Accepts nothing new, gives running responses up to `graceMs`, then closes all connections. */
   close(graceMs: number): Promise<void>
 }
 

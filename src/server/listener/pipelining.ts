@@ -1,7 +1,7 @@
 import type { RequestListener } from 'node:http'
 import type { Socket } from 'node:net'
 
-/** Node.js keeps reading requests for as long as their answers are not written, and each takes a few KB. */
+/** Node.js keeps reading requests for as long as their responses are not written, and each takes a few KB. */
 const MAX_WAITING = 1_000
 const MAX_WAITING_IN_TOTAL = 5_000
 
@@ -21,7 +21,7 @@ export function oneAtATime(handle: RequestListener): RequestListener {
     return queue
   }
   return (incoming, outgoing) => {
-    // An answer gets the socket when all earlier ones have left.
+    // A response gets the socket when all earlier ones have left.
     if (outgoing.socket !== null) return handle(incoming, outgoing)
     const { socket } = incoming
     if (socket.destroyed) return

@@ -59,7 +59,7 @@ async function assertFree(path: string): Promise<void> {
   if (await isAnswered(path)) throw unusable(path, 'another process listens there; stop it or choose another path')
 }
 
-/** Only a refused connection proves that no process listens: one that is too busy to answer still exists. */
+/** Only a refused connection proves that no process listens: one that is too busy to respond still exists. */
 function isAnswered(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = connect(path)

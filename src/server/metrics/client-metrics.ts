@@ -3,19 +3,19 @@ import type { CacheOutcome } from '../mirror/call.ts'
 import { LimitedLabels } from './limited-labels.ts'
 import { sum } from './sum.ts'
 
-/** Equal answers, counted together. */
+/** Equal responses, counted together. */
 export interface CountedAnswer {
   /** Template of the route, never the path itself. */
   readonly route: string
   readonly status: number
   readonly outcome: CacheOutcome | undefined
-  /** The body size of one answer. */
+  /** The body size of one response. */
   readonly bytes: number
-  /** The duration of one answer, from the request to the last byte. */
+  /** The duration of one response, from the request to the last byte. */
   readonly seconds: number
   /** Address of the requested provider. */
   readonly provider?: string | undefined
-  /** For a stale answer: milliseconds since the origin last confirmed it, if known. */
+  /** For a stale response: milliseconds since the origin last confirmed it, if known. */
   readonly staleForMs?: number | undefined
   readonly times: number
 }
@@ -62,7 +62,7 @@ export class ClientMetrics {
     this.#providers = perProvider ? new ProviderMetrics(registry) : undefined
   }
 
-  /** Totals since the start: answers that have a cache outcome, by outcome, and sent bytes. */
+  /** Totals since the start: responses that have a cache outcome, by outcome, and sent bytes. */
   async totals(): Promise<{ answers: Record<string, number>; sentBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {

@@ -4,7 +4,7 @@ import type { OriginState } from '../../admin-api/stock.ts'
 import { ITEM_KINDS, type ItemKind } from '../../terraform/protocol/item-address.ts'
 import type { Metrics } from './metrics.ts'
 
-/** Values that are read each time somebody requests the metrics. */
+/** Values that are read each time someone requests the metrics. */
 export interface LiveValues {
   readonly isReady: () => boolean
   readonly origins: () => readonly OriginState[]
@@ -15,7 +15,7 @@ export interface LiveValues {
   readonly dataDir: string
 }
 
-/** A file system that does not answer must not hold up the metrics. */
+/** A file system that does not respond must not hold up the metrics. */
 const STATFS_MS = 1_000
 
 /** Adds these values to the metrics. */

@@ -18,7 +18,7 @@ export interface MetricsOptions {
 
 /** Sums over all series, since the start. */
 export interface Totals {
-  /** Answers by cache outcome, without zeros. */
+  /** Responses by cache outcome, without zeros. */
   readonly answers: Readonly<Record<string, number>>
   readonly sentBytes: number
   readonly receivedBytes: number

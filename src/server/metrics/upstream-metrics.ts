@@ -7,7 +7,7 @@ import { sum } from './sum.ts'
 
 const MAX_HOSTS = 100
 
-/** Metrics of requests to origins, and to hosts that their answers link to. */
+/** Metrics of requests to origins, and to hosts that their responses link to. */
 export class UpstreamMetrics implements UpstreamObserver {
   readonly #requests: Counter<'host' | 'status'>
   readonly #seconds: Histogram<'host'>

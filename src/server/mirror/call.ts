@@ -2,13 +2,13 @@ import { createDeadline, type Deadline } from '../../base/concurrency/deadline.t
 import type { MirrorError } from '../../base/errors.ts'
 import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 
-/** What a use case needs to know about the request, apart from what it asks for. */
+/** What a use case needs to know about the request, apart from what it requests. */
 export interface Call {
-  /** When the caller must have an answer. Work that others may want continues after it. */
+  /** When the caller must have a response. Work that others may want continues after it. */
   readonly deadline: Deadline
   /** Mirrors that the request has already passed through (see `terraform/protocol/hops.ts`). */
   readonly hops: readonly string[]
-  /** Fires when the caller loses interest, for example because a job is cancelled. Work that nobody else wants stops then. */
+  /** Fires when the caller loses interest, for example because a job is cancelled. Work that no one else wants stops then. */
   readonly leaving?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
@@ -26,7 +26,7 @@ export function originCall(leaving: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
 }
 
 /**
- * How an answer came about; clients see it as `Terramirror-Cache`.
+ * How a result came about; clients see it as `Terramirror-Cache`.
  * `hit`: from the cache. `miss`: fetched for this request. `coalesced`: fetched for another request that was already
  * running. `stale`: from the cache, because the origin could not confirm it. `negative`: not found.
  */
@@ -35,29 +35,29 @@ export type CacheOutcome = 'hit' | 'miss' | 'coalesced' | 'stale' | 'negative'
 export interface Answer<T> {
   readonly value: T
   readonly outcome: CacheOutcome
-  /** Why the answer is stale. */
+  /** Why the result is stale. */
   readonly reason?: MirrorError
   /** How long ago the origin last confirmed a stale value, in milliseconds, where that is known. */
   readonly staleForMs?: number
   /**
-   * True as long as the same question would get the same answer without asking the origin and without starting any
+   * True as long as the same request would get the same result without querying the origin and without starting any
    * work. Missing if that is unknown. Holds little memory.
    */
   readonly isCurrent?: () => boolean
 }
 
-/** The same answer, current only while `condition` is true as well. */
+/** The same result, current only while `condition` is true as well. */
 export function alsoWhile<T>(answer: Answer<T>, condition: (() => boolean) | undefined): Answer<T> {
   const { isCurrent } = answer
   return isCurrent && condition ? { ...answer, isCurrent: both(isCurrent, condition) } : answer
 }
 
-/** A top-level function, so that the result does not keep the answer in memory. */
+/** A top-level function, so that the result does not keep the result in memory. */
 function both(a: () => boolean, b: () => boolean): () => boolean {
   return () => a() && b()
 }
 
-/** An answer that another replica can outdate at any time. `until` is a time of `performance.now()`. */
+/** A result that another replica can outdate at any time. `until` is a time of `performance.now()`. */
 export function currentUntil<T>(until: number, answer: Answer<T>): Answer<T> {
   const { isCurrent } = answer
   return isCurrent === undefined ? answer : { ...answer, isCurrent: () => performance.now() < until && isCurrent() }

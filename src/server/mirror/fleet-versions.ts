@@ -4,7 +4,7 @@ import type { Call } from './call.ts'
 
 /** The versions that any replica of a fleet has cached, for lists. `server/fleet/shared-versions.ts` implements it. */
 export interface FleetVersions<Address, Entry> {
-  /** How long its answers count. Milliseconds. */
+  /** How long its results stay fresh. Milliseconds. */
   readonly freshForMs: number
   /** Those that the origin's list does not have: withdrawn ones, and newer ones. Does without a bucket that fails. */
   unlisted(address: Address, listed: readonly { version: Version }[], call: Call): Promise<Entry[]>

@@ -27,7 +27,7 @@ export interface OriginList {
 
 /** What is remembered about a list. Times in milliseconds since 1970. */
 export interface RememberedList<List> {
-  /** The last answer of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
+  /** The last response of the origin: the list, or its 404. `at` is 0 if its age is unknown. */
   readonly found:
     | { readonly at: number; readonly list: List }
     | { readonly at: number; readonly absent: MirrorError }
@@ -40,9 +40,9 @@ export interface RememberedList<List> {
 export interface OriginListsParts {
   readonly cache: MetadataCache
   readonly freshness: FreshnessFor
-  /** Called after a failed refresh: until `untilMs`, cached lists of this origin may be served stale without asking it. */
+  /** Called after a failed refresh: until `untilMs`, cached lists of this origin may be served stale without querying it. */
   readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
-  /** Called with each list of an origin before anybody is served from it. `findBefore` reads the one that it replaces. */
+  /** Called with each list of an origin before anyone is served from it. `findBefore` reads the one that it replaces. */
   readonly onList?: (
     address: string,
     list: OriginList,
@@ -56,11 +56,11 @@ export interface OriginListsParts {
   readonly log: Log
 }
 
-/** What the lists are of, and how to ask for one. */
+/** What the lists are of, and how to request one. */
 export interface ListKind<Address, List> {
   readonly name: 'provider' | 'module'
   readonly formatAddress: (address: Address) => string
-  /** Asks the origin. @throws MirrorError what the answer of the origin means; `NOT_CACHED` if the mirror is sealed */
+  /** Queries the origin. @throws MirrorError what the response of the origin means; `NOT_CACHED` if the mirror is sealed */
   readonly ask: (address: Address, request: UpstreamRequest) => Promise<List>
   /** Reads a list back from the cache; undefined if it is not one, for example because another version wrote it. */
   readonly parse: (stored: unknown) => List | undefined
@@ -72,7 +72,7 @@ export interface ListKind<Address, List> {
 const PREFIXES = { provider: 'versions', module: 'module-versions' }
 /** An unknown version causes a refresh, but only one in this time per list: a scanner must not flood the origin. */
 const FORCED_INTERVAL_MS = 5_000
-/** How long a slow origin gets if the old list cannot answer. The rest of a request's 8 seconds is left for a fleet's bucket. */
+/** How long a slow origin gets if the old list is not enough. The rest of a request's 8 seconds is left for a fleet's bucket. */
 const MISSING_VERSION_MS = 5_000
 
 /**
@@ -97,7 +97,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   /**
    * The list for an address, from the cache while it is fresh.
-   * @throws MirrorError the remembered 404; what the answer of the origin means, and `UPSTREAM_TIMEOUT`, if nothing is
+   * @throws MirrorError the remembered 404; what the response of the origin means, and `UPSTREAM_TIMEOUT`, if nothing is
    *   cached
    */
   get(address: Address, call: Call): Promise<Answer<List>> {
@@ -105,7 +105,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /**
-   * The entry for one version. If the cached list does not have it, the origin is asked once more.
+   * The entry for one version. If the cached list does not have it, the origin is queried once more.
    * @throws MirrorError `VERSION_NOT_FOUND` if the origin does not list it; what `get` throws; the reason of the outage
    *   if there is only a stale list without it
    */
@@ -129,7 +129,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   /**
    * The list as the origin gives it now; joins a refresh that is already running. Never stale.
-   * @throws MirrorError what the answer of the origin means; `UPSTREAM_TIMEOUT`
+   * @throws MirrorError what the response of the origin means; `UPSTREAM_TIMEOUT`
    */
   async fetch(address: Address, call: Call): Promise<List> {
     const { done } = this.#refresh(address, call)
@@ -138,7 +138,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     return found.list
   }
 
-  /** What is remembered about a list, without asking the origin. */
+  /** What is remembered about a list, without querying the origin. */
   async remembered(address: Address): Promise<RememberedList<List>> {
     const key = this.#key(address)
     const entry = await this.#find(key)
@@ -151,7 +151,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   /**
-   * `fromMs` asks for a list that was fetched at that time or later, if the origin can give one. Unless an old list
+   * `fromMs` demands a list that was fetched at that time or later, if the origin can give one. Unless an old list
    * `isEnough`, a slow origin gets more time.
    */
   async #get(

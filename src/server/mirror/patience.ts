@@ -3,7 +3,7 @@ import { untilAborted } from '../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
-/** How long work may wait for an origin that asks for time, in ms. */
+/** How long work may wait for an origin that requests a pause, in ms. */
 export interface Patience {
   /** For the end of its rate limits. */
   readonly rateLimitMs: number
@@ -17,7 +17,7 @@ const MIN_PAUSE_MS = 1_000
 
 /**
  * Repeats `work` when a rate limit of the origin has ended, and while the origin is slow: its request continues, and a
- * later attempt finds the answer.
+ * later attempt finds the response.
  * @throws what `work` throws once the patience would be exceeded; the reason of the signal
  */
 export async function waitForOrigin<T>(work: () => Promise<T>, patience: Patience): Promise<T> {
@@ -47,7 +47,7 @@ export interface OriginWork {
   readonly hostname: Hostname
 }
 
-/** The origin did not answer within the time that a caller can wait. */
+/** The origin did not respond within the time that a caller can wait. */
 export function slowOrigin({ name, hostname }: OriginWork): MirrorError<'UPSTREAM_TIMEOUT'> {
   const message = `${name}: ${hostname} did not respond in time; the request continues, so try again shortly`
   return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: `https://${hostname}/` })

@@ -68,7 +68,7 @@ export class SingleFlight<T, Progress = undefined> {
         running.end()
         this.#all.delete(done)
       })
-    // Callers handle a failure; if nobody waits any more, it must not become an unhandled rejection.
+    // Callers handle a failure; if no one waits any more, it must not become an unhandled rejection.
     done.catch(() => undefined)
     const running = new Running(done, progress, { abandoned, clientWork: this.#options.clientWork })
     const end = (): void => {

@@ -27,7 +27,7 @@ export interface Filter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
   list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>>
-  /** Runs `work` if the version is visible. Without `call`, no origin is asked about it. */
+  /** Runs `work` if the version is visible. Without `call`, no origin is queried for it. */
   version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>>
   allowsRepository(address: RepositoryAddress): boolean
 }

@@ -18,15 +18,15 @@ import type { Kinds } from './kinds/kind.ts'
 import { nameVersions } from './maintenance/fact.ts'
 
 export interface PolicyReviewParts {
-  /** The current view of each named policy, and under `undefined` that of the common one. */
+  /** The current view of each named policy, and under `undefined` that of the global policy. */
   readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
   readonly kinds: Kinds
-  /** The names of what clients asked for, each with the last time in milliseconds since 1970. */
+  /** The names of what clients requested, each with the last time in milliseconds since 1970. */
   readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
   readonly now: () => number
 }
 
-/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may ask an origin. */
+/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may query an origin. */
 export class PolicyReview {
   readonly #parts: PolicyReviewParts
 
@@ -62,7 +62,7 @@ export class PolicyReview {
   }
 
   /**
-   * What a policy hides, or would hide, of all that any client asked for in the last days. Sorted by name.
+   * What a policy hides, or would hide, of all that any client requested in the last days. Sorted by name.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
   async listHidden(query: {
@@ -101,7 +101,7 @@ export class PolicyReview {
     return { items }
   }
 
-  /** Says why the common policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
+  /** Says why the global policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
   async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
     const [objection] = filter === undefined ? [] : await judge(filter, name, asksOrigin ? ownCall() : undefined)
@@ -179,7 +179,7 @@ export class PolicyReview {
   }
 }
 
-/** `name` is a full address, with or without a version. With `call`, the origin is asked for missing facts. */
+/** `name` is a full address, with or without a version. With `call`, the origin is queried for missing facts. */
 async function judge(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
   const [address = '', version] = name.split(' ')
   if (isRepositoryName(address)) return filter.judgeRepository(parseRepositoryName(address))

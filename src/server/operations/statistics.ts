@@ -8,9 +8,9 @@ import type { RepositoryOperations } from './repositories/repository-operations.
 /** How many of the most used items the statistics name. */
 export const TOP_ITEMS = 20
 
-/** The answers since the start. */
+/** The responses since the start. */
 export interface TrafficTotals {
-  /** Answers by outcome, such as `hit`. Answers without an outcome are not counted. */
+  /** Responses by outcome, such as `hit`. Responses without an outcome are not counted. */
   readonly answers: Readonly<Record<string, number>>
   /** Bytes sent to clients, and received from origins. */
   readonly sentBytes: number

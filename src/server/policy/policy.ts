@@ -31,14 +31,14 @@ export interface Policy {
   readonly name: string
   readonly providers?: Selection<AddressPattern>
   readonly modules?: Selection<AddressPattern>
-  /** Patterns are `HOST/PATH` in lower case. */
+  /** Patterns are `HOST/PATH` in lowercase. */
   readonly git?: Selection<string>
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
   /** Milliseconds; 0 for none. */
   readonly minimumAge: number
   readonly minimumAgeFor: readonly AgeRule[]
   readonly preReleases: boolean
-  /** Keys are long ids or fingerprints in upper case. */
+  /** Keys are long ids or fingerprints in uppercase. */
   readonly signers: readonly { readonly pattern: AddressPattern; readonly keys: readonly string[] }[]
   /** False: what it would hide is only reported. */
   readonly enforce: boolean

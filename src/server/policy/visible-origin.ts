@@ -1,7 +1,7 @@
 import { type AddressPattern, intersectPatterns, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
 import { findExclusion, type Policy, type Selection } from './policy.ts'
 
-/** Whether the policies together let any provider or module of a host pass. */
+/** Whether the policies together allow any provider or module of a host. */
 export function showsOrigin(policies: readonly Policy[], hostname: string): boolean {
   const enforced = policies.filter(({ enforce }) => enforce)
   const providers = enforced.map((policy) => policy.providers)

@@ -34,7 +34,7 @@ export interface AdminServer {
   readonly url: string
   /** Returns the function that applies the tokens of a configuration. @throws MirrorError as `openAdminToken` */
   prepare(config: Exclude<AdminConfig, 'off'>): Promise<() => void>
-  /** Ends event streams, gives running answers up to `graceMs`, then closes all connections. Safe to call twice. */
+  /** Ends event streams, gives running responses up to `graceMs`, then closes all connections. Safe to call twice. */
   close(graceMs: number): Promise<void>
 }
 

@@ -9,7 +9,7 @@ import type { S3Location } from '../store/bucket/s3-client.ts'
 import { createDial } from '../upstream/git/dial.ts'
 import { createTrustedRoots } from '../upstream/trusted-roots.ts'
 
-/** Firewalls drop packets without an answer, so a direct connection gets only this head start on the proxy. */
+/** Firewalls drop packets without a response, so a direct connection gets only this head start on the proxy. */
 const HEAD_START_MS = 300
 
 /** The bucket of a fleet, with the CAs and the proxy that lead to it. @throws MirrorError `CONFIGURATION` */

@@ -131,12 +131,12 @@ export class ConfiguredAccess {
     if (!(await history.get(address)).published[version]) await history.setPublished(address, version, at)
   }
 
-  /** What callers asked for against a policy since the start, each with the last time. */
+  /** What callers requested against a policy since the start, each with the last time. */
   listObjected(): Iterable<readonly [string, number]> {
     return this.#report.listRequested()
   }
 
-  /** Waits until no origin is being asked for dates. */
+  /** Waits until no origin is being queried for dates. */
   async idle(): Promise<void> {
     await this.#research.idle()
   }

@@ -6,7 +6,7 @@ import type { GitCredentials } from '../upstream/git/git-credentials.ts'
 import type { UpstreamObserver } from '../upstream/observer.ts'
 import type { OriginClientOptions } from '../upstream/origin-client.ts'
 
-/** Always the same version: some registries vary their answers by it. */
+/** Always the same version: some registries vary their responses by it. */
 const TERRAFORM_VERSION = '1.11.4'
 
 export interface ConnectionParts {

@@ -29,7 +29,7 @@ export async function startPrefetch(parts: Foundation & UseCases, access: Config
   return { figures: () => prefetched.figures(), stopped: prefetch.run() }
 }
 
-/** The names of the policies that callers can have; undefined stands for the common policy alone. */
+/** The names of the policies that callers can have; undefined stands for the global policy alone. */
 function policiesInUse({ auth }: Config): Set<string | undefined> {
   if (auth === undefined) return new Set([undefined])
   const callers = [...Object.values(auth.tokens).filter(({ revoked }) => !revoked), ...auth.identities]

@@ -29,7 +29,7 @@ export interface RunningServer {
   readonly reload: Reload
   /** Whether a job is queued or running. */
   hasJobs(): boolean
-  /** No new work; running downloads and answers get `graceMs`; then everything is closed. Safe to call twice. */
+  /** No new work; running downloads and responses get `graceMs`; then everything is closed. Safe to call twice. */
   close(graceMs: number): Promise<void>
 }
 

@@ -21,11 +21,11 @@ import type { Fleet } from './fleet.ts'
 import type { Foundation } from './foundation.ts'
 import { findOriginConfig, moduleLimits } from './origin-upstreams.ts'
 
-/** How long a request waits for an origin before it gets the cached answer. */
+/** How long a request waits for an origin before it gets the cached response. */
 const GRACE_MS = 1_500
 /** The same for what is published to a fleet: a slow bucket must not hide a version that another replica has accepted. */
 const BUCKET_GRACE_MS = 5_000
-/** After a failed refresh, what is cached is served without asking the origin for this long. */
+/** After a failed refresh, what is cached is served without querying the origin for this long. */
 const MAX_BACK_OFF_MS = 10_000
 /** The shortest limit of one refresh, for an `upstream.idleTimeout` that leaves no time for retries. */
 const MIN_REFRESH_MS = 7_500

@@ -4,7 +4,7 @@ import type { BlobClients } from './blob-clients.ts'
 
 /** Facts about one stored blob. */
 export interface BlobStat {
-  /** Lower-case hexadecimal. */
+  /** Lowercase hexadecimal. */
   readonly digest: string
   readonly size: number
   /** Disk usage in whole blocks: usually more than `size`, but less if the file system compresses. */
@@ -41,7 +41,7 @@ export interface IncomingBlob extends AsyncDisposable {
   /** Bytes written so far. */
   readonly size: number
   /**
-   * Announces the final size, if it is known, so that a blob that cannot fit is refused at once.
+   * Announces the final size, if it is known, so that a blob that cannot fit is rejected at once.
    * @throws MirrorError `STORAGE_FULL`
    */
   expect(bytes: number): Promise<void>
@@ -56,7 +56,7 @@ export interface IncomingBlob extends AsyncDisposable {
    * @throws MirrorError `STORAGE_FAILED` after commit or disposal
    */
   follow(): BlobReader
-  /** The digest of all bytes so far, lower-case hexadecimal. No `append` may follow. */
+  /** The digest of all bytes so far, lowercase hexadecimal. No `append` may follow. */
   digest(): string
   /**
    * Stores the bytes durably under their digest. An existing copy stays, unless its size is wrong: then it is replaced.

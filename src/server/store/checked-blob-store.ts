@@ -36,7 +36,7 @@ interface Check {
 }
 
 /**
- * A blob store that verifies each blob before anybody reads it: at the first use after a start, when the file has changed,
+ * A blob store that verifies each blob before anyone reads it: at the first use after a start, when the file has changed,
  * and when the last check is too old. A blob that does not match its digest moves to the quarantine, and counts as missing.
  * Blobs that were written through this store were hashed on the way, and count as checked.
  *

@@ -120,7 +120,7 @@ class LeasedIncomingBlob extends WrappedIncomingBlob {
     this.#leases = leases
   }
 
-  /** A reader keeps the lease, because the disk frees the file only when nobody reads it. */
+  /** A reader keeps the lease, because the disk frees the file only when no one reads it. */
   override follow(): BlobReader {
     const reader = super.follow()
     this.#users += 1

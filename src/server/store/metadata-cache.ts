@@ -1,5 +1,5 @@
 /**
- * Stores data that may be lost: version lists, discovery documents, 404 answers. A failure of the cache is logged and counts
+ * Stores data that may be lost: version lists, discovery documents, 404 responses. A failure of the cache is logged and counts
  * as a miss. Entries do not expire; callers store the time with the value and decide whether it is fresh.
  */
 export interface MetadataCache {

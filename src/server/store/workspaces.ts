@@ -9,7 +9,7 @@ export interface Workspace extends AsyncDisposable {
   run<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** Makes temporary directories. If the process is killed, the next start deletes what is left of them. */
+/** Creates temporary directories. If the process is killed, the next start deletes what is left of them. */
 export interface Workspaces {
   /** The caller disposes of it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   create(): Promise<Workspace>

@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { Markup } from './code-block.ts'
 
-/** A question with a few answers. Parts of the page are shown for one answer only. Works without JavaScript. */
+/** A question with a few options. Parts of the page are shown for one option only. Works without JavaScript. */
 export interface Choice {
   /** Name of the radio buttons, and of the attribute `data-NAME` of the parts. */
   readonly name: string
@@ -20,7 +20,7 @@ export function choiceButtons({ name, legend, options }: Choice): Markup {
 </fieldset>`
 }
 
-/** Style that hides the parts of the other answers. Browsers without `:has()` show all parts. */
+/** Style that hides the parts of the other options. Browsers without `:has()` show all parts. */
 export function choiceStyle(choices: readonly Choice[]): string {
   const rules = choices.flatMap(({ name, options }) =>
     options.map(

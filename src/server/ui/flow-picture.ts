@@ -24,7 +24,7 @@ const TEXT = {
 const DESCRIPTION =
   'The client sends requests to Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of every archive, caches it, and then sends it to the client.'
 
-/** A picture of how a request is answered: a row for wide windows, a column for narrow ones. */
+/** A picture of how a request is served: a row for wide windows, a column for narrow ones. */
 export function flowPicture(): Markup {
   return html`<figure class="flow">${wide()}${narrow()}</figure>`
 }

@@ -11,7 +11,7 @@ export interface CacheUsage {
 
 /** Where the mirror gets what it serves. */
 export interface Supply {
-  /** Whether the mirror asks registries. */
+  /** Whether the mirror queries registries. */
   readonly mode: 'online' | 'sealed'
   /** True if the visitor may use an in-house origin. */
   readonly hasInHouse?: boolean

@@ -10,7 +10,7 @@ interface System {
   readonly note: string
 }
 
-/** `bundle` is the URL of the file with the public roots and the authority. */
+/** `bundle` is the URL of the file with the public roots and the CA certificate. */
 const systemsFor = (bundle: string): readonly System[] => [
   {
     value: 'linux',

@@ -7,7 +7,7 @@ import ipaddr from 'ipaddr.js'
  */
 export type AddressClass = 'public' | 'private' | 'forbidden'
 
-/** The connection guard refused an address. `reason` names it, for people. */
+/** The connection guard rejected an address. `reason` names it, for people. */
 export class AddressRefused extends Error {
   override readonly name = 'AddressRefused'
   readonly reason: string

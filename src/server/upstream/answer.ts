@@ -1,21 +1,21 @@
 import type { Dispatcher } from 'undici'
 
-/** An answer whose headers have arrived and whose body has not been read. The receiver reads or discards the body. */
+/** A response whose headers have arrived and whose body has not been read. The receiver reads or discards the body. */
 export interface OriginAnswer {
-  /** The URL that answered. May carry a secret query. */
+  /** The URL that responded. May carry a secret query. */
   readonly url: URL
   readonly status: number
   readonly headers: Dispatcher.ResponseData['headers']
   readonly body: Dispatcher.ResponseData['body']
 }
 
-/** One header of an answer. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lower case. */
+/** One header of a response. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lowercase. */
 export function findHeader(answer: OriginAnswer, name: string): string | undefined {
   const value = answer.headers[name]
   return Array.isArray(value) ? value.join(', ') : value
 }
 
-/** `Content-Length`, if the answer states one. */
+/** `Content-Length`, if the response states one. */
 export function findContentLength(answer: OriginAnswer): number | undefined {
   const value = findHeader(answer, 'content-length')
   return value !== undefined && /^\d+$/.test(value) ? Number(value) : undefined
@@ -29,7 +29,7 @@ export function discard({ body }: OriginAnswer): void {
   body.dump({ limit: drainableBytes, signal: AbortSignal.timeout(drainMs) }).catch(() => undefined)
 }
 
-/** Lower-case media type without parameters; empty if none was sent. */
+/** Lowercase media type without parameters; empty if none was sent. */
 export function mediaTypeOf(answer: OriginAnswer): string {
   return (findHeader(answer, 'content-type') ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
 }

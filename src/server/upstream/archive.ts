@@ -22,7 +22,7 @@ export interface ArchiveJob {
 }
 
 const maxRedirects = 10
-/** Clients wait for an archive without a time limit. Nobody should wait for hours. */
+/** Clients wait for an archive without a time limit. No one should wait for hours. */
 const patienceMs = 180_000
 /**
  * How long an archive that broke off waits for its origin to come back. Terraform does not repeat archives, so that a short
@@ -39,7 +39,7 @@ export async function openArchive(rules: OriginRules, job: ArchiveJob): Promise<
   return download
 }
 
-/** What identifies an archive, so that a later answer can be recognized as its remaining part. */
+/** What identifies an archive, so that a later response can be recognized as its remaining part. */
 interface Entity {
   /** Strong ETag or Last-Modified, for `If-Range`. */
   readonly validator: string | undefined
@@ -86,7 +86,7 @@ class ArchiveDownload implements ArchiveStream {
       const reopening = new Retries({ ...retry, url, patienceMs, persistMs: absenceMs })
       const resumed = await reopening.run(() => this.#reopen())
       if (resumed) continue
-      // Even if nothing was received: the new answer may state another length.
+      // Even if nothing was received: the new response may state another length.
       this.#received = 0
       yield { kind: 'restart' }
     }
@@ -167,7 +167,7 @@ function entityOf(answer: OriginAnswer): Entity {
   return { validator, etag, size, resumable: !encoded && (validator !== undefined || size !== undefined) }
 }
 
-/** Whether an answer to a range request is the rest of the same archive. */
+/** Whether a response to a range request is the rest of the same archive. */
 function continues(answer: OriginAnswer, entity: Entity, start: number): boolean {
   if (answer.status !== 206 || contentEncodings(answer).length > 0) return false
   const [, first, last, total] = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findHeader(answer, 'content-range') ?? '') ?? []

@@ -8,7 +8,7 @@ import type { UpstreamObserver } from './observer.ts'
 export interface BodyOptions {
   readonly signal: AbortSignal
   readonly observer: UpstreamObserver
-  /** How long the upstream may be silent. Time in which nobody reads does not count. */
+  /** How long the upstream may be silent. Time in which no one reads does not count. */
   readonly idleTimeoutMs: number
   /** Lowest average over each `idleTimeoutMs` of waiting; 0 for no minimum. */
   readonly minBytesPerSecond: number
@@ -25,7 +25,7 @@ const DECODERS = new Map<string, () => Transform>([
 ])
 
 /**
- * The content codings of an answer, outermost last. Unknown ones are ignored, as clients ignore them: object stores repeat
+ * The content codings of a response, outermost last. Unknown ones are ignored, as clients ignore them: object stores repeat
  * whatever was set at the upload, such as `aws-chunked` or `UTF-8`.
  */
 export function contentEncodings(answer: OriginAnswer): readonly string[] {
@@ -37,7 +37,7 @@ export function contentEncodings(answer: OriginAnswer): readonly string[] {
 }
 
 /**
- * Reads and decodes the body of an answer. Leaving the loop early closes the connection. Memory use does not depend on
+ * Reads and decodes the body of a response. Leaving the loop early closes the connection. Memory use does not depend on
  * the size of the body.
  * @throws MirrorError `UPSTREAM_INVALID` for a broken coding; AttemptFailed if the body is torn, silent or
  *   too slow

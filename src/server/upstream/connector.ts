@@ -11,11 +11,11 @@ export interface ConnectorOptions {
   readonly allowPrivateAddresses: boolean
   /** Trusted roots; undefined for Node's own. */
   readonly secureContext: SecureContext | undefined
-  /** Connect here instead of asking DNS. Any IP address is permitted; a name may resolve to private addresses. */
+  /** Connect here instead of querying DNS. Any IP address is permitted; a name may resolve to private addresses. */
   readonly address: { readonly host: string; readonly port: number } | undefined
 }
 
-// Node's default of 250 ms gives up the first address of a distant host while it is still answering.
+// Node's default of 250 ms gives up the first address of a distant host while it is still responding.
 const addressAttemptMs = 500
 
 /**

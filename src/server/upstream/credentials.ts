@@ -17,7 +17,7 @@ export interface CredentialQuery {
 export interface Credentials {
   /** The header's value, or undefined if this host gets none. */
   find(query: CredentialQuery): string | undefined
-  /** The body of an error without secrets: some servers repeat the token that they refused. */
+  /** The body of an error without secrets: some servers repeat the token that they rejected. */
   redact(body: Buffer): Buffer
 }
 

@@ -13,7 +13,7 @@ export interface DiscoveryOptions {
   /** Service URLs from the configuration. Services that are named here are never discovered. */
   readonly overrides: { readonly [service in ServiceName]?: string }
   readonly memory: DiscoveryStore
-  /** How long a document is used without asking again. */
+  /** How long a document is used without querying again. */
   readonly freshForMs: number
   /** How long a request waits for a refresh before it uses an expired document. */
   readonly graceMs: number
@@ -136,7 +136,7 @@ export class Discovery {
       throw new MirrorError(ABSENCE[service], message, { hostname, upstreamUrl, upstreamStatus: 404 })
     } finally {
       refresh.waiting -= 1
-      // A caller that ran out of time asks again and wants the result; one that was cancelled does not.
+      // A caller that ran out of time retries and wants the result; one that was cancelled does not.
       if (refresh.waiting === 0 && isMirrorError(signal.reason)) this.#giveUp(refresh, signal.reason)
     }
   }
@@ -157,7 +157,7 @@ export class Discovery {
     return refresh
   }
 
-  /** Ends a refresh that nobody needs. The next caller starts a new one. */
+  /** Ends a refresh that no one needs. The next caller starts a new one. */
   #giveUp(refresh: Refresh, reason: MirrorError): void {
     if (this.#refresh !== refresh) return
     this.#refresh = undefined
@@ -193,7 +193,7 @@ export class Discovery {
     return remembered
   }
 
-  /** If there was a document before, a 404 is an outage: registries behind a broken proxy answer 404 for everything. */
+  /** If there was a document before, a 404 is an outage: registries behind a broken proxy return 404 for everything. */
   #statusError(answer: DocumentAnswer): MirrorError | NoDocument {
     const { hostname } = this.#options
     const upstreamUrl = redactUrl(answer.url)

@@ -30,7 +30,7 @@ export interface DocumentJob {
 // Clients wait 8 s for a document. After a longer pause they would be gone.
 const patienceMs = 7_000
 const maxErrorBytes = 65_536
-// By then, a client has given up. An origin that is only slow is not asked twice before that.
+// By then, a client has given up. An origin that is only slow is not queried twice before that.
 const hedgeAfterMs = 9_000
 /** Of one document in memory. Only an outline can come from a larger one. */
 const maxKeptBytes = 8_000_000

@@ -63,7 +63,7 @@ export function lacksSecureRenegotiation(error: unknown): boolean {
   return String(error).includes('unsafe legacy renegotiation disabled')
 }
 
-/** The error for an answer that violates HTTP or the protocol. */
+/** The error for a response that violates HTTP or the protocol. */
 export function invalid(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_INVALID'> {
   const place = placeOf(url)
   return new MirrorError(
@@ -74,7 +74,7 @@ export function invalid(url: URL, reason: string, cause?: unknown): MirrorError<
   )
 }
 
-/** The error for an answer that exceeds its limit. */
+/** The error for a response that exceeds its limit. */
 export function tooLarge(url: URL, maxBytes: number): MirrorError<'UPSTREAM_TOO_LARGE'> {
   const place = placeOf(url)
   const message = `The response from ${place.upstreamUrl} is larger than the limit of ${maxBytes} bytes`
@@ -148,7 +148,7 @@ function unreachable(url: URL, why: string, cause: unknown): MirrorError<'UPSTRE
   return new MirrorError('UPSTREAM_UNREACHABLE', `Cannot read ${place.upstreamUrl}: ${why}`, place, cause)
 }
 
-// undici has no error code for a proxy that refuses.
+// undici has no error code for a proxy that rejects a connection.
 function proxyStatusOf(error: unknown): number | undefined {
   const message = error instanceof Error ? error.message : ''
   const status = /^Proxy response \((\d{3})\)|^Proxy Authentication Required \((407)\)/.exec(message)

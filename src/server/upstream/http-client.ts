@@ -1,7 +1,7 @@
 import type { BasicLogin } from '../../base/net/basic-login.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 
-/** How to ask for a document. */
+/** How to request a document. */
 export interface DocumentRequest {
   /** Absolute URL, https (or http where the origin allows it). */
   readonly url: string | URL
@@ -27,19 +27,19 @@ export interface DocumentRequest {
   readonly login?: BasicLogin | undefined
 }
 
-/** A complete answer of any status. */
+/** A complete response of any status. */
 export interface DocumentAnswer {
   /** After redirects. May carry a secret query. */
   readonly url: URL
   readonly status: number
-  /** Lower-case media type without parameters; empty if none was sent. */
+  /** Lowercase media type without parameters; empty if none was sent. */
   readonly mediaType: string
   /** The header `X-Terraform-Get`, which says where the files of a module are. */
   readonly terraformGet: string | undefined
   readonly body: Buffer
 }
 
-/** How to ask for an archive. */
+/** How to request an archive. */
 export interface ArchiveRequest {
   readonly url: string | URL
   readonly signal: AbortSignal
@@ -57,7 +57,7 @@ export interface ArchiveRequest {
  */
 export interface OriginClient {
   /**
-   * Fetches a small document. Returns answers of every status except those that mean an outage or a rate limit (408,
+   * Fetches a small document. Returns responses of every status except those that mean an outage or a rate limit (408,
    * 429, 5xx, and a 403 that states a rate limit): these are retried and finally thrown. A rate limit is waited for if it
    * ends within seconds.
    * @throws MirrorError `UPSTREAM_UNREACHABLE`, `UPSTREAM_TLS`, `UPSTREAM_TIMEOUT`, `UPSTREAM_STATUS` (5xx, 408),

@@ -9,7 +9,7 @@ const MAX_FAILURE_MS = 10_000
 export type NameLookup = (hostname: string) => Promise<LookupAddress[]>
 
 /**
- * Shares look-ups: all callers that wait for the same name wait for one of them. A name that nobody resolves occupies a
+ * Shares look-ups: all callers that wait for the same name wait for one of them. A name that no one resolves occupies a
  * thread of the process for many seconds, and other names wait for a free thread. So a failure is remembered for as long
  * as it took.
  */

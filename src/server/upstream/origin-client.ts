@@ -21,7 +21,7 @@ export interface OriginClientOptions {
   /** The origin's host as in provider addresses. */
   readonly hostname: Hostname
   /**
-   * Connect here instead of asking DNS for `hostname`; TLS and `Host` keep the name. The address is always permitted
+   * Connect here instead of querying DNS for `hostname`; TLS and `Host` keep the name. The address is always permitted
    * and bypasses the proxy. Applies to this host only.
    */
   readonly address?: { readonly host: string; readonly port: number }
@@ -36,7 +36,7 @@ export interface OriginClientOptions {
   readonly allowedHosts?: readonly string[]
   /** PEM texts. Trusted in addition to the public roots, for all hosts of this origin. */
   readonly ca: readonly string[]
-  /** Credentials (`basic` is `user:password`) and authorities by `host[:port]`; 443 if no port is given. */
+  /** Credentials (`basic` is `user:password`) and CAs by `host[:port]`; 443 if no port is given. */
   readonly hosts: ReadonlyMap<string, { readonly token?: string; readonly basic?: string; readonly ca?: string }>
   /** Accepts TLS servers without secure renegotiation (RFC 5746). */
   readonly allowLegacyTls?: boolean

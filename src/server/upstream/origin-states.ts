@@ -4,7 +4,7 @@ import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 
 /** Receives the result of each request to one origin. Methods never throw. */
 export interface OriginWatch {
-  /** The origin answered, possibly that something does not exist. */
+  /** The origin responded, possibly that something does not exist. */
   answered(): void
   /** The request failed. Errors that are not the origin's fault are ignored. */
   failed(error: unknown): void
@@ -62,7 +62,7 @@ export class OriginStates {
     return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
   }
 
-  /** A request failed; until `untilMs`, cached documents are served without asking the host. */
+  /** A request failed; until `untilMs`, cached documents are served without querying the host. */
   postpone(hostname: string, untilMs: number): void {
     this.#find(hostname)?.postpone(untilMs)
   }
@@ -134,7 +134,7 @@ class OriginRecord implements OriginWatch {
 
   read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {
     const now = this.#now()
-    // Another host of the same origin may answer meanwhile; the limit of this one still applies.
+    // Another host of the same origin may respond meanwhile; the limit of this one still applies.
     const limited = now < this.#limitedUntil
     const retryAt = limited ? this.#limitedUntil : this.#health === 'failing' ? this.#postponedUntil : 0
     return {

@@ -27,7 +27,7 @@ export interface ReleaseQuery {
   /** Also request, in a second round, the platforms that SHA256SUMS names beyond `platforms`. */
   readonly extend: boolean
   /**
-   * From when this fires, one platform with its checksums is enough: those without an answer are then reported as `failed`
+   * From when this fires, one platform with its checksums is enough: those without a response are then reported as `failed`
    * (`UPSTREAM_TIMEOUT`).
    */
   readonly patience: AbortSignal
@@ -50,7 +50,7 @@ export type WantedArchive = Pick<PublishedPlatform, 'archiveUrl'> &
   Partial<Pick<PublishedPlatform, 'filename' | 'documentUrl'>> & { readonly digest?: string }
 
 /**
- * Where providers come from. Answers are claims; nothing is verified here. Only if the upstream itself says that
+ * Where providers come from. Responses are claims; nothing is verified here. Only if the upstream itself says that
  * something does not exist, the error is one that `isNotFound` recognizes.
  */
 export interface ProviderUpstream {

@@ -10,7 +10,7 @@ import { lookUpHost } from './name-lookup.ts'
 export interface ProxyDispatcherOptions<Proxy> {
   readonly proxy: Proxy
   readonly connections: number
-  /** In bytes, for all headers of an answer. */
+  /** In bytes, for all headers of a response. */
   readonly maxHeaderSize: number
   readonly timeoutMs: number
   /** Trusted roots for the server behind the proxy. */
@@ -37,7 +37,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
       lookup: lookUpHost,
       secureContext: proxySecureContext,
     },
-    // Limits the wait for a proxy that never answers a CONNECT.
+    // Limits the wait for a proxy that never responds to a CONNECT.
     clientFactory: (origin, poolOptions) => {
       const { connect } = poolOptions as { connect: buildConnector.connector }
       return new Pool(origin, { connect: namingProxy(proxy.url, connect), headersTimeout: timeoutMs })

@@ -4,7 +4,7 @@ import { findHeader, type OriginAnswer } from './answer.ts'
 import { parseRetryAfter } from './backoff.ts'
 import { AttemptFailed, placeOf } from './failure.ts'
 
-/** The first pause if an answer does not say how long the limit lasts. Each further one is twice as long. */
+/** The first pause if a response does not say how long the limit lasts. Each further one is twice as long. */
 const FIRST_PAUSE_MS = 1_000
 const MAX_GUESSED_PAUSE_MS = 60_000
 const MAX_PAUSE_MS = 300_000
@@ -36,7 +36,7 @@ export class RateLimits {
   }
 
   /**
-   * Records a limit if the answer states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
+   * Records a limit if the response states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
    * @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` if it does
    */
   assertNotLimited(answer: OriginAnswer): void {
@@ -82,7 +82,7 @@ export class RateLimits {
     return pauseMs > 0 ? Math.min(pauseMs, MAX_PAUSE_MS) : undefined
   }
 
-  /** `previous` ended, and the host has not answered since. */
+  /** `previous` ended, and the host has not responded since. */
   #guessPauseMs(previous: Pause | undefined): number {
     const endedAgoMs = this.#now() - (previous?.untilMs ?? 0)
     if (previous === undefined || endedAgoMs < 0 || endedAgoMs > MAX_GUESSED_PAUSE_MS) return FIRST_PAUSE_MS

@@ -36,7 +36,7 @@ export interface RedirectedRequest {
 }
 
 /**
- * Sends a GET, follows redirects and returns the final answer. The rules of the origin apply to every redirect, and
+ * Sends a GET, follows redirects and returns the final response. The rules of the origin apply to every redirect, and
  * each host gets only its own credentials.
  * @throws MirrorError, or AttemptFailed where another attempt makes sense
  */
@@ -112,7 +112,7 @@ async function sendOnce(
       bodyTimeout: 0,
     })
     rules.observer.answered(url.host, statusCode, performance.now() - started)
-    // A body may fail while nobody reads it. The next read reports the error.
+    // A body may fail while no one reads it. The next read reports the error.
     body.on('error', () => undefined)
     body.once('close', () => rules.observer.sending(url.host, -1))
     return { url, status: statusCode, headers, body }

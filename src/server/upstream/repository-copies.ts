@@ -81,7 +81,7 @@ export interface CheckOptions {
 
 /** A request of git's smart protocol for reading. */
 export interface UploadPackRequest {
-  /** Undefined asks which refs there are. */
+  /** Undefined requests the list of refs. */
   readonly body: Uint8Array | undefined
   /** The header `Git-Protocol`, such as `version=2`. */
   readonly protocol: string | undefined
@@ -108,7 +108,7 @@ export interface RepositoryCopies {
   /** Notes that a copy is used now, and measures it. Undefined if there is none. */
   touch(address: RepositoryAddress): Promise<StoredCopy | undefined>
 
-  /** Deletes a copy. Answers that are being sent from it may fail. */
+  /** Deletes a copy. Responses that are being sent from it may fail. */
   delete(address: RepositoryAddress): Promise<void>
 
   /** True if there is a complete copy. */
@@ -149,7 +149,7 @@ export interface RepositoryCopies {
   tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void>
 
   /**
-   * Answers a request from the copy. The answer ends with an error if git fails. Undefined if the client wants an object that
+   * Serves a request from the copy. The response ends with an error if git fails. Undefined if the client wants an object that
    * is not in the copy. A copy that git finds damaged is dropped, so that the next update clones it again.
    * @throws MirrorError `REQUEST_INVALID`, `GIT_UNAVAILABLE`
    */

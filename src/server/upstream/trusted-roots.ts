@@ -9,7 +9,7 @@ export interface TrustedRoots {
 }
 
 /**
- * Adds authorities to the public roots: `ca` for every host, each `ca` in `hosts` for its `host[:port]`. PEM texts. As in Go,
+ * Adds CAs to the public roots: `ca` for every host, each `ca` in `hosts` for its `host[:port]`. PEM texts. As in Go,
  * every certificate is a trust anchor, also an intermediate or a server's own. `allowLegacyTls` accepts servers without RFC 5746.
  */
 export function createTrustedRoots(

@@ -37,7 +37,7 @@ export function createUrlRules(options: UrlRuleOptions): UrlRules {
   }
 }
 
-/** The error for a request that the connection guard refused. */
+/** The error for a request that the connection guard rejected. */
 export function refused(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_REFUSED'> {
   const upstreamUrl = redactUrl(url)
   const message = `Refused to connect to ${upstreamUrl}: ${reason}`

@@ -3,7 +3,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { ListPage } from '../list-page.ts'
 import { blobsOf, type CachedItem } from './cached-item.ts'
 
-/** Selects items. The parts of the address must be equal; `q` may be anywhere in the name, in upper or lower case. */
+/** Selects items. The parts of the address must be equal; `q` may be anywhere in the name, in any case. */
 export interface ItemQuery {
   readonly kind: ItemKind
   readonly origin?: string | undefined

@@ -6,7 +6,7 @@ export class PendingBlobs {
   readonly #kept = new Map<string, number>()
   readonly #removals = new Map<string, Promise<void>>()
 
-  /** Once this resolves, nobody deletes these blobs until the result is disposed of. */
+  /** Once this resolves, no one deletes these blobs until the result is disposed of. */
   async keep(digests: Iterable<string>): Promise<Disposable> {
     const kept = [...digests]
     // Marked first, so that no new removal starts; then wait for the running ones.
@@ -27,7 +27,7 @@ export class PendingBlobs {
   }
 
   /**
-   * Runs `remove` while nobody can keep the blob. If the blob is kept, or is being removed already, returns undefined
+   * Runs `remove` while no one can keep the blob. If the blob is kept, or is being removed already, returns undefined
    * without running it. @throws what `remove` throws
    */
   async unlessPending<T>(digest: string, remove: () => Promise<T>): Promise<T | undefined> {

@@ -20,7 +20,7 @@ export interface Survey {
   readonly pinned: number
 }
 
-/** What a survey asks about items. */
+/** What a survey needs to know about items. */
 export interface SurveyRules {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]

@@ -10,15 +10,15 @@ export interface SpaceLedgerParts {
   readonly limits: SpaceLimits
   /** Free bytes of the disk. @throws MirrorError `STORAGE_FAILED` */
   readonly diskFree: () => Promise<number>
-  /** Refuses all waiting requests. */
+  /** Rejects all waiting requests. */
   readonly shutdown: AbortSignal
   /** Called with errors of background work. */
   readonly onFailure: (error: unknown) => void
-  /** Called for each request that is refused for lack of space. */
+  /** Called for each request that is rejected for lack of space. */
   readonly onRefused?: () => void
 }
 
-/** Waiting requests are refused after this time without any progress … */
+/** Waiting requests are rejected after this time without any progress … */
 const PATIENCE_MS = 60_000
 /** … or after this time, if nothing can be evicted. A new blob needs a moment until its record makes it evictable … */
 const HOPELESS_MS = 3_000

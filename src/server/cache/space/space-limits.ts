@@ -23,7 +23,7 @@ const HIGH = 0.95
 /** … until usage is down to this fraction. */
 const LOW = 0.9
 
-/** The fraction of the limit that is set aside for evidence, and its maximum. Evidence is small and never refused. */
+/** The fraction of the limit that is set aside for evidence, and its maximum. Evidence is small and never rejected. */
 const EVIDENCE = 0.01
 const MAX_EVIDENCE = 16 * 1024 * 1024
 

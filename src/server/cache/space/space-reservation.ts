@@ -4,7 +4,7 @@ const MAX_STEP_BYTES = 8 * 1024 * 1024
 /** Files take whole blocks of the disk. */
 const BLOCK_BYTES = 4096
 
-/** How many more bytes a reservation needs now, and how many it should get, so that it asks less often. */
+/** How many more bytes a reservation needs now, and how many it should get, so that it requests space less often. */
 export interface Step {
   readonly least: number
   readonly wanted: number

@@ -7,7 +7,7 @@ import { addTarFile } from '../../store/tar-file.ts'
 import type { ModuleTree } from '../../upstream/module-upstream.ts'
 
 export interface PackingResult {
-  /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lower-case hexadecimal. */
+  /** SHA-256 of the tar inside, which identifies the files however they are compressed. Lowercase hexadecimal. */
   readonly tarDigest: string
   /** Bytes of all files together. */
   readonly unpackedBytes: number
@@ -19,7 +19,7 @@ const PIECE_BYTES = 64 * 1024
 /**
  * Packs the files of a module as `.tar.gz` into `blob`. Equal files give equal bytes on every machine: the tar is sorted,
  * without times and owners, and has only the modes 644 and 755. The packer is plain JavaScript in one fixed version, because
- * the output of zlib depends on its build and on the processor (ADR 8).
+ * the output of zlib depends on its build and on the CPU (ADR 8).
  * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what reading the tree throws
  */
 export async function packModule(

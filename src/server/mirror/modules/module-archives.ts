@@ -60,7 +60,7 @@ export interface ModuleArchiveFacts {
 
 /** What is kept in memory of a module version beside its record. Times in milliseconds since 1970. */
 export interface RememberedModule {
-  /** When its source was last asked whether it moved, successfully or not. */
+  /** When its source was last checked for a move, successfully or not. */
   readonly checkedAt: number | undefined
   readonly failure: { readonly at: number; readonly error: MirrorError } | undefined
   readonly movedTag: { readonly at: number; readonly offered: string } | undefined
@@ -106,7 +106,7 @@ export class ModuleArchives {
 
   /**
    * Where clients get a module version. They wait only seconds for that, but minutes for an archive. So if a fetch takes
-   * longer than the caller can wait, the answer has no digest yet, and `openLatest` waits for the archive.
+   * longer than the caller can wait, the result has no digest yet, and `openLatest` waits for the archive.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even said in time where the files are; as `get`
    */
   async locate(id: ModuleId, call: Call): Promise<Answer<ModulePointer>> {
@@ -174,7 +174,7 @@ export class ModuleArchives {
     return { before, record: await done }
   }
 
-  /** What is kept in memory of a version, without asking the origin. */
+  /** What is kept in memory of a version, without querying the origin. */
   remembered(id: ModuleId): RememberedModule {
     const name = formatModuleName(id)
     return {

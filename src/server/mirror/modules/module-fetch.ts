@@ -27,7 +27,7 @@ const MAX_AT_ONCE = 8
 export interface FetchRequest {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
-  /** Fires when nobody wants the module any more. */
+  /** Fires when no one wants the module any more. */
   readonly abandoned: AbortSignal
   /** Called with the directory in the archive as soon as the origin has said where the files are. */
   readonly onLocated?: (subfolder: string) => void
@@ -156,7 +156,7 @@ export class ModuleFetches {
     return await this.#keep(id, { spelling, state, before: cached, earlier: moving ? statesOf(cached) : [] })
   }
 
-  /** The commit that the tag of a cached version was last found to point to, if it was moved. Does not ask the origin. */
+  /** The commit that the tag of a cached version was last found to point to, if it was moved. Does not query the origin. */
   movedTag(id: ModuleId): { readonly at: number; readonly offered: string } | undefined {
     return this.#moved.peek(formatModuleName(id))
   }

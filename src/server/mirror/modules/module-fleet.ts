@@ -5,13 +5,13 @@ import type { ModuleRecord } from './module-record.ts'
 /** The steps of fetching a module from its origin, and who waits for it. */
 export interface OriginFetch {
   readonly abandoned: AbortSignal
-  /** When the last caller asked for the module, as `performance.now()`. */
+  /** When the last caller requested the module, as `performance.now()`. */
   readonly requestedAt: () => number
   /** Called with the directory in the archive as soon as it is known. */
   readonly onLocated?: (subfolder: string) => void
   /** Called after `onLocated` if the rest has to wait for the bucket. */
   readonly onDelayed?: () => void
-  /** Asks the registry. The result fetches and records the files, which must be those of `first` if there is one. */
+  /** Queries the registry. The result fetches and records the files, which must be those of `first` if there is one. */
   readonly locate: () => Promise<(first?: ModuleRecord) => Promise<ModuleRecord>>
 }
 

@@ -86,14 +86,14 @@ export class ModuleLists {
   }
 
   /**
-   * The origin's entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws MirrorError as `OriginLists.getVersion`
    */
   getVersion({ address, version }: ModuleId, call: Call): Promise<ListedModuleVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
-  /** See `ModuleRecord.tieOrder`. Does not ask the origin. */
+  /** See `ModuleRecord.tieOrder`. Does not query the origin. */
   async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
     const tied = (await this.#lastListed(address)).filter((other) => comparePrecedence(other, version) === 0)
     return tied.length > 1 ? tied : undefined
@@ -104,12 +104,12 @@ export class ModuleLists {
     return this.#lists.fetch(address, call)
   }
 
-  /** What is remembered about the origin's list, without asking the origin. */
+  /** What is remembered about the origin's list, without querying the origin. */
   remembered(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
     return this.#lists.remembered(address)
   }
 
-  /** Waits until no origin is being asked for a list. */
+  /** Waits until no origin is being queried for a list. */
   idle(): Promise<void> {
     return this.#lists.idle()
   }

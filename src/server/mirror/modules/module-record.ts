@@ -38,16 +38,16 @@ export const ModuleRecord = z.object({
   spelling: z.string(),
   /**
    * The origin's order of this version and all others with its precedence, at the time of the fetch. Clients install the
-   * first of them, so lists need this order when the origin cannot be asked. Missing if there were no others.
+   * first of them, so lists need this order when the origin cannot be queried. Missing if there were no others.
    */
   tieOrder: z.array(moduleVersion).optional(),
   state: moduleState,
-  /** Earlier states of a branch, the newest first: clients may still ask for them. */
+  /** Earlier states of a branch, the newest first: clients may still request them. */
   earlier: z.array(moduleState),
 })
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
-/** Every state that clients may still ask for, the newest first. */
+/** Every state that clients may still request, the newest first. */
 export function statesOf(record: ModuleRecord | undefined): readonly ModuleState[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }

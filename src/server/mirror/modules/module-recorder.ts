@@ -47,9 +47,9 @@ export interface RecordedChange {
   /** By default, that of `before`. */
   readonly tieOrder?: ModuleRecord['tieOrder']
   readonly state: ModuleState
-  /** The record at the time when `state` was judged. */
+  /** The record at the time when `state` was checked. */
   readonly before: ModuleRecord | undefined
-  /** States that clients may still ask for, the newest first. */
+  /** States that clients may still request, the newest first. */
   readonly earlier: readonly ModuleState[]
 }
 

@@ -19,7 +19,7 @@ export interface ModulesParts {
 }
 
 /**
- * What clients can do with modules. This is the only class that knows who is asking: each method first checks that the
+ * What clients can do with modules. This is the only class that knows the caller: each method first checks that the
  * caller may see the version, and throws as `ifVisible` if not. The classes behind it serve all callers alike.
  */
 export class Modules {

@@ -28,7 +28,7 @@ export interface SourceChecksParts {
 export class SourceChecks {
   readonly #parts: SourceChecksParts
   readonly #checks: SingleFlight<ModuleRecord>
-  /** When a repository was asked, and how long that counts. */
+  /** When a repository was queried, and how long the result stays fresh. */
   readonly #checked = new LRUCache<string, { at: number; forMs: number }>({ max: 5_000 })
 
   constructor(parts: SourceChecksParts) {
@@ -36,7 +36,7 @@ export class SourceChecks {
     this.#checks = new SingleFlight(parts)
   }
 
-  /** The cached state. A branch is followed first, if its repository answers soon. A moved tag is only reported. */
+  /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
   async current(id: ModuleId, cached: ModuleRecord, call: Call): Promise<Answer<ModuleState>> {
     const { freshness, upstreamFor, now } = this.#parts
     const { freshForMs, graceMs } = freshness()
@@ -64,12 +64,12 @@ export class SourceChecks {
     }
   }
 
-  /** Notes that the repository has just been asked for another reason. */
+  /** Notes that the repository has just been queried for another reason. */
   confirm(id: ModuleId): void {
     this.#checked.set(formatModuleName(id), { at: this.#parts.now(), forMs: this.#parts.freshness().freshForMs })
   }
 
-  /** When the repository was last asked, in milliseconds since 1970. */
+  /** When the repository was last queried, in milliseconds since 1970. */
   checkedAt(id: ModuleId): number | undefined {
     return this.#checked.peek(formatModuleName(id))?.at
   }

@@ -59,7 +59,7 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
   using _download = await downloads.acquire(1, wanted.signal)
   observer.downloading(1)
   try {
-    // Before the archive is opened: if the disk is full, no answer of the origin is left unread.
+    // Before the archive is opened: if the disk is full, no response of the origin is left unread.
     await using incoming = await blobs.create()
     const archive = await wanted.open()
     wanted.onOpen?.(incoming, archive.size)
@@ -74,7 +74,7 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
     for await (const piece of archive) {
       for (const listener of progress.sizeListeners) listener(archive.size ?? incoming.size)
       wanted.signal?.throwIfAborted()
-      // Inside the loop, so that a refusal closes the answer of the origin.
+      // Inside the loop, so that a rejection closes the response of the origin.
       if (archive.size !== undefined && archive.size !== expected) await incoming.expect(archive.size)
       expected = archive.size
       if (piece.kind === 'restart') {
@@ -93,12 +93,12 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
   }
 }
 
-/** The safety of an unsigned archive shows in its directory, at the end: nobody may unpack a part of it before that. */
+/** The safety of an unsigned archive shows in its directory, at the end: no one may unpack a part of it before that. */
 function mayBeShown({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
   return delivery === 'progressive' && authentication.rule === 'signed-checksums'
 }
 
-/** Stores the archive. If it is refused, it is deleted again, unless the same bytes were stored before. */
+/** Stores the archive. If it is rejected, it is deleted again, unless the same bytes were stored before. */
 async function keep(
   { name, published }: ArchiveDownload,
   incoming: IncomingBlob,

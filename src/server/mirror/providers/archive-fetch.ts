@@ -20,7 +20,7 @@ import type { FleetArchives } from './provider-fleet.ts'
 import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
 import type { Releases } from './releases.ts'
 
-/** Clients that were told of an archive wait for it without a time limit. Nobody should wait for hours. */
+/** Clients that were told of an archive wait for it without a time limit. No one should wait for hours. */
 const RATE_LIMIT_MS = 180_000
 /** The second attempt uses new documents: a signed URL may have expired, or the origin may have replaced the release. */
 const MAX_ATTEMPTS = 2
@@ -43,7 +43,7 @@ export interface ArchiveFetch {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   readonly progress: ArchiveProgress
-  /** Fires when nobody wants the archive any more. */
+  /** Fires when no one wants the archive any more. */
   readonly abandoned: AbortSignal
   readonly refusals: ArchiveRefusals
 }

@@ -33,7 +33,7 @@ export interface Arrived {
 export class ArchiveProgress {
   /** Set by the download, even if no byte may be served yet. */
   arrived: Arrived = { bytes: 0, size: undefined }
-  /** When the last caller asked for the archive, as `performance.now()`. */
+  /** When the last caller requested the archive, as `performance.now()`. */
   requestedAt = performance.now()
   /** The download calls these with the least size that the archive will have, before it takes space for that. */
   readonly sizeListeners = new Set<(bytes: number) => void>()

@@ -171,7 +171,7 @@ export class Archives {
     return this.#failures.peek(formatPackageName(id))
   }
 
-  /** Lets the refused archives of a version, or of a whole provider, be downloaded again. */
+  /** Lets the rejected archives of a version, or of a whole provider, be downloaded again. */
   forgetRefusals(scope: RefusalScope): void {
     this.#refusals.forget(scope)
   }

@@ -180,7 +180,7 @@ export class CachedProviders {
   }
 }
 
-/** Loads a value once, however many callers ask for it. A failure is not kept. */
+/** Loads a value once, however many callers request it. A failure is not kept. */
 function load<T>(cache: LRUCache<string, Promise<T>>, name: string, read: () => Promise<T>): Promise<T> {
   return cache.get(name) ?? keep(cache, name, read())
 }

@@ -43,7 +43,7 @@ export interface DownloadDocumentsParts {
 /** What clients need to authenticate a release themselves: the origin's documents, SHA256SUMS and signatures, as given. */
 export class DownloadDocuments {
   readonly #parts: DownloadDocumentsParts
-  /** Releases that the origin was already asked about because a part was missing in their record. */
+  /** Releases that the origin was already queried for because a part was missing in their record. */
   readonly #completed = new LRUCache<string, true>({ max: 5_000 })
   readonly #reported = new LRUCache<string, string>({ max: 5_000 })
 
@@ -52,7 +52,7 @@ export class DownloadDocuments {
   }
 
   /**
-   * The document of one package, whether its archive is cached or not. If a part of it was lost, the origin is asked again.
+   * The document of one package, whether its archive is cached or not. If a part of it was lost, the origin is queried again.
    * @throws MirrorError as `Releases.getPackage`; `STORAGE_FAILED` if a part is lost and the origin does not give it again
    */
   async get(id: PackageId, call: Call): Promise<Answer<DownloadFacts>> {

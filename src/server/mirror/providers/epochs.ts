@@ -16,7 +16,7 @@ const MAX_PROVIDERS = 5_000
 export class Epochs {
   readonly #current = new LRUCache<string, { isCurrent: boolean }>({
     max: MAX_PROVIDERS,
-    // Nobody could end an epoch that is no longer in this map.
+    // No one could end an epoch that is no longer in this map.
     dispose: (epoch) => {
       epoch.isCurrent = false
     },

@@ -5,18 +5,18 @@ import type { AuthenticatedRelease, InferredPackage } from '../../../terraform/v
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { Release } from './release-record.ts'
 
-/** Everything that is known of a release now: its record, and what the last answer of the origin left open. */
+/** Everything that is known of a release now: its record, and what the last response of the origin left open. */
 export interface KnownRelease {
   readonly release: Release
   /** Platforms without a document, whose archive is named in an accepted SHA256SUMS. By `OS_ARCH`. */
   readonly inferred: ReadonlyMap<string, InferredPackage>
-  /** Why a platform that was asked for is not in `release`. By `OS_ARCH`. */
+  /** Why a platform that was requested is not in `release`. By `OS_ARCH`. */
   readonly problems: ReadonlyMap<string, MirrorError>
-  /** Set if the origin did not answer for a platform that is neither recorded nor inferred. */
+  /** Set if the origin did not respond for a platform that is neither recorded nor inferred. */
   readonly unanswered: MirrorError | undefined
 }
 
-/** True if there is nothing to serve: the origin answered with a 404 for every platform. */
+/** True if there is nothing to serve: the origin responded with a 404 for every platform. */
 export function isEmpty({ release, inferred }: KnownRelease): boolean {
   return inferred.size === 0 && Object.keys(release.platforms).length === 0
 }
@@ -32,7 +32,7 @@ export function knownRelease(release: Release, before?: KnownRelease): KnownRele
   }
 }
 
-/** A release record, with what the answer of the origin left open. */
+/** A release record, with what the response of the origin left open. */
 export function releaseWithGaps(
   release: Release,
   offered: AuthenticatedRelease,
@@ -49,7 +49,7 @@ export function releaseWithGaps(
   return { release, inferred, problems: without(release, problems), unanswered }
 }
 
-/** A frozen release whose origin now offers other files. New platforms in that offer are refused, not absent. */
+/** A frozen release whose origin now offers other files. New platforms in that offer are rejected, not absent. */
 export function unchangedRelease(
   release: Release,
   { packages }: AuthenticatedRelease,
@@ -63,12 +63,12 @@ function without<T>(release: Release, byPlatform: ReadonlyMap<string, T>): Map<s
   return new Map([...byPlatform].filter(([platform]) => release.platforms[platform] === undefined))
 }
 
-/** Platforms that were asked for, or will be, and are not among the accepted packages. As `OS_ARCH`. */
+/** Platforms that were requested, or will be, and are not among the accepted packages. As `OS_ARCH`. */
 export function missingPlatforms({ refused, unanswered, absent }: AuthenticatedRelease): string[] {
   return [...refused, ...unanswered, ...absent].map(({ platform }) => formatPlatform(platform))
 }
 
-/** Why platforms that were asked for are not among the accepted packages, by `OS_ARCH`. */
+/** Why platforms that were requested are not among the accepted packages, by `OS_ARCH`. */
 export function problemsOf({ refused, unanswered, absent }: AuthenticatedRelease, id: ReleaseId) {
   const problems = new Map<string, MirrorError>()
   const answered = [...refused, ...unanswered.filter(({ isDeferred }) => !isDeferred)]

@@ -2,7 +2,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import type { PackageId } from '../../cache/item-name.ts'
 
-/** A release with one package, known only from its archive and a lock file. The next answer of the origin completes it. */
+/** A release with one package, known only from its archive and a lock file. The next response of the origin completes it. */
 export function lockedRelease(
   { address, version, platform }: PackageId,
   { filename, digest }: { readonly filename: string; readonly digest: Sha256 },

@@ -14,7 +14,7 @@ export interface FleetReleases {
   consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>>
   /** Makes the next `consult` read the bucket, however fresh the release is. */
   doubt(id: ReleaseId): void
-  /** The origin was just asked. Compares a frozen release with the bucket, in the background. */
+  /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
   checked(id: ReleaseId): void
   /** True if the bucket had the archive of a platform (`OS_ARCH`) when the release was last read, or may have it and cannot be read. */
   hasArchive(id: ReleaseId, platform: string): boolean
@@ -22,7 +22,7 @@ export interface FleetReleases {
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */
 export interface FleetArchives {
-  /** Takes the fleet's release, if there is one, so that this replica asks for the same bytes as the others. */
+  /** Takes the fleet's release, if there is one, so that this replica requests the same bytes as the others. */
   prepare(id: PackageId, signal: AbortSignal): Promise<void>
   /**
    * Copies an archive from the bucket, after waiting for a replica that fetches it. If this one has to fetch it, the result is a

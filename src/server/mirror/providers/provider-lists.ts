@@ -82,7 +82,7 @@ export class ProviderLists {
   }
 
   /**
-   * The origin's entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws MirrorError as `OriginLists.getVersion`
    */
   getVersion({ address, version }: ReleaseId, call: Call): Promise<ListedVersion> {
@@ -94,12 +94,12 @@ export class ProviderLists {
     return this.#lists.fetch(address, call)
   }
 
-  /** What is remembered about the origin's list, without asking the origin. */
+  /** What is remembered about the origin's list, without querying the origin. */
   remembered(address: ProviderAddress): Promise<RememberedList<ProviderVersions>> {
     return this.#lists.remembered(address)
   }
 
-  /** Waits until no origin is being asked for a list. */
+  /** Waits until no origin is being queried for a list. */
   idle(): Promise<void> {
     return this.#lists.idle()
   }
@@ -154,7 +154,7 @@ interface JoinedVersions {
   readonly shared: readonly VersionEntry[]
 }
 
-/** A sealed mirror answers from its records alone, and their changes end the epoch. */
+/** A sealed mirror responds from its records alone, and their changes end the epoch. */
 function always(): true {
   return true
 }

@@ -51,8 +51,8 @@ export interface ProvidersParts {
 }
 
 /**
- * What clients can do with providers, whatever protocol they speak. This is the only class for providers that knows who is
- * asking: each method first checks that the caller may see the version, and throws as `ifVisible` if not. The classes behind
+ * What clients can do with providers, whatever protocol they speak. This is the only class for providers that knows the
+ * caller: each method first checks that the caller may see the version, and throws as `ifVisible` if not. The classes behind
  * it serve all callers alike.
  */
 export class Providers {
@@ -99,7 +99,7 @@ export class Providers {
 
   /**
    * The packages of one version for all platforms, cached or not. Never waits for an archive. Sealed: only cached packages.
-   * @throws MirrorError as `Releases.get`; the reason why the origin did not answer for a platform, if nothing else is known
+   * @throws MirrorError as `Releases.get`; the reason why the origin did not respond for a platform, if nothing else is known
    *   about it
    */
   async listPackages(view: View, id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
@@ -237,7 +237,7 @@ function hashesOf({ digest, statedHashes }: ReleasePackage, computed: readonly P
   return [zipHash(digest), ...(computed ?? statedHashes.filter((hash) => hash.startsWith('h1:')))]
 }
 
-/** An answer that is current at most until its epoch ends. */
+/** A result that is current at most until its epoch ends. */
 function within<T>(epoch: Epoch, answer: Answer<T>): Answer<T> {
   return alsoWhile(answer, () => epoch.isCurrent)
 }

@@ -29,7 +29,7 @@ import type { AcceptedRelease, ReleaseRecorder } from './release-recorder.ts'
 /** The pause before documents are fetched that no client waits for. */
 const LATER_MS = 1_000
 
-/** What is known of a release since the origin was last asked about it. */
+/** What is known of a release since the origin was last queried for it. */
 export interface ReleaseCheck extends AcceptedRelease {
   /** Why the origin could not confirm the release; `known` is then what was known before. */
   readonly failure?: MirrorError
@@ -54,12 +54,12 @@ export interface ReleaseChecksParts extends ReleaseFetchParts {
   readonly log: Log
 }
 
-/** Asks origins about releases, once for all callers, records the answers, and remembers the last one of each release. */
+/** Queries origins about releases, once for all callers, records the responses, and remembers the last one of each release. */
 export class ReleaseChecks {
   readonly #parts: ReleaseChecksParts
   readonly #recorder: ReleaseRecorder
   readonly #flights: SingleFlight<ReleaseCheck>
-  /** Fetches of the documents that a first answer did not need. */
+  /** Fetches of the documents that a first response did not need. */
   readonly #later = new SingleFlight<void>()
   /** One release of an origin at a time, so that these fetches do not exhaust its rate limit. */
   readonly #turns = new LRUCache<Hostname, ConcurrencyLimit>({ max: 1_000 })
@@ -74,7 +74,7 @@ export class ReleaseChecks {
     this.#flights = new SingleFlight({ clientWork: parts.clientWork })
   }
 
-  /** The last check since the start. Does not ask the origin. */
+  /** The last check since the start. Does not query the origin. */
   find(id: ReleaseId): ReleaseCheck | undefined {
     return this.#checks.get(formatReleaseName(id))
   }
@@ -92,7 +92,7 @@ export class ReleaseChecks {
     this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
   }
 
-  /** Waits until no origin is being asked. */
+  /** Waits until no origin is being queried. */
   async idle(): Promise<void> {
     await this.#flights.idle()
     await this.#later.idle()
@@ -133,7 +133,7 @@ export class ReleaseChecks {
       return this.#remember(id, { ...accepted, confirmedAt: accepted.at })
     }
     const { done, ageMs } = this.#flights.run(formatPackageName(id), work, leaving)
-    // A request that others have given up waiting for may hang, while a new one would be answered.
+    // A request that others have given up waiting for may hang, while a new one would get a response.
     if (ageMs > PATIENCE_MS) {
       const again = this.ask(id, { call, documents: 'all' })
       return (await waitFor(again.done, deadline.signal, awaited(id))).known
@@ -141,7 +141,7 @@ export class ReleaseChecks {
     return (await waitFor(done, deadline.signal, awaited(id))).known
   }
 
-  /** Fetches the documents that the first answer did not need, soon, while no client waits for them. */
+  /** Fetches the documents that the first response did not need, soon, while no client waits for them. */
   #fetchOthers(id: ReleaseId, hops: readonly string[]): void {
     const { shutdown, log } = this.#parts
     const { hostname } = id.address
@@ -161,7 +161,7 @@ export class ReleaseChecks {
     })
   }
 
-  /** Asks the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
+  /** Queries the origin. If that fails and a release is known, the check succeeds with the reason in `failure`. */
   async #check(id: ReleaseId, question: ReleaseQuestion): Promise<ReleaseCheck> {
     const name = formatReleaseName(id)
     const { now, log, cachedProviders } = this.#parts
@@ -174,7 +174,7 @@ export class ReleaseChecks {
       this.#failures.set(name, { at: now(), error })
       const known = cached.release === undefined ? before?.known : knownRelease(cached.release, before?.known)
       if (known === undefined || isEmpty(known)) throw error
-      // A version that was withdrawn before anybody installed it is not kept alive by its release record.
+      // A version that was withdrawn before anyone installed it is not kept alive by its release record.
       if (isNotFound(error) && cached.frozen === undefined) throw error
       log.warn({ release: name, err: error }, 'an origin could not confirm a release; the cached one is served')
       const confirmedAt = before?.confirmedAt ?? Date.parse(known.release.recordedAt)
@@ -186,7 +186,7 @@ export class ReleaseChecks {
   async #fetch(id: ReleaseId, question: ReleaseQuestion, { replace = false } = {}): Promise<ReleaseCheck> {
     const cached = await this.#parts.cachedProviders.find(id)
     const fetched = await fetchRelease(id, { ...question, cached }, this.#parts)
-    // An abandoned answer may lack parts that the origin would have given.
+    // An abandoned response may lack parts that the origin would have given.
     question.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
       const at = this.#parts.now()

@@ -34,7 +34,7 @@ export interface DocumentsRequest {
 
 /**
  * Fetches one document that is enough to know all platforms with their digests; undefined if none is. If the origin does not
- * answer soon, other documents are requested too, because a single one may hang.
+ * respond soon, other documents are requested too, because a single one may hang.
  */
 export async function fetchAnyDocument(
   request: DocumentsRequest,
@@ -76,7 +76,7 @@ function knowsAll({ packages, unanswered, filenames }: AuthenticatedRelease, pla
 const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/
 
 /**
- * Fetches the documents of `platforms`. The release is authenticated as if the origin had not answered for `deferred`.
+ * Fetches the documents of `platforms`. The release is authenticated as if the origin had not responded for `deferred`.
  * Documents, SHA256SUMS and signature belong together: if they seem to come from two releases, all are fetched again.
  */
 export async function fetchDocuments(

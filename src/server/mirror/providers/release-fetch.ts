@@ -20,9 +20,9 @@ import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform
 import { isSameEvidence } from './release-growth.ts'
 import type { Release } from './release-record.ts'
 
-/** After that, clients get the platforms that have answered, and those that their checksums name. */
+/** After that, clients get the platforms whose documents have arrived, and those that their checksums name. */
 export const PATIENCE_MS = 6_500
-/** The documents of more platforms than this are not all fetched before the first answer. */
+/** The documents of more platforms than this are not all fetched before the first response. */
 const MAX_PLATFORMS_AT_ONCE = 4
 
 export interface ReleaseFetchParts {
@@ -35,7 +35,7 @@ export interface ReleaseFetchParts {
   readonly now: () => number
 }
 
-/** How to ask the origin. */
+/** How to query the origin. */
 export interface ReleaseQuestion {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
@@ -44,7 +44,7 @@ export interface ReleaseQuestion {
    * `later`: all, and no client is waiting.
    */
   readonly documents: 'needed' | 'all' | 'later'
-  /** Fires when nobody is interested in the answer any more. */
+  /** Fires when no one is interested in the response any more. */
   readonly abandoned: AbortSignal
 }
 

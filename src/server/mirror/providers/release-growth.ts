@@ -20,7 +20,7 @@ export interface Candidate {
   readonly offered: AuthenticatedRelease
   /** What is recorded of the version so far. */
   readonly cached: CachedVersion
-  /** Platforms that were asked for and not accepted, as `OS_ARCH`. */
+  /** Platforms that were requested and not accepted, as `OS_ARCH`. */
   readonly missing: readonly string[]
   /** The current time, ISO 8601. */
   readonly at: string
@@ -47,7 +47,7 @@ export interface ChangedFile {
 /** Every known file that a candidate changes or drops. */
 export function findChangedFiles({ cached, offered }: Candidate): ChangedFile[] {
   const files = offeredFiles(offered)
-  // A missing SHA256SUMS, or one of several, says nothing about its files: only a whole answer can drop one.
+  // A missing SHA256SUMS, or one of several, says nothing about its files: only a whole response can drop one.
   const { filenames, refused, unanswered } = offered
   const isWhole = filenames.size > 0 && refused.length === 0 && unanswered.length === 0
   const changed = new Map<string, ChangedFile>()
@@ -115,7 +115,7 @@ function outdatedChecksums(previous: Release | undefined, next: Release): Sha256
 
 /**
  * True if the document of a platform, and the files that it leads to, say nothing that is not recorded. URLs are not
- * compared, because signed ones differ in every answer.
+ * compared, because signed ones differ in every response.
  */
 export function isSameEvidence(recorded: ReleasePackage | undefined, offered: AuthenticatedPackage): boolean {
   if (recorded === undefined) return false

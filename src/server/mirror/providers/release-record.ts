@@ -7,7 +7,7 @@ import { packageHash, sha256, version } from '../../cache/stored-record.ts'
 
 /*
  * The durable JSON records of a release and its archives. A record is always written as a whole. `format` lets a later version
- * of the program read or refuse it.
+ * of the program read or reject it.
  */
 
 const signer = z.object({
@@ -25,7 +25,7 @@ const authentication: z.ZodType<Authentication> = z.discriminatedUnion('rule', [
     rule: z.literal('unsigned-checksums'),
     digest: sha256,
     sums: sha256,
-    /** Also missing in records of earlier program versions; the next answer of the origin adds it. */
+    /** Also missing in records of earlier program versions; the next response of the origin adds it. */
     signature: sha256.exactOptional(),
   }),
   z.object({ rule: z.literal('stated-checksum'), digest: sha256, lockFile: z.literal(true).exactOptional() }),
@@ -46,7 +46,7 @@ const releasePackage = z.object({
   /** Blob: `signing_keys` of the document as JSON text; undefined if it had none. */
   signingKeys: sha256.optional(),
   /**
-   * Blob: `packages` of the document as JSON text; undefined if it had none. Nobody signs it, so it is recorded only if the
+   * Blob: `packages` of the document as JSON text; undefined if it had none. No one signs it, so it is recorded only if the
    * origin itself told this mirror, and left out of records from other sources.
    */
   packages: sha256.optional(),
@@ -71,7 +71,7 @@ export const Release = z.object({
   recordedAt: z.string(),
   /** Every file in the accepted SHA256SUMS, including the manifest, with its digest. */
   files: z.array(z.object({ filename: z.string(), digest: sha256 })),
-  /** True if every platform that was asked for is in `platforms`. */
+  /** True if every platform that was requested is in `platforms`. */
   complete: z.boolean(),
   /** By `OS_ARCH`. */
   platforms: z.record(z.string(), releasePackage),
@@ -136,7 +136,7 @@ export type ArchiveRecord = z.infer<typeof ArchiveRecord>
 export const FreezeRecord = z.object({ format: z.literal(1), generation: z.number(), pinnedAt: z.string() })
 export type FreezeRecord = z.infer<typeof FreezeRecord>
 
-/** Written before the first signed release of a provider is recorded; from then on unsigned ones are refused. */
+/** Written before the first signed release of a provider is recorded; from then on unsigned ones are rejected. */
 export const TrustRecord = z.object({
   format: z.literal(1),
   signedSince: z.string(),

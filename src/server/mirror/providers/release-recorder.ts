@@ -25,7 +25,7 @@ import {
 } from './release-growth.ts'
 import type { ReleaseReplacement } from './release-replacement.ts'
 
-/** A release that could not be written. Until it can be, documents are answered from the evidence in memory. */
+/** A release that could not be written. Until it can be, documents are rendered from the evidence in memory. */
 export interface Unsaved {
   readonly error: MirrorError
   readonly evidence: Evidence
@@ -139,7 +139,7 @@ export class ReleaseRecorder {
     const known = releaseWithGaps(next.release, offered, problems)
     const accepted = { known, at, ...(error && { changed: { files, adopted: true, error } }) }
     if (replace && files.length > 0) {
-      // A platform that has not answered would be lost, although the origin may still publish it.
+      // A platform without a response would be lost, although the origin may still publish it.
       if (offered.unanswered[0] !== undefined) throw offered.unanswered[0].error
       await replacement.carryOut(id, next.release, () => this.#saveOrThrow(id, next))
       return accepted

@@ -80,7 +80,7 @@ export class Releases {
     if (cached.frozen !== undefined && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#answer({ ...check, known }, 'hit')
     }
-    // While platforms are unanswered, there is no complete answer to fall back to.
+    // While platforms lack a response, there is no complete response to fall back to.
     const patienceMs = known.unanswered === undefined ? freshness().graceMs - flight.ageMs : call.deadline.remainingMs()
     if (await settledWithin(flight.done, patienceMs)) return await this.#waitForAnswer(id, flight, call)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
@@ -88,8 +88,8 @@ export class Releases {
   }
 
   /**
-   * What is published for one package. If only its checksum is known so far, the origin is asked for its document.
-   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was refused; what `get` throws
+   * What is published for one package. If only its checksum is known so far, the origin is queried for its document.
+   * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; what `get` throws
    */
   async getPackage(id: PackageId, call: Call): Promise<Answer<PublishedPackage>> {
     const name = formatPlatform(id.platform)
@@ -100,7 +100,7 @@ export class Releases {
     if (published !== undefined) return { ...answer, value: { release, published } }
     const remembered = problems.get(name)
     const outage = isNotFound(answer.reason) ? undefined : answer.reason
-    // An old 404 or timeout says nothing while the origin cannot be asked.
+    // An old 404 or timeout says nothing while the origin cannot be queried.
     const isOutdated = isNotFound(remembered) || remembered?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? remembered) : (remembered ?? outage)
     if (problem !== undefined) throw problem
@@ -108,7 +108,7 @@ export class Releases {
     throw platformNotFound(id, name)
   }
 
-  /** As `get`, but the origin is asked for every document, however fresh the release is. @throws MirrorError as `get` */
+  /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */
   refresh(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
     return this.#waitForAnswer(id, this.#checks.ask(id, { call, documents: 'all' }), call)
   }
@@ -127,8 +127,8 @@ export class Releases {
   }
 
   /**
-   * Accepts what an origin told somebody else, for example another mirror. It is authenticated and recorded by the same
-   * rules as an answer of the origin, but does not count as a check with the origin.
+   * Accepts what an origin told someone else, for example another mirror. It is authenticated and recorded by the same
+   * rules as a response of the origin, but does not count as a check with the origin.
    * @throws MirrorError a verification code if no platform could be authenticated; `RELEASE_CHANGED` if it changes a frozen
    *   version; `STORAGE_*`
    */
@@ -137,7 +137,7 @@ export class Releases {
   }
 
   /**
-   * Accepts an archive that an operator brought, and that a lock file accepts, while nobody can tell what the origin published.
+   * Accepts an archive that an operator brought, and that a lock file accepts, while no one can tell what the origin published.
    * @throws MirrorError `RELEASE_CHANGED` if it changes a frozen version; `STORAGE_*`
    */
   async acceptLocked(id: PackageId, file: { readonly filename: string; readonly digest: Sha256 }): Promise<void> {
@@ -158,7 +158,7 @@ export class Releases {
 
   /**
    * A file that the release refers to, or referred to before its last change. `unknown`: it does not. `lost`: the file is
-   * not stored any more. Does not ask the origin. @throws MirrorError `STORAGE_FAILED`
+   * not stored any more. Does not query the origin. @throws MirrorError `STORAGE_FAILED`
    */
   async readEvidence(id: ReleaseId, digest: Sha256): Promise<Uint8Array | 'unknown' | 'lost'> {
     const { cachedProviders, blobs } = this.#parts
@@ -195,12 +195,12 @@ export class Releases {
     })
   }
 
-  /** What is kept in memory of the last check, without asking the origin. */
+  /** What is kept in memory of the last check, without querying the origin. */
   remembered(id: ReleaseId): RememberedCheck {
     return this.#checks.remembered(id)
   }
 
-  /** Waits until no origin is being asked. */
+  /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#checks.idle()
   }
@@ -238,7 +238,7 @@ export class Releases {
   }
 }
 
-/** For a sealed mirror, which asks no origin. A top-level function, so that it keeps nothing in memory. */
+/** For a sealed mirror, which contacts no origin. A top-level function, so that it keeps nothing in memory. */
 function always(): true {
   return true
 }

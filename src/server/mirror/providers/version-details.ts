@@ -60,7 +60,7 @@ export class VersionDetails {
     }
   }
 
-  /** Waits until no origin is being asked. */
+  /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#flights.idle()
   }

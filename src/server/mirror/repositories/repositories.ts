@@ -58,7 +58,7 @@ export class Repositories {
   }
 
   /**
-   * Makes sure that a repository is cached, and current if its origin answers soon. With `revalidate`, a recent fetch counts
+   * Makes sure that a repository is cached, and current if its origin responds soon. With `revalidate`, a recent fetch counts
    * only if it failed.
    * @throws MirrorError `NOT_CACHED`, `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`
    */
@@ -71,7 +71,7 @@ export class Repositories {
   }
 
   /**
-   * Answers a request of git's protocol with `send`.
+   * Serves a request of git's protocol with `send`.
    * @throws MirrorError as `refresh`, with `MODULE_NOT_FOUND` also for a missing commit; `ORIGIN_NOT_ALLOWED` if the repository
    * was renamed to an address that the caller may not use; `OVERLOADED`; what `send` throws
    */
@@ -150,7 +150,7 @@ export class Repositories {
     const missedAt = this.#missed.get(name)
     const isResting = missedAt !== undefined && isYoung(now() - missedAt, FRESH_MS) && (await copies.has(address))
     if (!sources.canFetch(address.host)) throw missingObject(address)
-    // After an update that failed, nobody knows whether the commit exists.
+    // After an update that failed, no one knows whether the commit exists.
     if (isResting) throw updates.last(address)?.failure ?? missingObject(address)
     for (let tries = 1; ; tries++) {
       const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
@@ -167,7 +167,7 @@ export class Repositories {
   }
 }
 
-/** Passes an answer on, and calls `onPack` when the pack in it begins. Before that, git only tells its progress. */
+/** Passes a response on, and calls `onPack` when the pack in it begins. Before that, git only tells its progress. */
 async function* noticePack(answer: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
   let hasBegun = false
   for await (const piece of answer) {

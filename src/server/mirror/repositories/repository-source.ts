@@ -19,7 +19,7 @@ export interface FetchRequest {
  * repository by one call at a time. Errors are those of `RepositoryCopies`, `NOT_CACHED` and `BUCKET_*`.
  */
 export interface RepositorySource {
-  /** Creates a missing copy without asking the origin, if that is possible. */
+  /** Creates a missing copy without querying the origin, if that is possible. */
   restore?(address: RepositoryAddress, signal: AbortSignal): Promise<void>
   /** Carries out a purge that an operator ordered at another replica. */
   sync?(address: RepositoryAddress): Promise<void>

@@ -68,7 +68,7 @@ export class RepositorySpace {
     }
   }
 
-  /** Notes that a client asked for a copy, which makes it the last one to be evicted. */
+  /** Notes that a client requested a copy, which makes it the last one to be evicted. */
   touch(address: RepositoryAddress): void {
     const copy = this.#known.get(formatRepositoryAddress(address))
     if (copy !== undefined) this.#known.set(copy.name, { ...copy, usedAt: this.#parts.now() })

@@ -91,7 +91,7 @@ export class RepositoryUpdates {
     })
   }
 
-  /** Creates or updates a copy without asking the origin. False if there is still none. @throws MirrorError as `fetch` */
+  /** Creates or updates a copy without querying the origin. False if there is still none. @throws MirrorError as `fetch` */
   async restore(address: RepositoryAddress): Promise<boolean> {
     const { copies, space, source } = this.#parts
     if (source.restore === undefined) return false

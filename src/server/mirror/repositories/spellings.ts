@@ -16,7 +16,7 @@ type SpellingsParts = Pick<RepositoryUpdatesParts, 'space' | 'tags' | 'source' |
 
 /**
  * Gives all spellings of a repository the one that was stored first, so that they share its copy and its release tags. Names
- * are not folded to lower case: a host may know only the original spelling, and stored names stay valid.
+ * are not folded to lowercase: a host may know only the original spelling, and stored names stay valid.
  */
 export class Spellings {
   readonly #parts: SpellingsParts

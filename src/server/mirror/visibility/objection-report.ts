@@ -4,7 +4,7 @@ import { isYoung } from '../../../base/runtime/age.ts'
 import type { PolicyObserver } from '../../cache/observer.ts'
 import { formatObjection, type Objection } from '../../policy/policy.ts'
 
-/** Every pipeline asks for the same lists, so the same objection is logged only once in this time. */
+/** Every pipeline requests the same lists, so the same objection is logged only once in this time. */
 const REPEAT_AFTER_MS = 3_600_000
 
 /** Tells operators what policies hide, or would hide: in the log and in the metrics. */
@@ -17,7 +17,7 @@ export class ObjectionReport {
     this.#parts = parts
   }
 
-  /** A caller asked for `item` itself. */
+  /** A caller requested `item` itself. */
   requested(item: string, objections: readonly Objection[]): void {
     for (const objection of objections) this.#parts.observer.objected(objection)
     if (objections.length > 0) this.#requestedAt.set(item, this.#parts.now())
@@ -29,7 +29,7 @@ export class ObjectionReport {
     return this.#requestedAt.entries()
   }
 
-  /** A caller asked for a list that has `item`. */
+  /** A caller requested a list that has `item`. */
   listed(item: string, objections: readonly Objection[]): void {
     const { now, log } = this.#parts
     for (const objection of objections) {

@@ -34,7 +34,7 @@ export interface PolicyFilterParts {
   readonly now: () => number
 }
 
-/** Lets pass what all of its policies let pass. Rules about names apply before anything is looked up. */
+/** Allows what all of its policies allow. Rules about names apply before anything is looked up. */
 export class PolicyFilter implements Filter {
   readonly isEnforced: boolean
   readonly #policies: readonly Policy[]
@@ -96,7 +96,7 @@ export class PolicyFilter implements Filter {
       const objections = [...ofAddress, ...ofVersion]
       this.#enforce(item, objections)
       report.requested(nameOf(item), objections)
-      // A document that is answered from memory would not be reported again.
+      // A document that is served from memory would not be reported again.
       if (isCurrent === undefined || objections.length > 0) return answer
       return { ...answer, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
     } catch (error) {
@@ -111,7 +111,7 @@ export class PolicyFilter implements Filter {
     return !objections.some(isEnforced)
   }
 
-  /** Asks the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
+  /** Queries the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
   async learn(item: ItemVersion, call: Call): Promise<void> {
     const needs = needsOf(this.#policies, item)
     if (needs !== undefined)
@@ -129,7 +129,7 @@ export class PolicyFilter implements Filter {
   }
 
   /**
-   * The objections to each version, besides those to the address, by what is known. Asks no origin and reports nothing.
+   * The objections to each version, besides those to the address, by what is known. Contacts no origin and reports nothing.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
@@ -183,7 +183,7 @@ export class PolicyFilter implements Filter {
   }
 }
 
-/** Undefined if the number of a version is enough to judge it. */
+/** Undefined if the number of a version is enough to decide. */
 function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefined {
   const address = formatItemAddress(item)
   const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
@@ -191,7 +191,7 @@ function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefine
   return age || signers ? { age, signers } : undefined
 }
 
-/** Callers may pass an item with a version, and ask about other versions. */
+/** Callers may pass an item with a version, and check other versions. */
 function wholeOf(item: ItemAddress): ItemScope {
   return { ...item, version: undefined }
 }
@@ -209,7 +209,7 @@ function findWaiting(judged: ReadonlyMap<Version, readonly Objection[]>): { vers
   })
 }
 
-/** A top-level function, so that the result does not keep the answer in memory. */
+/** A top-level function, so that the result does not keep the result in memory. */
 function allUntil(conditions: readonly (() => boolean)[], endsAt: number, now: () => number): () => boolean {
   return () => conditions.every((holds) => holds()) && now() < endsAt
 }

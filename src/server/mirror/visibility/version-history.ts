@@ -15,7 +15,7 @@ export const History = z.object({
   format: z.literal(1),
   /** When each version was first seen in the origin's list; 0 for those of the first list. Missing before that list. */
   appeared: z.record(z.string(), z.number()).optional(),
-  /** When the registry says that a version was published; null if it was asked and gives no date. */
+  /** When the registry says that a version was published; null if it was queried and gives no date. */
   published: z.record(z.string(), z.number().nullable()),
 })
 export type History = z.infer<typeof History>

@@ -72,7 +72,7 @@ export class VersionResearch {
     this.#parts = parts
   }
 
-  /** What is known without asking the origin, in the order of `versions`. @throws MirrorError `STORAGE_FAILED` */
+  /** What is known without querying the origin, in the order of `versions`. @throws MirrorError `STORAGE_FAILED` */
   async find(item: ItemAddress, versions: readonly Version[]): Promise<VersionFacts[]> {
     const dates = await this.#findDates(item)
     const releases = await forAddress(this.#parts.kinds, item).findReleases?.(versions)
@@ -80,7 +80,7 @@ export class VersionResearch {
   }
 
   /**
-   * The facts of one version. The origin is asked for those that are needed and not known yet.
+   * The facts of one version. The origin is queried for those that are needed and not known yet.
    * @throws MirrorError as `Releases.get` and `OriginLists.getVersion`; only `STORAGE_FAILED` if the version is cached
    */
   async get(item: ItemVersion, needs: Needs, call: Call): Promise<VersionFacts> {
@@ -113,12 +113,12 @@ export class VersionResearch {
     return () => history.revision === revision
   }
 
-  /** Waits until no origin is being asked. */
+  /** Waits until no origin is being queried. */
   idle(): Promise<void> {
     return this.#flights.idle()
   }
 
-  /** Undefined if the registry has answered before. `done` gives the reason if it fails to answer. */
+  /** Undefined if the registry has responded before. `done` gives the reason if it fails to respond. */
   async #askForDate(item: ItemVersion, call: Call, isCached: boolean) {
     const { kinds, now } = this.#parts
     // A version that the last list did not have gets the time of its appearance here.
@@ -161,7 +161,7 @@ export class VersionResearch {
   }
 }
 
-/** The protocols do not demand details. Registries without them answer 404, another 4xx, 501, or with their web page. */
+/** The protocols do not demand details. Registries without them return 404, another 4xx, 501, or with their web page. */
 function hasNoDetails(error: unknown): boolean {
   if (!isMirrorError(error)) return false
   if (error.code === 'UPSTREAM_INVALID') return true
@@ -171,7 +171,7 @@ function hasNoDetails(error: unknown): boolean {
 
 interface Dates {
   readonly appeared: Readonly<Record<string, number>>
-  /** Null if the registry gives no date; undefined if it has not answered yet. */
+  /** Null if the registry gives no date; undefined if it has not responded yet. */
   readonly publishedAt: (version: Version) => number | null | undefined
 }
 

@@ -20,7 +20,7 @@ interface Verdict {
   readonly validUntil: number
 }
 
-/** Remembers which versions a policy hides, because judging them reads a record for each version. */
+/** Remembers which versions a policy hides, because checking them reads a record for each version. */
 export class Verdicts {
   readonly #now: () => number
   /** A reload creates new filters. */
@@ -41,7 +41,7 @@ export class Verdicts {
     const item = parseFullAddress(group.address)
     const call = ownCall(LEARN_MS)
     const hidden = new Set<Version>()
-    // No client has requested these, so nothing is known about them yet, and a policy would let them pass.
+    // No client has requested these, so nothing is known about them yet, and a policy would allow them.
     const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {

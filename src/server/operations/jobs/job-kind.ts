@@ -6,7 +6,7 @@ export interface JobKind<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
   readonly request: z.ZodType<Request>
-  /** Refuses a request that can only fail, before the job is created. @throws MirrorError with the reason */
+  /** Rejects a request that can only fail, before the job is created. @throws MirrorError with the reason */
   check?(request: Request): Promise<void>
   /**
    * Does the work. A problem with one item becomes its outcome. An exception fails the whole job, unless `job.signal` has

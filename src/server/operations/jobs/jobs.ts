@@ -108,7 +108,7 @@ export class Jobs {
     this.#queue.add(live)
   }
 
-  /** Stops a job and forgets it, without writing to its journal: somebody else continues it. */
+  /** Stops a job and forgets it, without writing to its journal: someone else continues it. */
   async abandon(id: string): Promise<void> {
     const live = this.#live.get(id)
     if (live === undefined) return

@@ -10,7 +10,7 @@ type Listing = 'listed' | 'notListed' | 'unknown'
 /** What the remembered list of an origin says. */
 export interface ExplainedList {
   readonly listing: Listing
-  /** The next request asks the origin for a new list. */
+  /** The next request queries the origin for a new list. */
   readonly isStale: boolean
   readonly facts: readonly Fact[]
 }

@@ -38,11 +38,11 @@ export interface ExplainParts {
   readonly sources: Sources
   readonly defaultHost: Hostname
   readonly now: () => number
-  /** How long a list is used without asking the origin. Milliseconds. */
+  /** How long a list is used without querying the origin. Milliseconds. */
   readonly freshForMs: Reloadable<number>
 }
 
-/** Explains why a client sees what it sees, from what is known: no origin is asked. */
+/** Explains why a client sees what it sees, from what is known: no origin is queried. */
 export class Explain {
   readonly #parts: ExplainParts
 

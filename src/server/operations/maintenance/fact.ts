@@ -21,7 +21,7 @@ export function factOf(topic: Topic, error: MirrorError, at?: number): Fact {
   }
 }
 
-/** An outage hides nothing: it only makes the answer stale. */
+/** An outage hides nothing: it only makes the response stale. */
 function verdictOf(error: MirrorError): Fact['verdict'] {
   if (error.code.endsWith('_NOT_FOUND') || error.is('NO_PROVIDER_SERVICE', 'NO_MODULE_SERVICE', 'NOT_CACHED')) {
     return 'missing'

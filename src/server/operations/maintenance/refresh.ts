@@ -21,7 +21,7 @@ export interface RefreshParts {
   readonly defaultHost: Hostname
 }
 
-/** Asks origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
+/** Queries origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
 export class Refresh {
   readonly #parts: RefreshParts
 
@@ -30,7 +30,7 @@ export class Refresh {
   }
 
   /**
-   * Fetches a list, or every document of one version. Refused archives of the provider, or of that version, may then be
+   * Fetches a list, or every document of one version. Rejected archives of the provider, or of that version, may then be
    * downloaded again. Files that changed since they were first installed are replaced only with `accept`, and only if the new
    * ones are authentic.
    * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file: then nothing was replaced;

@@ -56,7 +56,7 @@ export class Restoration {
   }
 }
 
-/** True if the origin answered, but does not have these bytes any more. */
+/** True if the origin responded, but does not have these bytes any more. */
 function isWithdrawn(error: MirrorError): boolean {
   return isNotFound(error) || error.is('RELEASE_CHANGED', 'CHECKSUM_MISMATCH')
 }

@@ -22,7 +22,7 @@ const AFTER_START_MS = 60_000
 /** How long each step waits for the fetches of clients. A mirror that is always busy still prefetches. */
 const GIVE_WAY_MS = 60_000
 
-/** How a fetch ended. Only `miss` means that nobody else was faster. `bytes` is the least that the archive has. */
+/** How a fetch ended. Only `miss` means that no one else was faster. `bytes` is the least that the archive has. */
 export type Fetched = { readonly outcome: CacheOutcome } | { readonly outcome: 'too large'; readonly bytes: number }
 
 /** The origins, as far as policies allow them. All methods throw what a client would get. */
@@ -49,7 +49,7 @@ export interface PrefetchParts {
   readonly log: Log
 }
 
-/** Fetches new versions of what clients use before they ask: one at a time, and after the fetches of clients. */
+/** Fetches new versions of what clients use before they request them: one at a time, and after the fetches of clients. */
 export class Prefetch {
   readonly #parts: PrefetchParts
   /** The bytes of archives that turned out larger than expected. */

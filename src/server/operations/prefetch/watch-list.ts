@@ -27,7 +27,7 @@ export interface ListedVersion {
   readonly version: Version
   /** Empty for modules, and if the origin does not say. */
   readonly platforms: readonly Platform[]
-  /** Nobody may install it yet, because of its minimum age. */
+  /** No one may install it yet, because of its minimum age. */
   readonly isWaiting: boolean
 }
 

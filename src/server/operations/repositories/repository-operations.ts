@@ -18,7 +18,7 @@ import { verifyRepository } from './repository-verification.ts'
 /** What operators and jobs do with repositories. */
 export type RepositoryOperations = ReturnType<typeof createRepositoryOperations>
 
-/** The answers of a mirror that serves no git repositories to an operator who asks for one. */
+/** The responses of a mirror that serves no git repositories to an operator who requests one. */
 export const NO_REPOSITORIES: Pick<RepositoryOperations, 'list' | 'explain' | 'refresh' | 'purge'> = {
   list: async () => ({ items: [] }),
   explain: async (address, ref) => explainNotIncluded(address, ref),
@@ -72,7 +72,7 @@ async function purgeRepository(
   return { removed: isCached ? [name] : [], pinned: [], bytes: await updates.purge(address, { forget }) }
 }
 
-/** Caches or updates a repository. If the origin cannot be asked, the cached copy counts, as it does for clients. */
+/** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */
 async function warmRepository({ copies, updates }: RepositoryParts, address: RepositoryAddress): Promise<JobOutcome> {
   try {
     return (await updates.fetch(address, { by: 'operator' })).isChanged ? 'done' : 'held'

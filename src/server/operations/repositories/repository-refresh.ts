@@ -5,7 +5,7 @@ import type { RepositoryParts } from '../../mirror/repositories/repository-parts
 import { repositoryNotFound } from './repository-stock.ts'
 
 /**
- * Asks the origin of a repository again. With `accept`, a release tag that the origin has moved follows it.
+ * Queries the origin of a repository again. With `accept`, a release tag that the origin has moved follows it.
  * @throws MirrorError `ITEM_NOT_FOUND` if the repository is not cached; `ACCEPT_REQUIRED` if the tag was moved, without
  *   `accept`; as `RepositoryUpdates.fetch`
  */

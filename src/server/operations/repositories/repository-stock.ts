@@ -9,7 +9,7 @@ import type { ListPage } from '../../cache/list-page.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
 
-/** Selects repositories. `q` may be anywhere in the name, in upper or lower case. */
+/** Selects repositories. `q` may be anywhere in the name, in any case. */
 export interface RepositoryQuery {
   readonly address?: string | undefined
   readonly origin?: string | undefined

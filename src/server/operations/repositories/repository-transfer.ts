@@ -32,7 +32,7 @@ export async function exportRepository(
 }
 
 /**
- * Imports a bundle by the same rules as an answer of the origin.
+ * Imports a bundle by the same rules as a response of the origin.
  * @throws MirrorError `RELEASE_CHANGED` if it moves a release tag, after importing the rest; as `RepositoryUpdates.import`
  */
 export async function importRepository(

@@ -27,7 +27,7 @@ export interface ImportParts {
 /** Longer than any valid address, version and platform. */
 const MAX_NAME_LENGTH = 1_000
 
-/** Imports what another mirror has exported. The same rules apply as to an answer of an origin. Contacts no origin. */
+/** Imports what another mirror has exported. The same rules apply as to a response of an origin. Contacts no origin. */
 export class Import {
   readonly #parts: ImportParts
 

@@ -28,7 +28,7 @@ export interface MirrorFolderImportParts {
   readonly blobs: BlobStore
   readonly pending: PendingBlobs
   readonly readLockFile: typeof readLockFile
-  /** Larger archives are refused. */
+  /** Larger archives are rejected. */
   readonly assertImportable?: ImportParts['assertImportable']
   readonly maxArchiveBytes: number
 }
@@ -98,7 +98,7 @@ export class MirrorFolderImport {
     }
   }
 
-  /** @throws MirrorError `CHECKSUM_MISMATCH`, `CHECKSUM_MISSING`; why the origin's release was refused */
+  /** @throws MirrorError `CHECKSUM_MISMATCH`, `CHECKSUM_MISSING`; why the origin's release was rejected */
   async #authenticate(
     id: PackageId,
     digest: Sha256,
@@ -153,7 +153,7 @@ export function damagedTar(cause: unknown): MirrorError<'REQUEST_INVALID'> {
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
 
-/** True if nobody can tell now what was published. A release that was refused is evidence against it. */
+/** True if no one can tell now what was published. A release that was rejected is evidence against it. */
 function isWithoutEvidence(error: MirrorError): boolean {
   return (
     isNotFound(error) ||

@@ -54,8 +54,8 @@ export class Coverage {
   }
 
   /**
-   * Makes `origin` the cause of the failure of an item, and returns the refusal. An optional origin cannot fail an item that
-   * a required one needs: then the refusal is only reported.
+   * Makes `origin` the cause of the failure of an item, and returns the rejection. An optional origin cannot fail an item that
+   * a required one needs: then the rejection is only reported.
    */
   blame(item: string, origin: Origin, refusal: Refusal): Refusal | undefined {
     if (origin.optional && this.#origins.get(item)?.optional === false)

@@ -40,7 +40,7 @@ export async function findRejection<T extends Hashed>(
 
 /**
  * Tells lock files that only lack the platform of a package from those that contradict the origin. The former become
- * entries of the coverage report. Returns the refusal for the first of the latter.
+ * entries of the coverage report. Returns the rejection for the first of the latter.
  */
 export function explainRejection(
   { name, id }: WarmPackage,

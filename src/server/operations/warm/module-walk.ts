@@ -208,7 +208,7 @@ export class ModuleWalk {
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: readModule }]
   }
 
-  /** The repository that git gets from this mirror for a source. Reports a source for which git does not ask it. */
+  /** The repository that git gets from this mirror for a source. Reports a source for which git does not use the mirror. */
   #route(repository: WantedRepository, source: string, { file, line }: Origin): WantedRepository {
     const hosts = this.#parts.repositories?.hosts() ?? {}
     const address = routeGitSource(hosts, source)

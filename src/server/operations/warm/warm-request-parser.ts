@@ -31,7 +31,7 @@ const DEFAULT_PLATFORMS: Platforms = [{ os: 'linux', arch: 'amd64' }]
  * Parses a warm request with all its files, until `signal` aborts. `defaultOrigin` is the host of addresses without one,
  * except in files and if the request names the client.
  * @throws MirrorError `REQUEST_INVALID` with every invalid address, constraint and platform;
- *   `CONFIGURATION_FILE_INVALID` with file, line and reason for what Terraform would refuse
+ *   `CONFIGURATION_FILE_INVALID` with file, line and reason for what Terraform would reject
  */
 export async function parseWarmRequest(
   request: WarmRequest,

@@ -8,7 +8,7 @@ import type { Coverage } from './coverage.ts'
 import { type Refusal, refusalOf } from './outcomes.ts'
 import type { Lock } from './wanted-items.ts'
 
-/** Nobody waits for a job as for an answer. */
+/** No one waits for a job as for a response. */
 const RATE_LIMIT_MS = 3_600_000
 /** As long as an origin may take for a document by default. */
 const SLOW_MS = 60_000

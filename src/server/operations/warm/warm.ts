@@ -23,7 +23,7 @@ import type { WarmWork } from './warm-work.ts'
 /** Time limit for parsing one request. */
 const CHECK_MS = 5 * 60_000
 
-/** A dry run answers within one request, for which clients wait. */
+/** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
 export interface WarmParts {
@@ -50,7 +50,7 @@ export interface WarmParts {
 }
 
 /**
- * Caches providers and modules before anybody asks for them: single ones, or everything that lock files and a
+ * Caches providers and modules before anyone requests them: single ones, or everything that lock files and a
  * configuration need. It fetches them as clients do, so the same checks apply.
  */
 export class Warm {

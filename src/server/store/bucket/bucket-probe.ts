@@ -42,7 +42,7 @@ export async function claimBucket(bucket: Bucket, keys: FleetKeys): Promise<void
   })
 }
 
-/** Judged by the content, because some servers answer 200 to everything and a repeated request may answer 412. */
+/** Decided by the content, because some servers return 200 for everything and a repeated request may get 412. */
 async function hasConditionalWrites(bucket: Bucket): Promise<boolean> {
   const name = `leases/probe-${randomUUID()}`
   await bucket.write(name, '1', { replaces: undefined })

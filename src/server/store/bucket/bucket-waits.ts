@@ -5,11 +5,11 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { type Bucket, isBucketFailure } from './bucket.ts'
 
-/** How long a document waits for the bucket, if there is another way to answer. */
+/** How long a document waits for the bucket, if there is another way to respond. */
 const BRIEF_MS = 1_000
 /** After that has failed, documents do without the bucket for this long. */
 const PAUSE_MS = 5_000
-/** How long it waits if the answer may be wrong or incomplete without the bucket. */
+/** How long it waits if the response may be wrong or incomplete without the bucket. */
 const FIRM_MS = 5_000
 /** After that has failed, the bucket counts as down until it responds, or for this long after its last failure. */
 const DOWN_MS = 30_000
@@ -36,8 +36,8 @@ export class BucketWaits {
   }
 
   /**
-   * For answers that can do without the bucket: one try of a second, behind a circuit breaker. Undefined if the bucket failed,
-   * was slow, or was not asked. @throws other errors of `work`, such as `BUCKET_RECORD_INVALID`
+   * For responses that can do without the bucket: one try of a second, behind a circuit breaker. Undefined if the bucket failed,
+   * was slow, or was not queried. @throws other errors of `work`, such as `BUCKET_RECORD_INVALID`
    */
   async briefly<T>(work: () => Promise<T>): Promise<{ readonly value: T } | undefined> {
     if (performance.now() < this.#pausedUntil) return undefined
@@ -51,7 +51,7 @@ export class BucketWaits {
   }
 
   /**
-   * For answers that may be wrong or incomplete without the bucket: several tries within 5 seconds or `maxMs`. While the bucket
+   * For responses that may be wrong or incomplete without the bucket: several tries within 5 seconds or `maxMs`. While the bucket
    * is down, one short try. @throws as `within`
    */
   async firmly<T>(work: () => Promise<T>, maxMs = FIRM_MS): Promise<T> {

@@ -41,7 +41,7 @@ export interface MultipartUpload extends AsyncDisposable {
 export interface Bucket extends Disposable {
   /** `BUCKET/PREFIX` and the server, for messages. */
   readonly name: string
-  /** The time at the server, to a second, as of its last answer: the one clock that all replicas share. Milliseconds since 1970. */
+  /** The time at the server, to a second, as of its last response: the one clock that all replicas share. Milliseconds since 1970. */
   now(): number
   /** For how many milliseconds requests have been made without any response; 0 if the last one got a response. */
   silentForMs(): number
@@ -49,12 +49,12 @@ export interface Bucket extends Disposable {
   read(name: string): Promise<{ readonly text: string; readonly etag: string } | undefined>
   /**
    * Writes a small object if it still has the ETag `replaces`; without one, if it does not exist. Returns the new ETag, or
-   * undefined if the condition failed. That can also mean that a first try succeeded and its answer was lost.
+   * undefined if the condition failed. That can also mean that a first try succeeded and its response was lost.
    */
   write(name: string, text: string, condition: { readonly replaces: string | undefined }): Promise<string | undefined>
   /** Passes a large object to `receive`, and returns its result; undefined if there is none. Also throws what `receive` throws. */
   download<T>(name: string, receive: (body: ObjectBody) => Promise<T>, signal?: AbortSignal): Promise<T | undefined>
-  /** Writes a large object, of up to 5 GB. Nobody sees it before it is complete. */
+  /** Writes a large object, of up to 5 GB. No one sees it before it is complete. */
   upload(name: string, body: UploadSource): Promise<void>
   /** The caller disposes of the result. */
   beginUpload(name: string): Promise<MultipartUpload>

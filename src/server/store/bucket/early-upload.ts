@@ -17,7 +17,7 @@ export interface GrowingBlob {
   readonly reader: BlobReader
 }
 
-/** Uploads a blob in parts while it arrives. Nobody sees it in the bucket before `complete`, and wrong bytes never. */
+/** Uploads a blob in parts while it arrives. No one sees it in the bucket before `complete`, and wrong bytes never. */
 export class EarlyUpload implements Disposable {
   readonly #blob: GrowingBlob
   /** True for `complete`, false for a disposal before it. */

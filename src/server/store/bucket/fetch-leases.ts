@@ -93,7 +93,7 @@ export class FetchLeases {
       const askedAt = performance.now()
       const lease = await bucket.read(name)
       if (lease === undefined) return polls === 0 ? { replaces: undefined } : 'released'
-      // Our own write succeeded, but its answer was lost.
+      // Our own write succeeded, but its response was lost.
       if (lease.text.includes(owner)) return { replaces: lease.etag }
       const isSilent = silentFor(lease.etag, askedAt) > takeoverAfterMs
       const isStalled =
@@ -103,7 +103,7 @@ export class FetchLeases {
         log.warn({ lease: name }, 'taking over a download that another replica did not finish')
         return { replaces: lease.etag }
       }
-      // The slower the bucket answers, the less often it is asked.
+      // The slower the bucket responds, the less often it is queried.
       const pauseMs = Math.min(MAX_POLL_MS, MIN_POLL_MS * 1.15 ** polls) + 2 * (performance.now() - askedAt)
       await sleep(pauseMs * (0.8 + 0.4 * Math.random()))
     }
@@ -141,7 +141,7 @@ export class FetchLeases {
   }
 }
 
-/** Tells for how many milliseconds a value has certainly been the same: a slow answer does not count as silence. */
+/** Tells for how many milliseconds a value has certainly been the same: a slow response does not count as silence. */
 function unchangedFor(): (value: string, askedAt: number) => number {
   let last: { value: string; since: number } | undefined
   return (value, askedAt) => {

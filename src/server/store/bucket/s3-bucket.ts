@@ -24,7 +24,7 @@ import { explainS3Error, ifAbsent, ifOvertaken, type Operation, type SdkError, u
 
 /** The longest silence in a request. SeaweedFS takes up to 18 seconds to decide between writers of one object. */
 const SILENCE_MS: Readonly<Record<Operation, number>> = { read: 10_000, list: 10_000, delete: 10_000, write: 30_000 }
-/** Leaves time for a pause that the server asks for. */
+/** Leaves time for a pause that the server requests. */
 const MIN_SILENCE_MS = 2_000
 const MAX_TEXT_BYTES = 32_000_000
 /** A page has 1,000 objects. */

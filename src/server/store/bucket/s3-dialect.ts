@@ -2,17 +2,17 @@ import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { lacksChecksum, type SdkError } from './s3-error.ts'
 
-/** Cloudflare R2 accepts one write a second for each object, and answers 429 to more. */
+/** Cloudflare R2 accepts one write a second for each object, and returns 429 for more. */
 const RATE_LIMIT_PAUSE_MS = 1_000
 const MAX_TRIES = 6
 
 /** Adapts writes to what this S3 server requires, which it learns from the server's responses. */
 export class S3Dialect {
-  /** Hashing reads each upload twice, so only servers that ask for it get a checksum. */
+  /** Hashing reads each upload twice, so only servers that request it get a checksum. */
   #needsChecksum = false
   #etagForm: 'as given' | 'unquoted' | undefined
 
-  /** Sends an upload, and repeats it if the server asks for a checksum or a pause. `read` returns the content from its start. */
+  /** Sends an upload, and repeats it if the server requests a checksum or a pause. `read` returns the content from its start. */
   async upload<T>(
     read: () => Iterable<string> | AsyncIterable<Uint8Array>,
     send: (checksum: { ContentMD5?: string }) => Promise<T>,

@@ -1,6 +1,6 @@
 import { MirrorError } from '../../../base/errors.ts'
 
-/** The permission that each operation needs. Without `s3:ListBucket`, S3 answers 403 for objects that do not exist. */
+/** The permission that each operation needs. Without `s3:ListBucket`, S3 returns 403 for objects that do not exist. */
 const PERMISSIONS = {
   read: 's3:GetObject and s3:ListBucket',
   write: 's3:PutObject',
@@ -49,7 +49,7 @@ export function ifAbsent(error: SdkError): undefined {
   if (error.$metadata?.httpStatusCode !== 404 || error.name === 'NoSuchBucket') throw error
 }
 
-/** Turns the error of a failed condition into undefined. AWS answers 409 to a concurrent write. @throws any other error */
+/** Turns the error of a failed condition into undefined. AWS returns 409 for a concurrent write. @throws any other error */
 export function ifOvertaken(error: SdkError): undefined {
   const status = error.$metadata?.httpStatusCode
   if (status !== 409 && status !== 412) ifAbsent(error)

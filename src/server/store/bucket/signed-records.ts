@@ -21,7 +21,7 @@ export interface SignedRecordsParts {
   readonly log: Log
 }
 
-/** A name in the bucket. Anybody who can write to the bucket can add one: only `read` shows that it is a record. */
+/** A name in the bucket. Anyone who can write to the bucket can add one: only `read` shows that it is a record. */
 export interface ListedRecord {
   readonly key: RecordKey
   /** Changes with every write. */
@@ -108,7 +108,7 @@ export class SignedRecords {
     throw new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'write' })
   }
 
-  /** Writes a record that never changes, under a name that nobody else uses. */
+  /** Writes a record that never changes, under a name that no one else uses. */
   async add(key: RecordKey, content: unknown): Promise<void> {
     const { bucket, keys, assertUsable } = this.#parts
     const name = recordFile(key)
@@ -153,7 +153,7 @@ export class SignedRecords {
   async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
     const { bucket, keys, known } = this.#parts
     const name = recordFile(key)
-    // Before the request: a write that ends while it runs must not make its answer look outdated.
+    // Before the request: a write that ends while it runs must not make its response look outdated.
     const generation = await known.get(key)
     const found = await bucket.read(name)
     if (found === undefined) return { generation }

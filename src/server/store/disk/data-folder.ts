@@ -60,7 +60,7 @@ export interface DataFolder extends AsyncDisposable {
  *     quarantine/ damaged files
  *     reserve     space for the next start on a full disk
  *     NAME.ndjson journals that may be lost
- *     trust/      copies of the certificates that clients must trust, readable by everybody
+ *     trust/      copies of the certificates that clients must trust, readable by everyone
  *
  * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another format; `STORAGE_FULL`,
  * `STORAGE_FAILED`

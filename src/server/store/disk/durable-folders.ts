@@ -11,7 +11,7 @@ export interface Modes {
 
 /** For cached content: the user and group of this process. */
 export const GROUP_MODES: Modes = { folder: 0o750, file: 0o640 }
-/** For the data directory itself: everybody can pass through to a directory that is open to them, but nobody else sees its names. */
+/** For the data directory itself: everyone can pass through to a directory that is open to them, but no one else sees its names. */
 export const DATA_FOLDER_MODE = 0o751
 /** For secret or personal data: only the user of this process. */
 export const PRIVATE_MODES: Modes = { folder: 0o700, file: 0o600 }

@@ -10,7 +10,7 @@ const PLAIN_WITHOUT_DOT = /^[a-z0-9_~+=@-]$/
 const ENCODED = /^(?:[a-z0-9._~+=@-]|%[0-9a-f]{2})+$/
 
 /**
- * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Upper-case letters are
+ * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Uppercase letters are
  * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a directory
  * with such a name would collide with the file of another record.
  */

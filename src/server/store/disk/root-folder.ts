@@ -18,7 +18,7 @@ export interface RootFolder {
 
 /**
  * Creates the directory and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
- * report a read-only file system, and never returns if a parent refuses new directories.
+ * report a read-only file system, and never returns if a parent rejects new directories.
  */
 export async function makeRootFolder({ path, mode }: Pick<RootFolder, 'path' | 'mode'>): Promise<void> {
   try {

@@ -29,7 +29,7 @@ export interface Confirmation {
   readonly back: string
 }
 
-/** The page that says what an action would do, and asks for confirmation. */
+/** The page that says what an action would do, and requests confirmation. */
 export function confirmationPage(
   visit: ConsoleVisit,
   { title, effects, options, action, fields, button, isDangerous, back }: Confirmation,

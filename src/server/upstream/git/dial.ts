@@ -19,7 +19,7 @@ export interface DialOptions {
 }
 
 /**
- * Makes connections under the address guard of an origin, or through its proxy. The origin's own host is reached at its
+ * Opens connections under the address guard of an origin, or through its proxy. The origin's own host is reached at its
  * configured address.
  */
 export function createDial(options: DialOptions): Dial {

@@ -23,7 +23,7 @@ export interface GitEnvironmentParts {
 
 /**
  * Harmless faults in old histories: authors and dates in forms that git no longer writes. A plain clone ignores them too.
- * A repository with any other fault is refused.
+ * A repository with any other fault is rejected.
  */
 const HARMLESS_FAULTS = [
   'missingTaggerEntry',
@@ -62,7 +62,7 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
 ]
 
 /**
- * Makes all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
+ * Creates all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
  * hook, filter, helper or prompt, speaks only https and ssh, and connects only through our proxy. Secrets are in files of
  * the directory (mode 0600) and in the environment, never in arguments.
  */
@@ -120,7 +120,7 @@ function gitSettings(
     // Follows redirects of the first request only. This also rules out alternates (objects in other repositories).
     ['http.followRedirects', 'initial'],
     ['http.sslCAInfo', files.ca],
-    // Some hosts recognize git by this prefix, and answer everybody else with a web page.
+    // Some hosts recognize git by this prefix, and send everyone else a web page.
     ['http.userAgent', `git/2.0 (${userAgent})`],
     ['http.lowSpeedLimit', '1000'],
     ['http.lowSpeedTime', '60'],
@@ -157,7 +157,7 @@ async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<
   let count = 0
   for (const [host, { sshKeyFile, knownHostsFile }] of credentials) {
     if (sshKeyFile === undefined || knownHostsFile === undefined) continue
-    // ssh refuses keys that other users can read, which mounted secrets often are.
+    // ssh rejects keys that other users can read, which mounted secrets often are.
     const key = join(folder, `key-${count++}`)
     await copyKey(host, sshKeyFile, key)
     const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []

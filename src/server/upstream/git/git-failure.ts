@@ -72,7 +72,7 @@ const MEANINGS: readonly (readonly [pattern: RegExp, explain: Explain])[] = [
   ],
 ]
 
-/** GitHub words its limit for anonymous clients like this, and answers 200. */
+/** GitHub words its limit for anonymous clients like this, and returns 200. */
 const RATE_LIMIT = /error: 429|http 429|too many requests|rate limit|temporarily limiting/i
 
 /** The HTTP status if git failed because the host limits our requests. */
@@ -80,7 +80,7 @@ export function findRateLimit(error: unknown): number | undefined {
   return error instanceof GitFailed && RATE_LIMIT.test(withoutNames(error.stderr)) ? 429 : undefined
 }
 
-/** Whether git failed because a host, or our own proxy, refused access. */
+/** Whether git failed because a host, or our own proxy, denied access. */
 export function isAccessRefused(error: unknown): boolean {
   return (
     error instanceof GitFailed &&
@@ -88,12 +88,12 @@ export function isAccessRefused(error: unknown): boolean {
   )
 }
 
-/** Whether git failed because the host does not have what it was asked for. */
+/** Whether git failed because the host does not have what was requested. */
 export function isNotFound(error: unknown): boolean {
   return error instanceof GitFailed && NOT_FOUND.test(withoutNames(error.stderr))
 }
 
-/** Turns any error of a fetch into a `MirrorError` where possible. `refusal` is why our proxy refused a connection: git only knows that it did. */
+/** Turns any error of a fetch into a `MirrorError` where possible. `refusal` is why our proxy rejected a connection: git only knows that it did. */
 export function gitError(error: unknown, url: URL, refusal: MirrorError | undefined): unknown {
   if (isMirrorError(error) || !(error instanceof GitFailed)) return error
   if (refusal !== undefined) return refusal

@@ -27,7 +27,7 @@ function tokenUser(host: string, token: string): string {
 
 /**
  * Changes an environment so that git sends a login with every request to the host of `url`. By itself, git sends it only
- * after a 401, which public repositories never answer, and hosts allow anonymous clients far fewer requests.
+ * after a 401, which public repositories never return, and hosts allow anonymous clients far fewer requests.
  *
  * Git would also send it to any host that a redirect leads to, so this environment can connect to no other host.
  */
@@ -46,7 +46,7 @@ export async function withLogin(
     // The last value counts.
     [`GIT_CONFIG_KEY_${count}`]: 'http.proxy',
     [`GIT_CONFIG_VALUE_${count}`]: `http://${proxy.credentialsFor(url)}@127.0.0.1:${proxy.port}`,
-    // The store would forget the login if the host refused it.
+    // The store would forget the login if the host rejected it.
     [`GIT_CONFIG_KEY_${count + 1}`]: 'credential.helper',
     [`GIT_CONFIG_VALUE_${count + 1}`]: '',
     // Git 2.31 does not know `GIT_CONFIG_GLOBAL`.

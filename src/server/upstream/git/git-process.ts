@@ -67,7 +67,7 @@ async function launch(args: readonly string[], { signal, ...context }: GitOption
   started.then((git) => git.exit).then(release, release)
   const { output, write, end, kill, exit: exited } = await started
   const exit = exited.finally(() => signal.throwIfAborted()).then(assertRan)
-  // The caller learns of both failures when it asks.
+  // The caller learns of both failures when it uses the result.
   const ended = exit.catch(() => undefined)
   output.on('error', () => undefined)
   const stop = (): void => {

@@ -24,7 +24,7 @@ export function objectFormatOf(id: string | undefined): ObjectFormat {
 }
 
 /**
- * Asks the repository what a ref points to. As in `git rev-parse`, a tag wins over a branch of the same name.
+ * Queries the repository for what a ref points to. As in `git rev-parse`, a tag wins over a branch of the same name.
  * @throws GitFailed; MirrorError `UPSTREAM_INVALID` if the repository has no such tag or branch and it cannot be a commit
  */
 export async function resolveRef(

@@ -34,7 +34,7 @@ export interface GitRepositoriesOptions {
   readonly allowFile?: boolean
 }
 
-/** How long the pauses that a host asks for may be in all. As for archives. */
+/** How long the pauses that a host requests may be in all. As for archives. */
 const PATIENCE_MS = 180_000
 
 /** Fetches modules from git repositories with the system's `git`, in an isolated environment. */

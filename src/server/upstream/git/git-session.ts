@@ -131,7 +131,7 @@ export class GitSession {
   /**
    * Runs git commands that connect to the host of a source. They send the login of the source, or the configured one of its
    * host, at once. If the host accepts no form of it, or a redirect leads to another host, they run again as git does it:
-   * without a login until a host asks for one.
+   * without a login until a host requests one.
    */
   async #withAccess<T>({ url, login }: GitSource, work: (env: Environment) => Promise<T>): Promise<T> {
     const { workspace, proxy, env, credentials, accepted } = this.#parts

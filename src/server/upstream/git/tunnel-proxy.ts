@@ -63,7 +63,7 @@ export class TunnelProxy implements AsyncDisposable {
     return this.#addLogin(authorityOf(url))
   }
 
-  /** Why the first failed connection was refused or closed. The programs know less about it. */
+  /** Why the first failed connection was rejected or closed. The programs know less about it. */
   get failure(): MirrorError | undefined {
     return this.#failure
   }

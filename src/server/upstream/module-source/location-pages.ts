@@ -9,8 +9,8 @@ const MAX_PAGES = 10
 const MAX_PAGE_BYTES = 1_000_000
 
 /**
- * Follows a location from page to page until it names a repository or an archive. Clients ask a URL without the suffix of
- * an archive for `terraform-get=1`, and the answer says where the files are. What answers nothing of the kind is taken for
+ * Follows a location from page to page until it names a repository or an archive. Clients request a URL without the suffix of
+ * an archive for `terraform-get=1`, and the response says where the files are. A URL that returns nothing of the kind is taken for
  * an archive.
  * @throws MirrorError `UPSTREAM_*`, `MODULE_SOURCE_REFUSED`
  */

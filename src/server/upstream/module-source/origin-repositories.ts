@@ -10,7 +10,7 @@ export type OriginRepositoriesOptions = Pick<GitRepositoriesOptions, 'workspaces
   readonly credentials: ReadonlyMap<string, GitCredentials>
 }
 
-/** Makes access to the git repositories that an origin's documents point to, under the same rules as its other requests. */
+/** Creates access to the git repositories that an origin's documents point to, under the same rules as its other requests. */
 export function createOriginRepositories(client: OriginClientOptions, git: OriginRepositoriesOptions): GitRepositories {
   const { hostname, token, address, allowedHosts, ca, userAgent, idleTimeoutMs, retries, observer, log } = client
   const own = git.credentials.get(hostname) ?? (token === undefined ? undefined : { token })

@@ -15,7 +15,7 @@ interface Release {
 
 /**
  * Predicts where the checksums of a release are, from another download document of the same provider: these URLs usually
- * differ only in the version. A slow origin can then be asked for the document and the checksums at the same time.
+ * differ only in the version. A slow origin can then be queried for the document and the checksums at the same time.
  */
 export class ChecksumsForecast {
   readonly #examples = new LRUCache<string, ChecksumsUrls & Release>({ max: 1_000 })
@@ -31,7 +31,7 @@ export class ChecksumsForecast {
 
   /**
    * Calls `onForecast` at most once: when the origin has turned out to be slow and an example is known. Until `finished`
-   * fires, other callers for the same release get no forecast, so that the origin is not asked twice.
+   * fires, other callers for the same release get no forecast, so that the origin is not queried twice.
    */
   watch({ provider, spelling }: Release, finished: AbortSignal, onForecast: (urls: ChecksumsUrls) => void): void {
     const key = provider + spelling

@@ -37,7 +37,7 @@ interface ReleaseOrigin {
 /**
  * Requests the platforms of a version, a few at a time. SHA256SUMS and signature are fetched as soon as a document names them.
  * With `query.extend`, platforms that only SHA256SUMS names are requested too, because clients can use them; they come
- * last, and those that answer 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
+ * last, and those that return 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
  * what is missing then, or when the request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
  */
 export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
@@ -53,14 +53,14 @@ interface ChecksumsRequests extends ChecksumsUrls {
   readonly signed: Promise<Buffer | MirrorError> | undefined
 }
 
-/** The state of one release while its answers arrive. */
+/** The state of one release while its responses arrive. */
 class ReleaseFetch implements Disposable {
   readonly #query: ReleaseQuery
   readonly #origin: ReleaseOrigin
   readonly #signal: AbortSignal
   /** Ends the requests that are still running. */
   readonly #enough = new AbortController()
-  /** By `OS_ARCH`, in the order of requests; undefined before the answer, and for a 404 that needs no report. */
+  /** By `OS_ARCH`, in the order of requests; undefined before the response, and for a 404 that needs no report. */
   readonly #claims = new Map<string, PlatformClaim | undefined>()
   readonly #pairs: ChecksumsUrls[] = []
   /** Index as in `#pairs`. */
@@ -76,7 +76,7 @@ class ReleaseFetch implements Disposable {
     origin.forecast.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
       if (this.#pairs.length > 0) return
       this.#early = this.#requestChecksums(urls)
-      // Nobody awaits a wrong forecast.
+      // No one awaits a wrong forecast.
       void Promise.allSettled([this.#early.whole, this.#early.signed])
     })
   }

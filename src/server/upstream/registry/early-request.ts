@@ -6,8 +6,8 @@ import type { UpstreamRequest } from '../provider-upstream.ts'
 const GUESS_AFTER_MS = 250
 
 /**
- * Calls `ask` with the URL of the origin's provider service. While the very first discovery is slow, it asks at the usual
- * path on the origin's own host. That answer, or failure, counts only if discovery then names exactly this URL.
+ * Calls `ask` with the URL of the origin's provider service. While the very first discovery is slow, it tries the usual
+ * path on the origin's own host. That response, or failure, counts only if discovery then names exactly this URL.
  * @throws MirrorError as `Discovery.serviceBase`; what `ask` throws
  */
 export async function askProviderService<T>(

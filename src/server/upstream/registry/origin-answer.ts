@@ -10,7 +10,7 @@ const MAX_NESTING = 100
 const MAX_VALUES = 1_000_000
 
 /**
- * The JSON of a registry's answer. Like the clients, it accepts any media type, and reads only the first object or list.
+ * The JSON of a registry's response. Like the clients, it accepts any media type, and reads only the first object or list.
  * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
  */
 export function parseJsonAnswer(answer: DocumentAnswer): JsonValue {
@@ -25,7 +25,7 @@ export function parseJsonAnswer(answer: DocumentAnswer): JsonValue {
   }
 }
 
-/** The error for an answer that is not what the protocol says. `found` names what it is instead. */
+/** The error for a response that is not what the protocol says. `found` names what it is instead. */
 export function invalidAnswer(answer: DocumentAnswer, found: string, cause?: unknown): MirrorError {
   const upstreamUrl = redactUrl(answer.url)
   const reason = `expected JSON, found ${found} (${answer.mediaType === '' ? 'no media type' : answer.mediaType})`
@@ -33,7 +33,7 @@ export function invalidAnswer(answer: DocumentAnswer, found: string, cause?: unk
   return new MirrorError('UPSTREAM_INVALID', message, { host: answer.url.host, upstreamUrl, reason }, cause)
 }
 
-/** The error for an answer that means neither success nor absence. `what` names what was requested. */
+/** The error for a response that means neither success nor absence. `what` names what was requested. */
 export function statusError(answer: DocumentAnswer, what: string): MirrorError<'UPSTREAM_STATUS'> {
   const upstreamUrl = redactUrl(answer.url)
   const detail = findOriginText(answer.body, 'json')

@@ -39,7 +39,7 @@ export interface BareCopiesParts {
   readonly maxBytes: Reloadable<number>
   /** Git under the rules of a host. */
   readonly repositoriesOf: (host: string) => GitRepositories
-  /** The URL below which a host has its repositories, and which commits it may be asked for. */
+  /** The URL below which a host has its repositories, and which commits may be requested from it. */
   readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
   readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
@@ -62,7 +62,7 @@ export class BareCopies implements RepositoryCopies {
   readonly #tidying = new Set<string>()
   /** When the packs of a copy were last checked, by the clock of this process. */
   readonly #checked = new LRUCache<string, number>({ max: 10_000 })
-  /** Commits that an origin did not have, so that not every update asks for them again. */
+  /** Commits that an origin did not have, so that not every update requests them again. */
   readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: CHECK_MS })
   /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
   readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })

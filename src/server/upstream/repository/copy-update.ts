@@ -30,7 +30,7 @@ export async function cloneCopy(remote: Remote, copy: string, options: UpdateOpt
   await forgetOrigin(cwd)
   const refs = await readRefs(git, cwd)
   const updated = await updateFrom(refs, { ...remote, refs }, cwd, options)
-  // The bitmap only makes answers faster.
+  // The bitmap only makes responses faster.
   await git.run(['multi-pack-index', 'write', '--bitmap'], { cwd }).catch(() => options.signal.throwIfAborted())
   await mkdir(dirname(copy), { recursive: true })
   // What is there is not a complete copy.

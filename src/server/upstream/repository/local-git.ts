@@ -9,7 +9,7 @@ const SHORTAGE = /cannot allocate memory|out of memory|too many open files|resou
 
 const SETTINGS: Readonly<Record<string, string>> = {
   'core.hooksPath': '/dev/null',
-  // A client may ask for a commit that a branch no longer has.
+  // A client may request a commit that a branch no longer has.
   'uploadpack.allowAnySHA1InWant': 'true',
   'uploadpack.hideRefs': KEPT_REFS,
   'uploadpack.allowFilter': 'true',

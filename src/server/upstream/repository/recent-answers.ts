@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import type { UploadPackRequest } from '../repository-copies.ts'
 
 const KEEP_MS = 10_000
-/** How long equal requests wait for the first answer, whose client sets the pace. */
+/** How long equal requests wait for the first response, whose client sets the pace. */
 const WAIT_MS = 1_000
 const MAX_ANSWER_BYTES = 4 * 1024 * 1024
 const MAX_TOTAL_BYTES = 32 * 1024 * 1024
@@ -18,7 +18,7 @@ interface Recording {
 }
 
 /**
- * Gives equal requests for a copy the same answer. A clone needs three runs of git, and the jobs of a pipeline send the
+ * Gives equal requests for a copy the same response. A clone needs three runs of git, and the jobs of a pipeline send the
  * same three requests.
  */
 export class RecentAnswers {
@@ -40,7 +40,7 @@ export class RecentAnswers {
     this.#waitMs = waitMs
   }
 
-  /** Repeats a recent answer that was complete and small, or else passes on that of `ask`. @throws what `ask` throws */
+  /** Repeats a recent response that was complete and small, or else passes on that of `ask`. @throws what `ask` throws */
   async answer(
     copy: string,
     { protocol, body }: UploadPackRequest,
@@ -54,7 +54,7 @@ export class RecentAnswers {
     return recording?.isComplete ? replay(recording.pieces) : await ask()
   }
 
-  /** Drops the answers of a copy that has changed, including those that are still being sent. */
+  /** Drops the responses of a copy that has changed, including those that are still being sent. */
   forget(copy: string): void {
     for (const key of [...this.#recordings.keys()]) if (key.startsWith(`${copy}\0`)) this.#recordings.delete(key)
   }

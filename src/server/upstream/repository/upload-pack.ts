@@ -46,7 +46,7 @@ export async function answerUploadPack(
         new GitFailed(stderr),
       )
   }
-  // From here on, the answer disposes of git.
+  // From here on, the response disposes of git.
   opened.move()
   return readAnswer(git, first, onDamage)
 }

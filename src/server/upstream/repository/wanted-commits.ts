@@ -9,7 +9,7 @@ export interface Wanted {
   readonly wanted: readonly string[]
   /** The refs of the remote that are neither branches nor tags, by their full names. */
   readonly listed: ReadonlyMap<string, string>
-  /** Also asks for commits that the remote does not list. At GitHub, those include the commits of every fork. */
+  /** Also requests commits that the remote does not list. At GitHub, those include the commits of every fork. */
   readonly allowsUnlisted: boolean
 }
 

@@ -48,7 +48,7 @@ export function evidenceFor({ platforms }: Release): Set<Sha256> {
 }
 
 /**
- * Restores the answer of the origin that the exporting mirror received, so that it can be verified again. Leaves out
+ * Restores the response of the origin that the exporting mirror received, so that it can be verified again. Leaves out
  * platforms that `cached` has already.
  * @throws MirrorError `REQUEST_INVALID`, `UPSTREAM_INVALID`
  */

@@ -102,7 +102,7 @@ async function collect(of: CollectedRelease, { digest, size, bytes }: BlobEntry)
   return true
 }
 
-/** Returns the problems of single platforms. @throws MirrorError if the whole release is refused */
+/** Returns the problems of single platforms. @throws MirrorError if the whole release is rejected */
 async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransferParts): Promise<Problems> {
   const { cachedProviders, releases } = parts
   const { address: name, version, spelling } = of.release

@@ -128,7 +128,7 @@ export class Launcher {
     const run = this.#runs.get(id)
     if (run === undefined) return
     const error = gitUnavailable(reason)
-    // Nobody has the socket before git has started.
+    // No one has the socket before git has started.
     if (run.pid === undefined) run.output?.destroy()
     killGroup(run.pid)
     run.started.reject(error)
@@ -163,7 +163,7 @@ function forkLauncher(): ChildProcess {
       execArgv: ['--max-semi-space-size=1', '--no-warnings'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       serialization: 'advanced',
-      // Ctrl-C must not reach it: the server finishes running answers before it stops.
+      // Ctrl-C must not reach it: the server finishes running responses before it stops.
       detached: true,
     })
   } catch (error) {

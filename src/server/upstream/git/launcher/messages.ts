@@ -16,7 +16,7 @@ export interface GitExit {
   readonly stderr: string
 }
 
-/** What the server asks of the launcher for one git. `write` and `end` are for its standard input. */
+/** What the server requests from the launcher for one git. `write` and `end` are for its standard input. */
 export type LauncherRequest =
   | ({ readonly kind: 'start'; readonly args: readonly string[] } & GitContext)
   | { readonly kind: 'write'; readonly bytes: Uint8Array | string }
