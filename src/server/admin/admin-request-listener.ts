@@ -11,7 +11,6 @@ import type { AuditLog } from './audit-log.ts'
 import { clientOf } from './audited.ts'
 import type { Operators, TokenRefusal } from './operators.ts'
 
-/** Path of the admin API on its listener. */
 export const ADMIN_BASE = '/admin/api/v1'
 
 export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {

@@ -36,7 +36,6 @@ export interface FleetParts {
   readonly log: Log
 }
 
-/** How one version is purged in the bucket. */
 export interface VersionPurge {
   readonly forget: boolean
   /** Called with each item, possibly several times. Returns false if it stays. */
@@ -59,7 +58,6 @@ export interface SharedAddress {
   isPurged(part: Part): Promise<boolean>
 }
 
-/** How a fleet shares one kind of item. */
 export interface SharedKind<K extends ItemKind> extends IndexedKind<K> {
   /** The topic of its changes in the feed. */
   readonly topic: string

@@ -125,7 +125,6 @@ export function errorDocument(error: unknown, requestId: string): ErrorDocument 
   }
 }
 
-/** Who gets an error. */
 export interface ErrorRecipient {
   readonly caller?: Caller | undefined
   /** The client repeats its request after any 5xx. */

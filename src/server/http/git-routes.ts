@@ -14,7 +14,6 @@ import { errorAnswer } from './error-response.ts'
 import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { GitRequestBodies } from './git-request-body.ts'
 
-/** Path of the repositories. */
 export const GIT_BASE = '/git/'
 
 /** How long one response may take. */

@@ -3,7 +3,6 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Metrics } from '../metrics/metrics.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
 
-/** The state of the process. */
 export type Lifecycle = 'starting' | 'ready' | 'program-missing' | 'draining'
 
 /**

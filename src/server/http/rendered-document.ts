@@ -11,7 +11,6 @@ export interface Accepted {
   readonly gzip: boolean
 }
 
-/** Reads what a request accepts. */
 export function acceptedBy({ headers }: IncomingMessage): Accepted {
   const accepted = String(headers['accept-encoding'] ?? '')
   const gzip = accepted === 'gzip' || /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/i.test(accepted)

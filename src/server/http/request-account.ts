@@ -5,7 +5,6 @@ import type { Metrics } from '../metrics/metrics.ts'
 import type { CacheOutcome } from '../mirror/call.ts'
 import type { Exchange } from './exchange.ts'
 
-/** How a request ended. */
 export interface Ending {
   readonly incoming: IncomingMessage
   /** 0 if no status was sent. */
@@ -55,7 +54,6 @@ export class RequestAccount {
     })
   }
 
-  /** A request has ended. */
   end(exchange: Exchange, { incoming, status, complete }: Ending): void {
     const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
     const { provider } = fields

@@ -40,7 +40,6 @@ export interface UpstreamParts {
   readonly onNotFound: () => void
 }
 
-/** The providers of an in-house origin. */
 export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
   const { hostname, source, keys, maxArchiveBytes } = parts
   const list = async (address: ProviderAddress, signal: AbortSignal): Promise<ProviderRelease[]> =>
@@ -84,7 +83,6 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
   }
 }
 
-/** The modules of an in-house origin. */
 export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
   const { hostname, source } = parts
   const list = async (address: ModuleAddress, signal: AbortSignal) =>

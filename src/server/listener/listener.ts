@@ -38,7 +38,6 @@ export interface ListenerOptions extends HeaderLimitOptions {
   readonly onHandshakeFailure: (error: Error) => void
 }
 
-/** An open port or socket. */
 export interface Listener {
   /** The port, chosen by the system if 0 was configured; 0 for a socket. */
   readonly port: number

@@ -1,7 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { Gauge, type Registry } from 'prom-client'
 
-/** Metrics of the version and state of this instance. */
 export class InstanceMetrics {
   readonly #buildInfo: Gauge<'version' | 'node_version'>
   readonly #sealed: Gauge

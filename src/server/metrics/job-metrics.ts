@@ -3,7 +3,6 @@ import type { JobObserver, ObservedJobState } from '../cache/observer.ts'
 
 type Kind = Parameters<JobObserver['jobMoved']>[0]['kind']
 
-/** Metrics of background jobs. */
 export class JobMetrics implements JobObserver {
   readonly #open: Gauge<'kind' | 'state'>
   readonly #ended: Counter<'kind' | 'state'>

@@ -18,7 +18,6 @@ export interface LiveValues {
 /** A file system that does not respond must not hold up the metrics. */
 const STATFS_MS = 1_000
 
-/** Adds these values to the metrics. */
 export function showLiveValues(metrics: Metrics, values: LiveValues): void {
   const { isReady, origins, countItems, certificates, dataDir } = values
   metrics.onRead(() => {

@@ -25,7 +25,6 @@ export class PrefetchMetrics {
     })
   }
 
-  /** Sets all values. */
   show({ fetched, used, unusedBytes }: { fetched: number; used: number; unusedBytes: number }): void {
     this.#fetched.reset()
     this.#fetched.inc(fetched)

@@ -55,7 +55,6 @@ export interface RunningOperations extends Operations {
   close(): Promise<void>
 }
 
-/** Creates the use cases of operators. */
 export function createOperations(mirror: Mirror, lastReload: () => ReloadResult | undefined): RunningOperations {
   const { config, folder, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } = mirror
   const parts = { ...mirror, repositories: mirror.git?.operations, defaultHost: config.defaultOrigin }

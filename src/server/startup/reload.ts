@@ -9,7 +9,6 @@ import type { Mirror } from './assemble-mirror.ts'
 /** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
 export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
 
-/** How a reload ended. */
 export type ReloadResult = NonNullable<Statistics['reload']>
 
 /** Creates the reload of a running mirror. It replaces the sections of `mirror.config`. Reloads run one after another. */

@@ -1,7 +1,6 @@
 import type { BasicLogin } from '../../base/net/basic-login.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 
-/** How to request a document. */
 export interface DocumentRequest {
   /** Absolute URL, https (or http where the origin allows it). */
   readonly url: string | URL
@@ -39,7 +38,6 @@ export interface DocumentAnswer {
   readonly body: Buffer
 }
 
-/** How to request an archive. */
 export interface ArchiveRequest {
   readonly url: string | URL
   readonly signal: AbortSignal

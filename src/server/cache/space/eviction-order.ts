@@ -10,7 +10,6 @@ export interface EvictionCandidate {
   readonly usedAt: number
 }
 
-/** What may be evicted. */
 export interface Survey {
   /** The least recently used first. Not necessarily all. */
   readonly candidates: EvictionCandidate[]

@@ -139,7 +139,6 @@ export class SpaceLedger implements ReservationLedger {
     this.poke()
   }
 
-  /** As `ReservationLedger` says. */
   async grow(reservation: SpaceReservation, { least, wanted }: Step, signal?: AbortSignal): Promise<void> {
     const { maxSize, minFree } = this.limits
     this.#parts.shutdown.throwIfAborted()
@@ -170,7 +169,6 @@ export class SpaceLedger implements ReservationLedger {
     }
   }
 
-  /** As `ReservationLedger` says. */
   async assertPossible(bytes: number): Promise<void> {
     const { maxSize, minFree } = this.limits
     if (maxSize !== undefined && bytes > maxSize) throw this.#refused(tooLarge(maxSize, bytes))
@@ -178,14 +176,12 @@ export class SpaceLedger implements ReservationLedger {
     if (bytes > (await this.diskFree()) + this.used - minFree) throw this.#refused(tooLargeForDisk(minFree, bytes))
   }
 
-  /** As `ReservationLedger` says. */
   change(reserved: number, unwritten: number): void {
     const use = this.#use
     this.#use = { ...use, reserved: use.reserved + reserved, unwritten: use.unwritten + unwritten }
     if (reserved > 0) this.poke()
   }
 
-  /** As `ReservationLedger` says. */
   close(reservation: SpaceReservation): void {
     this.#open -= 1
     if (this.#over === reservation) this.#over = undefined

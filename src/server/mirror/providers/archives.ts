@@ -29,7 +29,6 @@ export interface ArchiveFacts {
   readonly size: number | undefined
 }
 
-/** How to wait for an archive. */
 export interface ArchiveRequest {
   readonly call: Call
   /** Called several times a second while it is downloaded. */

@@ -35,7 +35,6 @@ export interface ReleaseFetchParts {
   readonly now: () => number
 }
 
-/** How to query the origin. */
 export interface ReleaseQuestion {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]

@@ -43,7 +43,6 @@ export class JobQueue {
     this.#parts = parts
   }
 
-  /** The number of queued jobs. */
   get waiting(): number {
     return this.#waiting.size
   }

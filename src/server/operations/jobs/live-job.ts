@@ -27,7 +27,6 @@ export class LiveJob {
     return this.#head.kind
   }
 
-  /** The current state. */
   get job(): Job {
     return { ...this.#head, progress: this.items.progress, outcomes: this.items.outcomes }
   }

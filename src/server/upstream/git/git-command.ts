@@ -3,7 +3,6 @@ import type { Environment, GitContext } from './launcher/messages.ts'
 
 export type { Environment } from './launcher/messages.ts'
 
-/** A run of `git` that failed. */
 export class GitFailed extends Error {
   override readonly name = 'GitFailed'
   readonly stderr: string

@@ -1,4 +1,3 @@
-/** The configured credentials for one host. */
 export interface GitCredentials {
   /** Sent as a password, or as a bearer token if the host rejects that. */
   readonly token?: string

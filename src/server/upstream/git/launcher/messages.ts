@@ -7,7 +7,6 @@ export interface GitContext {
   readonly env: Environment
 }
 
-/** How a git ended. */
 export interface GitExit {
   /** Null if a signal ended it. */
   readonly code: number | null
