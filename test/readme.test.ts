@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFields, MirrorError } from '../src/base/errors.ts'
 import { loadConfig } from '../src/config/load.ts'
-import { errorAnswer } from '../src/server/http/error-response.ts'
+import { errorResponse } from '../src/server/http/error-response.ts'
 import { startNotice } from '../src/server/startup/start-notice.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
@@ -44,11 +44,11 @@ describe('docs/errors.md', () => {
 
   it.each(codes.filter((code) => !NEVER_ANSWERED.includes(code)))('has %s with the status that is answered', (code) => {
     const error = new MirrorError(code as ErrorCode, '', {} as ErrorFields[ErrorCode])
-    expect(statuses.get(code)).toMatch(new RegExp(`^${errorAnswer(error, '').status}\\b`))
+    expect(statuses.get(code)).toMatch(new RegExp(`^${errorResponse(error, '').status}\\b`))
   })
 
   it('has the answer to a bug', () => {
-    const { status, body } = errorAnswer(new Error('a bug'), '')
+    const { status, body } = errorResponse(new Error('a bug'), '')
     expect(statuses.get(JSON.parse(body).code)).toBe(String(status))
   })
 

@@ -4,7 +4,7 @@ import { except } from 'hono/combine'
 import { HTTPException } from 'hono/http-exception'
 import { routePath } from 'hono/route'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { errorAnswer } from '../http/error-response.ts'
+import { errorResponse } from '../http/error-response.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import type { AdminObserver } from '../metrics/admin-metrics.ts'
 import type { AdminEnv, Change } from './admin-env.ts'
@@ -148,7 +148,7 @@ function problemOf(error: unknown): Error {
 
 /** The response for any error: `Problem` as JSON. */
 function problemResponse(error: Error, requestId: string): Response {
-  const { status, headers, body } = errorAnswer(error, requestId)
+  const { status, headers, body } = errorResponse(error, requestId)
   const { 'Terramirror-Cache': _, ...own } = headers
   return new Response(body, { status, headers: own })
 }

@@ -17,7 +17,7 @@ import { errorDocument } from '../http/error-response.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { answer, body, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
+import { body, createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
 
 const MAX_TARGET_LENGTH = 700
 const segment = z.string().min(1).max(300)
@@ -39,7 +39,7 @@ function purgeRoute<Path extends string, Params extends z.ZodObject>(
     summary: `Removes ${what} from the cache. Pinned items are kept and listed.`,
     tags: ['changes'],
     request: { params, query: PurgeQuery },
-    responses: { 200: answer(PurgeResult, 'What was removed.'), default: failure },
+    responses: { 200: jsonResponse(PurgeResult, 'What was removed.'), default: failure },
   })
 }
 
@@ -72,8 +72,8 @@ const refresh = createRoute({
   tags: ['changes'],
   request: { query: noQuery, body: body(RefreshRequest) },
   responses: {
-    200: answer(RefreshResult, 'The result of the refresh.'),
-    409: answer(
+    200: jsonResponse(RefreshResult, 'The result of the refresh.'),
+    409: jsonResponse(
       RefreshRefusal,
       'The origin offers different content, and `accept` was not given: nothing is replaced.',
     ),

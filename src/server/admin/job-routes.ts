@@ -8,7 +8,7 @@ import type { AdminEnv } from './admin-env.ts'
 import { sendJobEvents } from './job-events.ts'
 import type { Operations } from './operations.ts'
 import { pageOf, pageRequest } from './paging.ts'
-import { answer, body, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
+import { body, createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
 
 const params = z.object({ id: z.string().min(1).max(64) })
 const tags = ['jobs']
@@ -20,7 +20,7 @@ const list = createRoute({
   summary: 'The jobs, newest first.',
   tags,
   request: { query: pageQuery },
-  responses: { 200: answer(JobPage, 'A page of jobs.'), default: failure },
+  responses: { 200: jsonResponse(JobPage, 'A page of jobs.'), default: failure },
 })
 
 const show = createRoute({
@@ -30,7 +30,7 @@ const show = createRoute({
   summary: 'One job with a page of its items.',
   tags,
   request: { params, query: JobQuery },
-  responses: { 200: answer(JobWithItems, 'The job.'), default: failure },
+  responses: { 200: jsonResponse(JobWithItems, 'The job.'), default: failure },
 })
 
 const events = createRoute({
@@ -55,7 +55,7 @@ const cancel = createRoute({
   summary: 'Cancels a job. Items that it has fetched stay cached.',
   tags,
   request: { params, query: noQuery },
-  responses: { 200: answer(Job, 'The job. A job that had already ended is unchanged.'), default: failure },
+  responses: { 200: jsonResponse(Job, 'The job. A job that had already ended is unchanged.'), default: failure },
 })
 
 const warm = createRoute({
@@ -66,8 +66,8 @@ const warm = createRoute({
   tags,
   request: { query: noQuery, body: body(WarmRequest) },
   responses: {
-    200: answer(WarmPlan, 'With `dryRun`: what would be fetched.'),
-    202: answer(WarmStarted, 'The new job; `Location` is its path.'),
+    200: jsonResponse(WarmPlan, 'With `dryRun`: what would be fetched.'),
+    202: jsonResponse(WarmStarted, 'The new job; `Location` is its path.'),
     default: failure,
   },
 })
@@ -79,7 +79,7 @@ const verify = createRoute({
   summary: 'Verifies the hashes of everything in the cache.',
   tags,
   request: { query: noQuery, body: body(VerifyRequest) },
-  responses: { 202: answer(Job, 'The new job; `Location` is its path.'), default: failure },
+  responses: { 202: jsonResponse(Job, 'The new job; `Location` is its path.'), default: failure },
 })
 
 export type JobRouteParts = Pick<Operations, 'jobs' | 'warm' | 'verify'> & {

@@ -14,7 +14,7 @@ import { Job, JobEvent, JobItem } from '../../admin-api/jobs.ts'
 import { CachedModule, CachedPackage, OriginState, Statistics } from '../../admin-api/stock.ts'
 import { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
 import type { AdminEnv } from './admin-env.ts'
-import { answer, createRoute, createRoutes, failure, noQuery } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
 
 /** What has a name of its own in the document. Generated clients use these names, so they stay as they were published. */
 const NAMED: Readonly<Record<string, z.ZodType>> = {
@@ -48,7 +48,7 @@ const route = createRoute({
   summary: 'This document.',
   tags: ['document'],
   request: { query: noQuery },
-  responses: { 200: answer(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'), default: failure },
+  responses: { 200: jsonResponse(z.looseObject({ openapi: z.string() }), 'OpenAPI 3.1.'), default: failure },
 })
 
 /** `/openapi.json`: all routes of the app, made from the schemas that validate the requests. */
@@ -90,7 +90,11 @@ function describeApp(app: OpenAPIHono<AdminEnv>, version: string) {
 function describeNamed(): Readonly<Record<string, unknown>> {
   const app = new OpenAPIHono()
   for (const [name, schema] of Object.entries(NAMED)) {
-    app.openAPIRegistry.registerPath({ method: 'get', path: `/${name}`, responses: { 200: answer(schema, name) } })
+    app.openAPIRegistry.registerPath({
+      method: 'get',
+      path: `/${name}`,
+      responses: { 200: jsonResponse(schema, name) },
+    })
   }
   const paths = app.getOpenAPI31Document({ openapi: '3.1.0', info: { title: '', version: '' } }).paths ?? {}
   return Object.fromEntries(

@@ -5,7 +5,7 @@ import { pageQuery } from '../../admin-api/common.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { pageOf, pageRequest } from './paging.ts'
-import { answer, body, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
+import { body, createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
 
 const tags = ['pins']
 const params = z.object({ name: PinName })
@@ -17,7 +17,7 @@ const listPins = createRoute({
   summary: 'The pin sets, by name.',
   tags,
   request: { query: pageQuery },
-  responses: { 200: answer(PinPage, 'A page of sets.'), default: failure },
+  responses: { 200: jsonResponse(PinPage, 'A page of sets.'), default: failure },
 })
 
 const showPin = createRoute({
@@ -27,7 +27,7 @@ const showPin = createRoute({
   summary: 'One pin set.',
   tags,
   request: { params, query: noQuery },
-  responses: { 200: answer(PinSet, 'The set.'), default: failure },
+  responses: { 200: jsonResponse(PinSet, 'The set.'), default: failure },
 })
 
 const pin = createRoute({
@@ -37,7 +37,7 @@ const pin = createRoute({
   summary: 'Creates or replaces a pin set. Pinned items are never evicted or purged.',
   tags,
   request: { params, query: noQuery, body: body(PinRequest) },
-  responses: { 200: answer(PinSet, 'The updated set.'), default: failure },
+  responses: { 200: jsonResponse(PinSet, 'The updated set.'), default: failure },
 })
 
 const unpin = createRoute({

@@ -8,7 +8,7 @@ import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { operatorOf } from './operators.ts'
 import { atMinimumRate } from './request-limits.ts'
-import { answer, createRoute, createRoutes, failure } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
 import { bodyOf } from './transfer-routes.ts'
 
 const publishing = createRoute({
@@ -23,7 +23,7 @@ const publishing = createRoute({
     query: PublishQuery,
     body: { required: true, content: { 'application/x-tar': { schema: z.string().meta({ format: 'binary' }) } } },
   },
-  responses: { 200: answer(PublishResult, 'The version is published.'), default: failure },
+  responses: { 200: jsonResponse(PublishResult, 'The version is published.'), default: failure },
 })
 
 /** `/publish`, the only route that the role `publish` allows. */

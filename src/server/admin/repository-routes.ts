@@ -6,7 +6,7 @@ import { formatRepositoryAddress, parseRepositoryName } from '../../terraform/pr
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { fleetPageOf, pageOf, pageRequest } from './paging.ts'
-import { answer, createRoute, createRoutes, failure, plain } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse, plain } from './route.ts'
 
 const list = createRoute({
   method: 'get',
@@ -15,7 +15,7 @@ const list = createRoute({
   summary: 'The cached git repositories, by name.',
   tags: ['stock'],
   request: { query: RepositoryQuery },
-  responses: { 200: answer(RepositoryPage, 'A page of repositories.'), default: failure },
+  responses: { 200: jsonResponse(RepositoryPage, 'A page of repositories.'), default: failure },
 })
 
 const purge = createRoute({
@@ -26,7 +26,7 @@ const purge = createRoute({
   tags: ['changes'],
   // The address is not in the path, because it has any number of slashes.
   request: { query: PurgeQuery.extend({ address: z.string().max(512) }) },
-  responses: { 200: answer(PurgeResult, 'What was removed.'), default: failure },
+  responses: { 200: jsonResponse(PurgeResult, 'What was removed.'), default: failure },
 })
 
 /** Cached git repositories: `/repositories`. */

@@ -34,12 +34,12 @@ export function body<Schema extends z.ZodType>(schema: Schema) {
 }
 
 /** A response with a JSON document. */
-export function answer<Schema extends z.ZodType>(schema: Schema, description: string) {
+export function jsonResponse<Schema extends z.ZodType>(schema: Schema, description: string) {
   return { description, content: { 'application/json': { schema } } } as const
 }
 
 /** Every response that is not a success. */
-export const failure = answer(Problem, 'What went wrong, why, and what to do.')
+export const failure = jsonResponse(Problem, 'What went wrong, why, and what to do.')
 
 /** A document as Hono's types take it. Hono does not change it either. */
 export function plain<T>(document: Fixed<T>): T {

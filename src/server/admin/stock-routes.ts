@@ -18,7 +18,7 @@ import type { StockQuery } from '../operations/stock.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { pageOf, pageRequest } from './paging.ts'
-import { answer, createRoute, createRoutes, failure, noQuery, plain } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse, noQuery, plain } from './route.ts'
 
 const tags = ['stock']
 
@@ -29,7 +29,7 @@ const packages = createRoute({
   summary: 'The cached archives of providers, by name.',
   tags,
   request: { query: PackageQuery },
-  responses: { 200: answer(PackagePage, 'A page of packages.'), default: failure },
+  responses: { 200: jsonResponse(PackagePage, 'A page of packages.'), default: failure },
 })
 
 const modules = createRoute({
@@ -39,7 +39,7 @@ const modules = createRoute({
   summary: 'The cached versions of modules, by name.',
   tags,
   request: { query: ModuleQuery },
-  responses: { 200: answer(ModulePage, 'A page of modules.'), default: failure },
+  responses: { 200: jsonResponse(ModulePage, 'A page of modules.'), default: failure },
 })
 
 const lists = { provider: packages, module: modules } satisfies Record<ItemKind, object>
@@ -51,7 +51,7 @@ const statistics = createRoute({
   summary: 'Cache size, usage, and the traffic saved.',
   tags,
   request: { query: StatisticsQuery },
-  responses: { 200: answer(Statistics, 'The statistics.'), default: failure },
+  responses: { 200: jsonResponse(Statistics, 'The statistics.'), default: failure },
 })
 
 const origins = createRoute({
@@ -61,7 +61,7 @@ const origins = createRoute({
   summary: 'The configured origins, and their health.',
   tags,
   request: { query: noQuery },
-  responses: { 200: answer(OriginList, 'All origins.'), default: failure },
+  responses: { 200: jsonResponse(OriginList, 'All origins.'), default: failure },
 })
 
 const explain = createRoute({
@@ -71,7 +71,7 @@ const explain = createRoute({
   summary: 'Explains whether and why clients can use a provider, module or git repository. Contacts no origin.',
   tags,
   request: { query: ExplainQuery },
-  responses: { 200: answer(Explanation, 'The findings.'), default: failure },
+  responses: { 200: jsonResponse(Explanation, 'The findings.'), default: failure },
 })
 
 const hidden = createRoute({
@@ -81,7 +81,7 @@ const hidden = createRoute({
   summary: 'Lists the recently requested items that a policy hides, or would hide.',
   tags,
   request: { query: PolicyQuery },
-  responses: { 200: answer(HiddenPage, 'A page of items.'), default: failure },
+  responses: { 200: jsonResponse(HiddenPage, 'A page of items.'), default: failure },
 })
 
 type ListQuery = z.output<typeof PackageQuery | typeof ModuleQuery>

@@ -8,7 +8,7 @@ import { exchangeOf } from '../http/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { requestInvalid } from './request-problems.ts'
-import { answer, createRoute, createRoutes, failure, plain } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse, plain } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -53,7 +53,7 @@ const importing = createRoute({
   description:
     'With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
-  responses: { 200: answer(ImportResult, 'The result for each item.'), default: failure },
+  responses: { 200: jsonResponse(ImportResult, 'The result for each item.'), default: failure },
 })
 
 /** What goes from one mirror to another: `/export`, `/import`. */

@@ -8,7 +8,7 @@ import {
 } from '../../terraform/protocol/item-address.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { answer, createRoute, createRoutes, failure } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
 
 const previewing = createRoute({
   method: 'get',
@@ -17,7 +17,7 @@ const previewing = createRoute({
   summary: 'Shows where a version of an in-house origin is stored, and who fetched it.',
   tags: ['publish'],
   request: { query: UnpublishPreviewQuery },
-  responses: { 200: answer(UnpublishPreview, 'What would be deleted.'), default: failure },
+  responses: { 200: jsonResponse(UnpublishPreview, 'What would be deleted.'), default: failure },
 })
 
 const unpublishing = createRoute({
@@ -28,7 +28,7 @@ const unpublishing = createRoute({
   tags: ['publish'],
   description: 'It is safe to repeat, and finishes what an interrupted request began.',
   request: { query: UnpublishQuery },
-  responses: { 200: answer(UnpublishResult, 'The version is no longer served.'), default: failure },
+  responses: { 200: jsonResponse(UnpublishResult, 'The version is no longer served.'), default: failure },
 })
 
 /** `/unpublish`. The role `publish` does not allow it, so that a leaked CI token cannot destroy releases. */

@@ -3,7 +3,7 @@ import { type Fetch, UsagePage, UsageQuery } from '../../admin-api/usage.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { pageOf, pageRequest } from './paging.ts'
-import { answer, createRoute, createRoutes, failure } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
 
 const list = createRoute({
   method: 'get',
@@ -12,7 +12,7 @@ const list = createRoute({
   summary: 'Which callers fetched which versions, the most recent first. In a fleet, from all replicas.',
   tags: ['stock'],
   request: { query: UsageQuery },
-  responses: { 200: answer(UsagePage, 'A page of fetches.'), default: failure },
+  responses: { 200: jsonResponse(UsagePage, 'A page of fetches.'), default: failure },
 })
 
 /** Who uses what: `/usage`. */

@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { isMirrorError } from '../../base/errors.ts'
 import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
-import { type Answer, type Call, currentUntil } from '../mirror/call.ts'
+import { type CacheResult, type Call, currentUntil } from '../mirror/call.ts'
 import { chooseFailure } from '../mirror/fleet-failure.ts'
 import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
 import { SingleFlight } from '../mirror/single-flight.ts'
@@ -26,7 +26,7 @@ export class SharedReleases implements FleetReleases {
     this.#recent = new LRUCache({ max: 1_000, ttl: Math.ceil(parts.store.timing.syncEvery) })
   }
 
-  async consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>> {
+  async consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>> {
     const { cachedProviders, store, sources } = this.#parts
     const name = formatReleaseName(id)
     const { release, frozen } = await cachedProviders.find(id)
@@ -34,13 +34,13 @@ export class SharedReleases implements FleetReleases {
     const isDoubted = this.#doubted.delete(name)
     // Only the bucket knows which platforms a sealed fleet has, and which checksums another replica has named.
     const needsBucket = isDoubted || sources.isSealed(id.address.hostname)
-    if (isFrozen && release.complete && !needsBucket) return await answer()
+    if (isFrozen && release.complete && !needsBucket) return await lookUp()
     const until = performance.now() + store.timing.syncEvery
     const isRecent = release !== undefined && !isDoubted && this.#recent.has(name)
     const wasRead = isRecent || (await this.#pullBriefly(id, { isFrozen }))
-    let first: Answer<T>
+    let first: CacheResult<T>
     try {
-      first = await answer()
+      first = await lookUp()
     } catch (error) {
       if (wasRead || !isMirrorError(error)) throw error
       // The bucket is the last chance now, so it gets the rest of the time.
@@ -48,14 +48,14 @@ export class SharedReleases implements FleetReleases {
         .within(call.deadline.remainingMs(), () => this.#pull(id))
         .catch((failure: unknown) => Promise.reject(chooseFailure(error, failure)))
       if (!isShared) throw error
-      return currentUntil(until, await answer())
+      return currentUntil(until, await lookUp())
     }
     if (wasRead || (isFrozen && !needsBucket)) return currentUntil(until, first)
     // Also, the origin may have other bytes by now than the fleet serves.
     const late = await store.waits
       .firmly(() => this.#pull(id), call.deadline.remainingMs())
       .catch((error: unknown) => (isBucketFailure(error) ? error : skipUnusable(error, { isFrozen })))
-    if (!isBucketFailure(late)) return currentUntil(until, late ? await answer() : first)
+    if (!isBucketFailure(late)) return currentUntil(until, late ? await lookUp() : first)
     this.#unread.set(name, true)
     return { value: first.value, outcome: 'stale', reason: late }
   }

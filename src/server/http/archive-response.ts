@@ -1,6 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
-import type { Answer } from '../mirror/call.ts'
+import type { CacheResult } from '../mirror/call.ts'
 import type { ArrivingArchive } from '../mirror/providers/archive-progress.ts'
 import type { ArchiveFacts } from '../mirror/providers/archives.ts'
 import type { OpenBlob } from '../store/blob-store.ts'
@@ -17,7 +17,7 @@ const ZIP = 'application/zip'
  */
 export function headArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<ArchiveFacts>,
+  { value, outcome }: CacheResult<ArchiveFacts>,
   { mediaType, trustsBareRanges }: ArchiveRequestRules,
 ): Response {
   exchangeOf(context.env.incoming).outcome = outcome
@@ -49,7 +49,7 @@ export function wantsWhole({ req }: Context<HttpEnv>): boolean {
 /** Sends an archive, or the requested range of it, past Hono to the socket. Disposes of the blob. */
 export async function sendArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<OpenBlob>,
+  { value, outcome }: CacheResult<OpenBlob>,
   rules: ArchiveRequestRules,
 ): Promise<Response> {
   await using blob = value
@@ -80,7 +80,7 @@ export async function sendArchive(
  */
 export async function sendArrivingArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<ArrivingArchive>,
+  { value, outcome }: CacheResult<ArrivingArchive>,
 ): Promise<Response> {
   await using archive = value
   exchangeOf(context.env.incoming).outcome = outcome

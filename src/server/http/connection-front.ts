@@ -58,14 +58,14 @@ export class ConnectionFront {
   accept(socket: Socket, handOver: () => void): void {
     const end = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(this.#idleMs / 1_000)}${HEAD_END}`
     const peer = socket.remoteAddress
-    let lastAnswerBytes = 0
+    let lastResponseBytes = 0
     const onData = (bytes: Buffer): void => {
       const text = bytes.toString('latin1')
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
       const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
       // TLS reports the end of a write only in the next turn, so the last response may still count as unsent.
-      const isReading = socket.writableLength <= lastAnswerBytes && !this.#writes.has(socket)
+      const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
       const form = isAllowed && isReading ? this.#documents.find(known.key, known) : undefined
       if (known === undefined || form === undefined) {
         leave()
@@ -78,9 +78,9 @@ export class ConnectionFront {
       }
       idle.refresh()
       const id = nextRequestId()
-      const answer = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
-      lastAnswerBytes = answer.length
-      this.#writes.add(socket, answer)
+      const response = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
+      lastResponseBytes = response.length
+      this.#writes.add(socket, response)
       form.tally(id, this.#proxies().clientOf(peer, known.headers))
     }
     const onEnd = (): void => {

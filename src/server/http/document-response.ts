@@ -1,5 +1,5 @@
 import type { Context } from 'hono'
-import type { Answer } from '../mirror/call.ts'
+import type { CacheResult } from '../mirror/call.ts'
 import { cacheControl, viewOf } from './caller.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
 import type { HotDocuments } from './hot-documents.ts'
@@ -9,14 +9,14 @@ import { acceptedBy, RenderedDocument } from './rendered-document.ts'
  * Sends a document. With `hot`, it is also kept for repeated requests while it is current, and compressed for clients that
  * accept gzip.
  */
-export function sendDocument(context: Context<HttpEnv>, answer: Answer<unknown>, hot?: HotDocuments): Response {
-  const { outcome, reason, staleForMs, isCurrent } = answer
+export function sendDocument(context: Context<HttpEnv>, result: CacheResult<unknown>, hot?: HotDocuments): Response {
+  const { outcome, reason, staleForMs, isCurrent } = result
   const { incoming } = context.env
   const exchange = exchangeOf(incoming)
   exchange.outcome = outcome
   if (reason !== undefined) exchange.error = reason
   if (staleForMs !== undefined) exchange.staleForMs = staleForMs
-  const document = new RenderedDocument(answer, cacheControl(context, 'document'))
+  const document = new RenderedDocument(result, cacheControl(context, 'document'))
   if (hot !== undefined && isCurrent !== undefined) {
     const { route, fields } = exchange
     hot.keep(viewOf(context), incoming, { document, isCurrent, outcome, route, fields })

@@ -76,7 +76,7 @@ const REFUSAL_TO_RETRYING_CLIENT = 422
 const MAX_RETRY_AFTER_S = 3
 
 /** The response to a failed request. */
-export interface ErrorAnswer {
+export interface ErrorResponse {
   readonly status: number
   /** Follows the status in the first line of the response. Clients print it, and nothing else of a failed response. */
   readonly reasonPhrase: string
@@ -134,11 +134,11 @@ export interface ErrorRecipient {
 }
 
 /** The response for any error; a bug is a 500. */
-export function errorAnswer(
+export function errorResponse(
   error: unknown,
   requestId: string,
   { caller, retriesServerErrors = false, printsText = false }: ErrorRecipient = {},
-): ErrorAnswer {
+): ErrorResponse {
   const document = errorDocument(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
   const body = printsText ? `terramirror: ${document.error}\n` : JSON.stringify(document)
   const status = statusOf(error, retriesServerErrors)

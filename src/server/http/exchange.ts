@@ -27,7 +27,7 @@ export interface Exchange {
   /** The client repeats this request after any 5xx, and does not show the last response. */
   retriesServerErrors?: boolean
   outcome?: CacheOutcome
-  /** See `Answer.staleForMs`. */
+  /** See `CacheResult.staleForMs`. */
   staleForMs?: number
   error?: MirrorError | Error
 }

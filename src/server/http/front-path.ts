@@ -19,7 +19,7 @@ export type FrontPath = (
 
 /**
  * Serves requests for documents that were just rendered, before they reach the app: look up, write and account, all
- * synchronous. The response is always the one that the app would give; see `Answer.isCurrent`.
+ * synchronous. The response is always the one that the app would give; see `CacheResult.isCurrent`.
  */
 export function createFrontPath(documents: HotDocuments): FrontPath {
   return (incoming, outgoing, view, client) => {

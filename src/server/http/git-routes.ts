@@ -10,14 +10,14 @@ import { parseRepositoryAddress, type RepositoryAddress } from '../../terraform/
 import type { Repositories } from '../mirror/repositories/repositories.ts'
 import { cacheControl, viewOf } from './caller.ts'
 import { waitInSilence } from './client-call.ts'
-import { errorAnswer } from './error-response.ts'
+import { errorResponse } from './error-response.ts'
 import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { GitRequestBodies } from './git-request-body.ts'
 
 export const GIT_BASE = '/git/'
 
 /** How long one response may take. */
-const MAX_ANSWER_MS = 60 * 60_000
+const MAX_RESPONSE_MS = 60 * 60_000
 /** How long a client may read nothing of a response; Node may wait up to twice as long. Git sends something every few seconds. */
 const MAX_STALL_MS = 60_000
 
@@ -61,7 +61,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   routes.onError((error, context) => {
     const exchange = exchangeOf(context.env.incoming)
     exchange.error = askForToken(error, exchange)
-    const { status, reasonPhrase, headers, body } = errorAnswer(exchange.error, exchange.id, {
+    const { status, reasonPhrase, headers, body } = errorResponse(exchange.error, exchange.id, {
       ...exchange,
       printsText: true,
     })
@@ -96,7 +96,7 @@ async function answer(
   const stop = new AbortController()
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
-  const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_ANSWER_MS).unref()
+  const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_RESPONSE_MS).unref()
   const onClose = (): void => stop.abort(new Error('the client disconnected'))
   // It may have left while it waited for a fetch.
   if (outgoing.destroyed) onClose()

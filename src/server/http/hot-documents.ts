@@ -20,7 +20,7 @@ export interface Representation {
 /** A rendered document, with what a request for it is logged and counted as. */
 export interface HotDocument {
   readonly document: RenderedDocument
-  /** See `Answer.isCurrent`. */
+  /** See `CacheResult.isCurrent`. */
   readonly isCurrent: () => boolean
   readonly outcome: CacheOutcome
   readonly route: string

@@ -31,12 +31,12 @@ export function createModuleRegistryRoutes(parts: {
 
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
     accountForRoute(context)
-    const answer = await modules.describeVersions(
+    const result = await modules.describeVersions(
       viewOf(context),
       moduleAddressOf(context),
       callOf(context, instanceId),
     )
-    return sendDocument(context, { ...answer, value: moduleVersionsDocument(answer.value) })
+    return sendDocument(context, { ...result, value: moduleVersionsDocument(result.value) })
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {

@@ -35,11 +35,11 @@ export function createNetworkMirrorRoutes(
     const view = viewOf(context)
     const address = providerAddressOf(context)
     const call = callOf(context, instanceId)
-    const answer = await providers.listVersions(view, address, call)
+    const result = await providers.listVersions(view, address, call)
     if (isOpenTofu(context.req.header('user-agent'))) {
-      await giveHeadStart(answer.value, call, (version) => providers.listPackages(view, { address, version }, call))
+      await giveHeadStart(result.value, call, (version) => providers.listPackages(view, { address, version }, call))
     }
-    return sendDocument(context, { ...answer, value: indexDocument(answer.value) }, documents)
+    return sendDocument(context, { ...result, value: indexDocument(result.value) }, documents)
   })
 
   routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
@@ -49,15 +49,15 @@ export function createNetworkMirrorRoutes(
       const { address, version } = releaseIdOf(context, '.json')
       const call = callOf(context, instanceId)
       if (acceptsOnlyH1(context.req.header('user-agent'))) await ensureH1(providers, view, { address, version }, call)
-      const answer = await providers.listPackages(view, { address, version }, call)
+      const result = await providers.listPackages(view, { address, version }, call)
       const signed = signLink(context, formatReleaseName({ address, version }))
-      const packages = answer.value.map((listed) => ({
+      const packages = result.value.map((listed) => ({
         ...listed,
         url: archiveLink(address, version, listed.platform, signed),
       }))
       return sendDocument(
         context,
-        { ...alsoWhile(answer, signed?.isCurrent), value: versionDocument(packages) },
+        { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) },
         documents,
       )
     } catch (error) {

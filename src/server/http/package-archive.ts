@@ -24,7 +24,7 @@ export async function answerPackageArchive(
     return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), rules)
   // To a client of HTTP/1.0 a response without a length ends where the connection does, well or badly.
   const sized = incoming.httpVersion === '1.0'
-  const { value, ...answer } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
-  if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...answer, value })
-  return sendArchive(context, { ...answer, value }, rules)
+  const { value, ...result } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
+  if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...result, value })
+  return sendArchive(context, { ...result, value }, rules)
 }

@@ -6,7 +6,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { View } from '../mirror/view.ts'
 import { baseUrlOf } from './base-url.ts'
 import { viewOf } from './caller.ts'
-import { type ErrorDocument, errorAnswer, errorDocument } from './error-response.ts'
+import { type ErrorDocument, errorDocument, errorResponse } from './error-response.ts'
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
 
@@ -125,7 +125,7 @@ export function redirectBrowser(context: Context<HttpEnv>, { publicUrl }: PagePa
 /** The response for a failed request. With a 401, a browser gets a page that says how to sign in. */
 export async function sendError(context: Context<HttpEnv>, parts: PageParts, error: unknown): Promise<Response> {
   const exchange = exchangeOf(context.env.incoming)
-  const { status, reasonPhrase, headers, body } = errorAnswer(error, exchange.id, exchange)
+  const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, exchange)
   context.env.outgoing.statusMessage = reasonPhrase
   if (status !== 401 || !isBrowser(context)) return new Response(body, { status, headers })
   const page = (await parts.pages()).signIn(errorDocument(error, exchange.id))
@@ -172,7 +172,7 @@ export function sendHtml(
 export function reportError(incoming: IncomingMessage, error: unknown): ReturnType<BrowseVisit['report']> {
   const exchange = exchangeOf(incoming)
   exchange.error = error instanceof Error ? error : new Error(String(error))
-  const { status, body } = errorAnswer(error, exchange.id, exchange)
+  const { status, body } = errorResponse(error, exchange.id, exchange)
   return { ...(JSON.parse(body) as ErrorDocument), status }
 }
 

@@ -24,12 +24,12 @@ export function createProviderRegistryRoutes(
 
   routes.get('/:hostname/:namespace/:type/versions', async (context) => {
     accountForRoute(context)
-    const answer = await providers.describeVersions(
+    const result = await providers.describeVersions(
       viewOf(context),
       providerAddressOf(context),
       callOf(context, instanceId),
     )
-    return sendDocument(context, { ...answer, value: versionsDocument(answer.value.versions, answer.value.warnings) })
+    return sendDocument(context, { ...result, value: versionsDocument(result.value.versions, result.value.warnings) })
   })
 
   routes.get('/:hostname/:namespace/:type/:version', async (context) => {
@@ -45,12 +45,12 @@ export function createProviderRegistryRoutes(
   routes.get('/:hostname/:namespace/:type/:version/download/:os/:arch', async (context) => {
     accountForRoute(context)
     const id = packageIdOf(context)
-    const answer = await providers.getDownload(viewOf(context), id, callOf(context, instanceId))
-    const { document, signingKeys, packages, checksums } = answer.value
+    const result = await providers.getDownload(viewOf(context), id, callOf(context, instanceId))
+    const { document, signingKeys, packages, checksums } = result.value
     const { archive, sums, signature } = downloadLinks(id, checksums, signLink(context, formatReleaseName(id)))
     const complete = (link: string): string => completeLink(context, publicUrl, link)
     const links = { archive: complete(archive), sums: complete(sums), signature: complete(signature) }
-    return sendDocument(context, { ...answer, value: downloadDocument(document, { links, signingKeys, packages }) })
+    return sendDocument(context, { ...result, value: downloadDocument(document, { links, signingKeys, packages }) })
   })
 
   routes.get('/:hostname/:namespace/:type/:version/checksums/:digest/:filename', async (context) => {

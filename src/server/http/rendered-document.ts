@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import type { Answer } from '../mirror/call.ts'
+import type { CacheResult } from '../mirror/call.ts'
 
 /** Smaller documents fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
@@ -26,7 +26,7 @@ export class RenderedDocument {
   readonly #tag: string
   #compressed: Buffer<ArrayBuffer> | undefined
 
-  constructor({ value, outcome }: Answer<unknown>, cacheControl: string) {
+  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string) {
     this.bytes = Buffer.from(JSON.stringify(value))
     this.#tag = `"${createHash('sha256').update(this.bytes).digest('base64url').slice(0, 22)}"`
     this.headers = {

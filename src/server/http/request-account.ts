@@ -14,7 +14,7 @@ export interface Ending {
 }
 
 /** A response that is sent repeatedly. */
-export interface RepeatedAnswer {
+export interface RepeatedResponse {
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
   readonly status: 200 | 304
@@ -29,7 +29,7 @@ export type Tally = (requestId: string, client: string | undefined) => void
 export interface RequestHistory {
   ended(exchange: Exchange, ending: Ending): void
   /** A response was repeated at least once since the metrics were last read. */
-  repeated(answer: RepeatedAnswer): void
+  repeated(response: RepeatedResponse): void
 }
 
 /** The most requests that are counted here before the metrics get them. */
@@ -68,8 +68,8 @@ export class RequestAccount {
    * Accounts for a response that will be sent many times, with the same log line as `end`, but in a tenth of the CPU
    * time: everything that does not change is prepared here.
    */
-  repeated(answer: RepeatedAnswer): Tally {
-    const { route, fields, status, outcome, bytes } = answer
+  repeated(response: RepeatedResponse): Tally {
+    const { route, fields, status, outcome, bytes } = response
     const known = JSON.stringify({ method: 'GET', route, ...fields, status, outcome, bytes, ms: 0, msg: 'request' })
     const logged = this.#log.isLevelEnabled('info')
     let count = 0
@@ -78,7 +78,7 @@ export class RequestAccount {
       // They take microseconds, so all belong to the first bucket of the histogram.
       this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
       count = 0
-      this.#history?.repeated(answer)
+      this.#history?.repeated(response)
     }
     return (requestId, client) => {
       count += 1

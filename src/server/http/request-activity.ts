@@ -3,7 +3,7 @@ import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
 import type { Activity } from '../operations/activity/activity.ts'
 import { isGit } from './client-program.ts'
 import type { Exchange } from './exchange.ts'
-import type { Ending, RepeatedAnswer, RequestHistory } from './request-account.ts'
+import type { Ending, RepeatedResponse, RequestHistory } from './request-account.ts'
 
 type Fields = Readonly<Record<string, string>>
 
@@ -34,7 +34,7 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
       const request = requestOf({ ...(caller && { caller }), ...fields }, client)
       activity.rejected({ ...request, code: error.code, ...causeOf(error), requestId })
     },
-    repeated({ fields, outcome }: RepeatedAnswer) {
+    repeated({ fields, outcome }: RepeatedResponse) {
       if (fields.subject !== undefined && fields.version !== undefined && outcome !== 'negative')
         activity.fetched(requestOf(fields))
     },

@@ -3,7 +3,7 @@ import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import { isGit } from './client-program.ts'
-import { errorAnswer } from './error-response.ts'
+import { errorResponse } from './error-response.ts'
 import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { findHostility } from './hostile-target.ts'
 import type { RequestAccount } from './request-account.ts'
@@ -87,7 +87,7 @@ function refuse(exchange: Exchange, outgoing: ServerResponse, error: Error): voi
   exchange.error = error
   exchange.route = 'refused'
   const printsText = isGit(outgoing.req.headers['user-agent'])
-  const { status, reasonPhrase, headers, body } = errorAnswer(error, exchange.id, { printsText })
+  const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, { printsText })
   outgoing.writeHead(status, reasonPhrase, headers)
   outgoing.end(outgoing.req.method === 'HEAD' ? undefined : body)
 }

@@ -14,13 +14,13 @@ const FILES_PER_CONNECTION = 1.5
  */
 export class Connections {
   /** By both addresses, which a plain socket and the TLS socket above it share. Unix sockets have no addresses. */
-  readonly #open = new Map<string | Socket, { readonly socket: Socket; answers: number }>()
+  readonly #open = new Map<string | Socket, { readonly socket: Socket; responses: number }>()
 
   /** Beyond `max`, each new connection closes the oldest one without a running response, which may be the new one itself. */
   constructor(server: Server, max: number) {
     server.on('connection', (socket: Socket) => {
       const ends = endsOf(socket)
-      const connection = { socket, answers: 0 }
+      const connection = { socket, responses: 0 }
       this.#open.set(ends, connection)
       // A client that reconnects may use the same addresses before the old connection is reported as closed.
       socket.once('close', () => this.#open.get(ends) === connection && this.#open.delete(ends))
@@ -29,9 +29,9 @@ export class Connections {
     server.on('request', ({ socket }, outgoing) => {
       const connection = this.#open.get(endsOf(socket))
       if (connection === undefined) return
-      connection.answers++
+      connection.responses++
       outgoing.once('close', () => {
-        connection.answers--
+        connection.responses--
       })
     })
   }
@@ -39,8 +39,8 @@ export class Connections {
   /** Closes connections without a running response, the oldest first. */
   closeIdle(count = Number.POSITIVE_INFINITY): void {
     let closed = 0
-    for (const [ends, { socket, answers }] of this.#open) {
-      if (answers > 0) continue
+    for (const [ends, { socket, responses }] of this.#open) {
+      if (responses > 0) continue
       this.#open.delete(ends)
       socket.destroy()
       if (++closed === count) return

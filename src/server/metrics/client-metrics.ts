@@ -4,7 +4,7 @@ import { LimitedLabels } from './limited-labels.ts'
 import { sum } from './sum.ts'
 
 /** Equal responses, counted together. */
-export interface CountedAnswer {
+export interface CountedResponse {
   /** Template of the route, never the path itself. */
   readonly route: string
   readonly status: number
@@ -72,9 +72,9 @@ export class ClientMetrics {
     return { answers, sentBytes: sum(await this.#bytes.get()) }
   }
 
-  count(answer: CountedAnswer): void {
-    const { route, status, bytes, seconds, provider, staleForMs, times } = answer
-    const outcome = answer.outcome ?? 'none'
+  count(response: CountedResponse): void {
+    const { route, status, bytes, seconds, provider, staleForMs, times } = response
+    const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
     for (let answered = 0; answered < times; answered += 1) this.#seconds.observe({ route, outcome }, seconds)

@@ -32,7 +32,7 @@ export function originCall(leaving: AbortSignal, ms = DOCUMENT_LIMIT_MS): Call {
  */
 export type CacheOutcome = 'hit' | 'miss' | 'coalesced' | 'stale' | 'negative'
 
-export interface Answer<T> {
+export interface CacheResult<T> {
   readonly value: T
   readonly outcome: CacheOutcome
   /** Why the result is stale. */
@@ -47,9 +47,9 @@ export interface Answer<T> {
 }
 
 /** The same result, current only while `condition` is true as well. */
-export function alsoWhile<T>(answer: Answer<T>, condition: (() => boolean) | undefined): Answer<T> {
-  const { isCurrent } = answer
-  return isCurrent && condition ? { ...answer, isCurrent: both(isCurrent, condition) } : answer
+export function alsoWhile<T>(result: CacheResult<T>, condition: (() => boolean) | undefined): CacheResult<T> {
+  const { isCurrent } = result
+  return isCurrent && condition ? { ...result, isCurrent: both(isCurrent, condition) } : result
 }
 
 /** A top-level function, so that the result does not keep the result in memory. */
@@ -58,7 +58,7 @@ function both(a: () => boolean, b: () => boolean): () => boolean {
 }
 
 /** A result that another replica can outdate at any time. `until` is a time of `performance.now()`. */
-export function currentUntil<T>(until: number, answer: Answer<T>): Answer<T> {
-  const { isCurrent } = answer
-  return isCurrent === undefined ? answer : { ...answer, isCurrent: () => performance.now() < until && isCurrent() }
+export function currentUntil<T>(until: number, result: CacheResult<T>): CacheResult<T> {
+  const { isCurrent } = result
+  return isCurrent === undefined ? result : { ...result, isCurrent: () => performance.now() < until && isCurrent() }
 }

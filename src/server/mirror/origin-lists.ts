@@ -8,7 +8,7 @@ import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { Version } from '../../terraform/protocol/version.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
-import type { Answer, Call } from './call.ts'
+import type { CacheResult, Call } from './call.ts'
 import type { ClientWork } from './client-work.ts'
 import { type FreshnessFor, whileYoung } from './freshness.ts'
 import { type OriginWork, slowOrigin, waitFor } from './patience.ts'
@@ -100,7 +100,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    * @throws MirrorError the remembered 404; what the response of the origin means, and `UPSTREAM_TIMEOUT`, if nothing is
    *   cached
    */
-  get(address: Address, call: Call): Promise<Answer<List>> {
+  get(address: Address, call: Call): Promise<CacheResult<List>> {
     return this.#get(address, call, { fromMs: 0, isEnough: () => true })
   }
 
@@ -112,14 +112,14 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   async getVersion(address: Address, version: Version, call: Call): Promise<List['versions'][number]> {
     const isWanted = (listed: { readonly version: Version }): boolean => listed.version === version
     const isEnough = (list: List): boolean => list.versions.some(isWanted)
-    let answer = await this.#get(address, call, { fromMs: 0, isEnough })
-    let listed = answer.value.versions.find(isWanted)
-    if (listed === undefined && answer.outcome === 'hit') {
-      answer = await this.#get(address, call, { fromMs: this.#oldestWithoutVersion(address), isEnough })
-      listed = answer.value.versions.find(isWanted)
+    let result = await this.#get(address, call, { fromMs: 0, isEnough })
+    let listed = result.value.versions.find(isWanted)
+    if (listed === undefined && result.outcome === 'hit') {
+      result = await this.#get(address, call, { fromMs: this.#oldestWithoutVersion(address), isEnough })
+      listed = result.value.versions.find(isWanted)
     }
     if (listed !== undefined) return listed
-    if (answer.reason !== undefined) throw answer.reason
+    if (result.reason !== undefined) throw result.reason
     const name = this.#kind.formatAddress(address)
     throw new MirrorError('VERSION_NOT_FOUND', `${name} has no version ${version} at its origin`, {
       address: name,
@@ -158,7 +158,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     address: Address,
     call: Call,
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
-  ): Promise<Answer<List>> {
+  ): Promise<CacheResult<List>> {
     const { now } = this.#parts
     const freshness = () => this.#parts.freshness(address.hostname)
     const key = this.#key(address)
@@ -173,7 +173,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       }
     }
     const old = cached !== undefined && 'list' in cached.found ? cached.found.list : undefined
-    const stale = (value: List, reason: MirrorError): Answer<List> => {
+    const stale = (value: List, reason: MirrorError): CacheResult<List> => {
       return { value, outcome: 'stale', reason, ...(cached?.at ? { staleForMs: Math.max(0, now() - cached.at) } : {}) }
     }
     const failure = this.#failures.get(key)

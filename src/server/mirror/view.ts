@@ -3,7 +3,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemAddress, ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/version.ts'
-import type { Answer, Call } from './call.ts'
+import type { CacheResult, Call } from './call.ts'
 
 /** What a caller may see: the first argument of every use case for clients. Only the entry of a use case looks at it. */
 export interface View {
@@ -16,7 +16,7 @@ export interface View {
 
 /** How to get a document with a list of versions, and how to take versions out of it. */
 export interface Listing<Document> {
-  readonly get: () => Promise<Answer<Document>>
+  readonly get: () => Promise<CacheResult<Document>>
   readonly versionsOf: (document: Document) => readonly Version[]
   /** `notices` tell users when versions that are too new will appear. */
   readonly keep: (document: Document, visible: ReadonlySet<Version>, notices: readonly string[]) => Document
@@ -26,9 +26,9 @@ export interface Listing<Document> {
 export interface Filter {
   /** Whether anything can be hidden, or the policies only report. */
   readonly isEnforced: boolean
-  list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>>
+  list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>>
   /** Runs `work` if the version is visible. Without `call`, no origin is queried for it. */
-  version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>>
+  version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   allowsRepository(address: RepositoryAddress): boolean
 }
 
@@ -60,7 +60,7 @@ export async function listVisible<Document>(
   item: ItemAddress,
   call: Call,
   listing: Listing<Document>,
-): Promise<Answer<Document>> {
+): Promise<CacheResult<Document>> {
   assertOriginAllowed(view, item.address.hostname)
   return await (view.filter?.list(item, call, listing) ?? listing.get())
 }
@@ -73,8 +73,8 @@ export async function ifVisible<T>(
   view: View,
   item: ItemVersion,
   call: Call | undefined,
-  work: () => Promise<Answer<T>>,
-): Promise<Answer<T>> {
+  work: () => Promise<CacheResult<T>>,
+): Promise<CacheResult<T>> {
   assertOriginAllowed(view, item.address.hostname)
   return await (view.filter?.version(item, call, work) ?? work())
 }

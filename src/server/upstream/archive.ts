@@ -1,10 +1,10 @@
 import type { Dispatcher } from 'undici'
 import type { BasicLogin } from '../../base/net/basic-login.ts'
-import { findContentLength, findHeader, type OriginAnswer } from './answer.ts'
 import { contentEncodings, readBody } from './body.ts'
 import { AttemptFailed, tooLarge, torn } from './failure.ts'
 import type { ArchivePiece, ArchiveStream } from './provider-upstream.ts'
-import { type OriginRules, openAnswer } from './redirects.ts'
+import { type OriginRules, openResponse } from './redirects.ts'
+import { findContentLength, findHeader, type OriginResponse } from './response.ts'
 import { Retries, type RetryOptions } from './retry.ts'
 import { assertNoOutage, type StatusOptions, statusFailure } from './status.ts'
 
@@ -53,7 +53,7 @@ class ArchiveDownload implements ArchiveStream {
   readonly #rules: OriginRules
   readonly #job: ArchiveJob
   readonly #retries: Retries
-  #answer: OriginAnswer | undefined
+  #response: OriginResponse | undefined
   #entity: Entity = { validator: undefined, etag: undefined, size: undefined, resumable: false }
   #received = 0
 
@@ -93,85 +93,85 @@ class ArchiveDownload implements ArchiveStream {
   }
 
   async *#pieces(): AsyncGenerator<ArchivePiece, void, undefined> {
-    const answer = this.#answer
-    if (answer === undefined) throw new Error('an archive can be read only once')
-    this.#answer = undefined
+    const response = this.#response
+    if (response === undefined) throw new Error('an archive can be read only once')
+    this.#response = undefined
     const { maxBytes, body } = this.#job
-    for await (const bytes of readBody(answer, body)) {
+    for await (const bytes of readBody(response, body)) {
       this.#received += bytes.length
-      if (this.#received > maxBytes) throw tooLarge(answer.url, maxBytes)
+      if (this.#received > maxBytes) throw tooLarge(response.url, maxBytes)
       yield { kind: 'bytes', bytes }
     }
     const { size } = this.#entity
     if (size !== undefined && size !== this.#received) {
-      throw torn(answer.url, `the archive has ${this.#received} of the ${size} bytes that were announced`)
+      throw torn(response.url, `the archive has ${this.#received} of the ${size} bytes that were announced`)
     }
   }
 
   /** Resumes the archive where it broke off, or opens it from the start. @returns whether it was resumed */
   async #reopen(): Promise<boolean> {
     if (this.#received > 0 && this.#entity.resumable) {
-      const answer = await this.#send({
+      const response = await this.#send({
         range: `bytes=${this.#received}-`,
         ...(this.#entity.validator !== undefined && { 'if-range': this.#entity.validator }),
       })
-      if (continues(answer, this.#entity, this.#received)) {
-        this.#answer = answer
+      if (continues(response, this.#entity, this.#received)) {
+        this.#response = response
         return true
       }
-      if (answer.status === 200) {
-        this.#begin(answer)
+      if (response.status === 200) {
+        this.#begin(response)
         return false
       }
-      answer.body.destroy()
+      response.body.destroy()
     }
     await this.#openFromStart()
     return false
   }
 
   async #openFromStart(): Promise<void> {
-    const answer = await this.#send({})
-    if (answer.status !== 200) throw await statusFailure(answer, this.#job.body)
-    this.#begin(answer)
+    const response = await this.#send({})
+    if (response.status !== 200) throw await statusFailure(response, this.#job.body)
+    this.#begin(response)
   }
 
-  #begin(answer: OriginAnswer): void {
-    const entity = entityOf(answer)
+  #begin(response: OriginResponse): void {
+    const entity = entityOf(response)
     if (entity.size !== undefined && entity.size > this.#job.maxBytes) {
-      answer.body.destroy()
-      throw tooLarge(answer.url, this.#job.maxBytes)
+      response.body.destroy()
+      throw tooLarge(response.url, this.#job.maxBytes)
     }
     this.#entity = entity
-    this.#answer = answer
+    this.#response = response
   }
 
-  async #send(headers: Readonly<Record<string, string>>): Promise<OriginAnswer> {
+  async #send(headers: Readonly<Record<string, string>>): Promise<OriginResponse> {
     const job = this.#job
-    const answer = await openAnswer(this.#rules, {
+    const response = await openResponse(this.#rules, {
       ...job,
       // An encoded archive cannot be resumed.
       headers: { ...job.headers, 'accept-encoding': 'identity', ...headers },
       signal: job.body.signal,
       maxRedirects,
     })
-    await assertNoOutage(answer, job.body)
-    return answer
+    await assertNoOutage(response, job.body)
+    return response
   }
 }
 
-function entityOf(answer: OriginAnswer): Entity {
-  const etag = findHeader(answer, 'etag')
-  const validator = etag?.startsWith('"') ? etag : findHeader(answer, 'last-modified')
-  const encoded = contentEncodings(answer).length > 0
-  const size = encoded ? undefined : findContentLength(answer)
+function entityOf(response: OriginResponse): Entity {
+  const etag = findHeader(response, 'etag')
+  const validator = etag?.startsWith('"') ? etag : findHeader(response, 'last-modified')
+  const encoded = contentEncodings(response).length > 0
+  const size = encoded ? undefined : findContentLength(response)
   return { validator, etag, size, resumable: !encoded && (validator !== undefined || size !== undefined) }
 }
 
 /** Whether a response to a range request is the rest of the same archive. */
-function continues(answer: OriginAnswer, entity: Entity, start: number): boolean {
-  if (answer.status !== 206 || contentEncodings(answer).length > 0) return false
-  const [, first, last, total] = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findHeader(answer, 'content-range') ?? '') ?? []
-  const etag = findHeader(answer, 'etag')
+function continues(response: OriginResponse, entity: Entity, start: number): boolean {
+  if (response.status !== 206 || contentEncodings(response).length > 0) return false
+  const [, first, last, total] = /^bytes (\d+)-(\d+)\/(\d+|\*)$/.exec(findHeader(response, 'content-range') ?? '') ?? []
+  const etag = findHeader(response, 'etag')
   if (Number(first) !== start || (etag !== undefined && entity.etag !== undefined && etag !== entity.etag)) return false
   if (total !== '*' && Number(last) + 1 !== Number(total)) return false
   return entity.size === undefined || Number(total) === entity.size

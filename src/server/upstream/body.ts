@@ -1,9 +1,9 @@
 import { performance } from 'node:perf_hooks'
 import { pipeline, Readable, type Transform } from 'node:stream'
 import { createBrotliDecompress, createGunzip, createInflate, createZstdDecompress } from 'node:zlib'
-import { findHeader, type OriginAnswer } from './answer.ts'
 import { type FailureContext, failureOf, invalid, torn, WaitExceeded } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'
+import { findHeader, type OriginResponse } from './response.ts'
 
 export interface BodyOptions {
   readonly signal: AbortSignal
@@ -28,8 +28,8 @@ const DECODERS = new Map<string, () => Transform>([
  * The content codings of a response, outermost last. Unknown ones are ignored, as clients ignore them: object stores repeat
  * whatever was set at the upload, such as `aws-chunked` or `UTF-8`.
  */
-export function contentEncodings(answer: OriginAnswer): readonly string[] {
-  const header = findHeader(answer, 'content-encoding') ?? ''
+export function contentEncodings(response: OriginResponse): readonly string[] {
+  const header = findHeader(response, 'content-encoding') ?? ''
   return header
     .split(',')
     .map((name) => name.trim().toLowerCase())
@@ -42,14 +42,17 @@ export function contentEncodings(answer: OriginAnswer): readonly string[] {
  * @throws MirrorError `UPSTREAM_INVALID` for a broken coding; AttemptFailed if the body is torn, silent or
  *   too slow
  */
-export async function* readBody(answer: OriginAnswer, options: BodyOptions): AsyncGenerator<Buffer, void, undefined> {
-  const context: FailureContext = { url: answer.url, signal: options.signal }
+export async function* readBody(
+  response: OriginResponse,
+  options: BodyOptions,
+): AsyncGenerator<Buffer, void, undefined> {
+  const context: FailureContext = { url: response.url, signal: options.signal }
   try {
-    const decoders = createDecoders(answer)
-    const wire = readWire(answer, options)
+    const decoders = createDecoders(response)
+    const wire = readWire(response, options)
     yield* decoders.length === 0 ? wire : decode(wire, decoders, context)
   } finally {
-    answer.body.destroy()
+    response.body.destroy()
   }
 }
 
@@ -76,14 +79,14 @@ async function* decode(
   }
 }
 
-function createDecoders(answer: OriginAnswer): Transform[] {
-  const encodings = contentEncodings(answer)
-  if (encodings.length > maxEncodings) throw invalid(answer.url, `it has ${encodings.length} content encodings`)
+function createDecoders(response: OriginResponse): Transform[] {
+  const encodings = contentEncodings(response)
+  if (encodings.length > maxEncodings) throw invalid(response.url, `it has ${encodings.length} content encodings`)
   return encodings.toReversed().flatMap((encoding) => DECODERS.get(encoding)?.() ?? [])
 }
 
-async function* readWire(answer: OriginAnswer, options: BodyOptions): AsyncGenerator<Buffer, void, undefined> {
-  const { body, url } = answer
+async function* readWire(response: OriginResponse, options: BodyOptions): AsyncGenerator<Buffer, void, undefined> {
+  const { body, url } = response
   const { observer, signal, idleTimeoutMs } = options
   const rate = new MinimumRate(options)
   const chunks = body.iterator({ destroyOnReturn: true })

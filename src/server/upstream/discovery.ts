@@ -4,7 +4,7 @@ import type { Log } from '../../base/log.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findService, parseDiscoveryDocument, type ServiceName } from '../../terraform/protocol/service-discovery.ts'
 import { DiscoveryMemory, type DiscoveryStore, findUsable, type RememberedDiscovery } from './discovery-memory.ts'
-import type { DocumentAnswer, OriginClient } from './http-client.ts'
+import type { DocumentResponse, OriginClient } from './http-client.ts'
 import type { UpstreamRequest } from './provider-upstream.ts'
 
 export interface DiscoveryOptions {
@@ -175,7 +175,7 @@ export class Discovery {
 
   async #fetch(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {
     const { hostname, client, now } = this.#options
-    const answer = await client.fetchDocument({
+    const response = await client.fetchDocument({
       url: this.#wellKnown,
       signal: AbortSignal.any([AbortSignal.timeout(REFRESH_TIMEOUT_MS), abandoned]),
       hops,
@@ -183,8 +183,12 @@ export class Discovery {
       maxBytes: MAX_BYTES,
       maxRedirects: MAX_REDIRECTS,
     })
-    if (answer.status !== 200) throw this.#statusError(answer)
-    const document = parseDiscoveryDocument(answer.body, { hostname, url: answer.url, mediaType: answer.mediaType })
+    if (response.status !== 200) throw this.#statusError(response)
+    const document = parseDiscoveryDocument(response.body, {
+      hostname,
+      url: response.url,
+      mediaType: response.mediaType,
+    })
     // A document that no client can use must not replace a good one.
     findService(document, 'providers.v1')
     if (this.#memory.findService('modules.v1') !== undefined) findService(document, 'modules.v1')
@@ -194,15 +198,15 @@ export class Discovery {
   }
 
   /** If there was a document before, a 404 is an outage: registries behind a broken proxy return 404 for everything. */
-  #statusError(answer: DocumentAnswer): MirrorError | NoDocument {
+  #statusError(response: DocumentResponse): MirrorError | NoDocument {
     const { hostname } = this.#options
-    const upstreamUrl = redactUrl(answer.url)
-    const upstreamStatus = answer.status
+    const upstreamUrl = redactUrl(response.url)
+    const upstreamStatus = response.status
     if (upstreamStatus === 404 && this.#memory.current === undefined) {
       return new NoDocument(`${hostname} offers no Terraform services: ${upstreamUrl} returned 404`, upstreamUrl)
     }
     const message = `service discovery of ${hostname} failed: ${upstreamUrl} returned ${upstreamStatus}${hint(upstreamStatus)}`
-    return new MirrorError('UPSTREAM_STATUS', message, { host: answer.url.host, upstreamUrl, upstreamStatus })
+    return new MirrorError('UPSTREAM_STATUS', message, { host: response.url.host, upstreamUrl, upstreamStatus })
   }
 }
 

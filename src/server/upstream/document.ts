@@ -1,13 +1,13 @@
 import type { Dispatcher } from 'undici'
 import { Budget } from '../../base/concurrency/budget.ts'
 import type { BasicLogin } from '../../base/net/basic-login.ts'
-import { findContentLength, findHeader, mediaTypeOf, type OriginAnswer } from './answer.ts'
 import { contentEncodings, readBody } from './body.ts'
 import { failureOf, tooLarge } from './failure.ts'
 import { hedge } from './hedge.ts'
-import type { DocumentAnswer } from './http-client.ts'
+import type { DocumentResponse } from './http-client.ts'
 import { JsonOutline } from './json-outline.ts'
-import { type OriginRules, openAnswer } from './redirects.ts'
+import { type OriginRules, openResponse } from './redirects.ts'
+import { findContentLength, findHeader, mediaTypeOf, type OriginResponse } from './response.ts'
 import { Retries, type RetryOptions } from './retry.ts'
 import { assertNoOutage, type StatusOptions } from './status.ts'
 
@@ -47,34 +47,37 @@ const receiving = new Budget({
 const parsing = new Budget({ name: 'version lists being parsed (6 MB together)', total: 6_000_000, maxWaitMs: 30_000 })
 
 /** Fetches a document as `OriginClient.fetchDocument` promises. */
-export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentAnswer> {
+export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
   const retries = new Retries({ ...job.retry, url: job.url, patienceMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
   return await retries.run(() => hedge(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))
 }
 
-async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<DocumentAnswer> {
-  const answer = await openAnswer(rules, {
+async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
+  const response = await openResponse(rules, {
     ...job,
     headers: { ...job.headers, 'accept-encoding': 'gzip' },
     signal: job.body.signal,
   })
-  await assertNoOutage(answer, job.body)
-  const body = answer.status < 300 ? await readWhole(answer, job) : await readCut(answer, job)
+  await assertNoOutage(response, job.body)
+  const body = response.status < 300 ? await readWhole(response, job) : await readCut(response, job)
   return {
-    url: answer.url,
-    status: answer.status,
-    mediaType: mediaTypeOf(answer),
-    terraformGet: findHeader(answer, 'x-terraform-get'),
+    url: response.url,
+    status: response.status,
+    mediaType: mediaTypeOf(response),
+    terraformGet: findHeader(response, 'x-terraform-get'),
     body,
   }
 }
 
-async function readWhole(answer: OriginAnswer, { maxBytes, outlineDepth, memory, body }: DocumentJob): Promise<Buffer> {
-  const { url } = answer
-  const declaredBytes = contentEncodings(answer).length === 0 ? findContentLength(answer) : undefined
+async function readWhole(
+  response: OriginResponse,
+  { maxBytes, outlineDepth, memory, body }: DocumentJob,
+): Promise<Buffer> {
+  const { url } = response
+  const declaredBytes = contentEncodings(response).length === 0 ? findContentLength(response) : undefined
   if (declaredBytes !== undefined && declaredBytes > maxBytes) {
-    answer.body.destroy()
+    response.body.destroy()
     throw tooLarge(url, maxBytes)
   }
   const outline = outlineDepth === undefined ? undefined : new JsonOutline(outlineDepth)
@@ -85,7 +88,7 @@ async function readWhole(answer: OriginAnswer, { maxBytes, outlineDepth, memory,
       throw failureOf(error, { url, signal: body.signal })
     })
   using shares = new DisposableStack()
-  for await (const whole of readBody(answer, body)) {
+  for await (const whole of readBody(response, body)) {
     const chunk = outline?.filter(whole) ?? whole
     const becomesLarge = kept <= smallBytes && kept + chunk.length > smallBytes
     read += whole.length
@@ -104,11 +107,11 @@ async function readWhole(answer: OriginAnswer, { maxBytes, outlineDepth, memory,
   return Buffer.concat(chunks)
 }
 
-async function readCut(answer: OriginAnswer, { maxBytes, body }: DocumentJob): Promise<Buffer> {
+async function readCut(response: OriginResponse, { maxBytes, body }: DocumentJob): Promise<Buffer> {
   const limit = Math.min(maxBytes, maxErrorBytes)
   const chunks: Buffer[] = []
   let length = 0
-  for await (const chunk of readBody(answer, body)) {
+  for await (const chunk of readBody(response, body)) {
     chunks.push(chunk)
     length += chunk.length
     if (length >= limit) break

@@ -27,7 +27,7 @@ export interface DocumentRequest {
 }
 
 /** A complete response of any status. */
-export interface DocumentAnswer {
+export interface DocumentResponse {
   /** After redirects. May carry a secret query. */
   readonly url: URL
   readonly status: number
@@ -62,7 +62,7 @@ export interface OriginClient {
    *   `UPSTREAM_RATE_LIMITED`, `UPSTREAM_TOO_LARGE`, `UPSTREAM_REFUSED`, `UPSTREAM_INVALID` (broken encoding, bad
    *   redirect), `OVERLOADED`
    */
-  fetchDocument(request: DocumentRequest): Promise<DocumentAnswer>
+  fetchDocument(request: DocumentRequest): Promise<DocumentResponse>
 
   /**
    * Opens an archive: resolves after the headers of a 200 have arrived. If the body breaks off, stalls or is slower

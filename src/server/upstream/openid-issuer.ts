@@ -52,13 +52,13 @@ function createJsonFetcher(client: OriginClient, signal: AbortSignal) {
   return async <T>(url: string, schema: z.ZodType<T>, what: string): Promise<T> => {
     const accept = 'application/json, application/jwk-set+json'
     // A Kubernetes API server names its keys by its IP address, and wants the token there too.
-    const answer = await client.fetchDocument({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
-    const fields = { host: answer.url.host, upstreamUrl: redactUrl(answer.url) }
-    if (answer.status !== 200) {
-      const message = `${fields.upstreamUrl} returned ${answer.status}; check "issuer", "keysUrl" and "tokenFile" of the identity`
-      throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: answer.status })
+    const response = await client.fetchDocument({ url, signal, hops: [], accept, maxBytes: MAX_BYTES, trusted: true })
+    const fields = { host: response.url.host, upstreamUrl: redactUrl(response.url) }
+    if (response.status !== 200) {
+      const message = `${fields.upstreamUrl} returned ${response.status}; check "issuer", "keysUrl" and "tokenFile" of the identity`
+      throw new MirrorError('UPSTREAM_STATUS', message, { ...fields, upstreamStatus: response.status })
     }
-    const document = parseJsonAs(schema, answer.body.toString())
+    const document = parseJsonAs(schema, response.body.toString())
     if (document !== undefined) return document
     const reason = `it is not ${what}`
     throw new MirrorError('UPSTREAM_INVALID', `${fields.upstreamUrl} cannot be used: ${reason}`, { ...fields, reason })

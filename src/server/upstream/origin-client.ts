@@ -8,7 +8,7 @@ import { openArchive } from './archive.ts'
 import { createCredentials } from './credentials.ts'
 import type { DispatcherOptions, Dispatchers } from './dispatchers.ts'
 import { fetchDocument } from './document.ts'
-import type { ArchiveRequest, DocumentAnswer, DocumentRequest, OriginClient } from './http-client.ts'
+import type { ArchiveRequest, DocumentRequest, DocumentResponse, OriginClient } from './http-client.ts'
 import type { UpstreamObserver } from './observer.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 import { RateLimits } from './rate-limits.ts'
@@ -96,7 +96,7 @@ class GuardedOriginClient implements OriginClient {
     }
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentAnswer> {
+  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
     const { accept = 'application/json', maxBytes, maxRedirects = defaultMaxRedirects, trusted = false } = request
     const url = this.#parseUrl(request.url)
     using _pending = await this.#pending.acquire()

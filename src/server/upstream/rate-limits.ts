@@ -1,8 +1,8 @@
 import { MirrorError } from '../../base/errors.ts'
 import { type Authority, authorityOf } from '../../base/net/authority.ts'
-import { findHeader, type OriginAnswer } from './answer.ts'
 import { parseRetryAfter } from './backoff.ts'
 import { AttemptFailed, placeOf } from './failure.ts'
+import { findHeader, type OriginResponse } from './response.ts'
 
 /** The first pause if a response does not say how long the limit lasts. Each further one is twice as long. */
 const FIRST_PAUSE_MS = 1_000
@@ -39,16 +39,16 @@ export class RateLimits {
    * Records a limit if the response states one: 429, or 403 with `Retry-After` or `X-RateLimit-Remaining: 0`.
    * @throws AttemptFailed with an `UPSTREAM_RATE_LIMITED` if it does
    */
-  assertNotLimited(answer: OriginAnswer): void {
-    const { status, url } = answer
+  assertNotLimited(response: OriginResponse): void {
+    const { status, url } = response
     const authority = authorityOf(url)
     const previous = this.#pauses.get(authority)
     const isPaused = previous !== undefined && this.#isRunning(previous)
-    if (!isLimit(answer)) {
+    if (!isLimit(response)) {
       if (!isPaused) this.#pauses.delete(authority)
       return
     }
-    throw this.add(url, status, this.#readPauseMs(answer))
+    throw this.add(url, status, this.#readPauseMs(response))
   }
 
   /**
@@ -73,10 +73,10 @@ export class RateLimits {
     return sinceMs <= now && now < untilMs
   }
 
-  #readPauseMs(answer: OriginAnswer): number | undefined {
+  #readPauseMs(response: OriginResponse): number | undefined {
     const now = this.#now()
-    const retryAfterMs = parseRetryAfter(findHeader(answer, 'retry-after'), now)
-    const reset = Number(findHeader(answer, 'x-ratelimit-reset') ?? Number.NaN)
+    const retryAfterMs = parseRetryAfter(findHeader(response, 'retry-after'), now)
+    const reset = Number(findHeader(response, 'x-ratelimit-reset') ?? Number.NaN)
     const resetMs = reset > MAX_RESET_FROM_NOW ? reset * 1_000 - now : reset * 1_000
     const pauseMs = retryAfterMs ?? resetMs
     return pauseMs > 0 ? Math.min(pauseMs, MAX_PAUSE_MS) : undefined
@@ -90,10 +90,10 @@ export class RateLimits {
   }
 }
 
-function isLimit(answer: OriginAnswer): boolean {
-  if (answer.status === 429) return true
-  if (answer.status !== 403) return false
-  return findHeader(answer, 'retry-after') !== undefined || findHeader(answer, 'x-ratelimit-remaining') === '0'
+function isLimit(response: OriginResponse): boolean {
+  if (response.status === 429) return true
+  if (response.status !== 403) return false
+  return findHeader(response, 'retry-after') !== undefined || findHeader(response, 'x-ratelimit-remaining') === '0'
 }
 
 function limited(url: URL, upstreamStatus: number, retryAfterMs: number): AttemptFailed {

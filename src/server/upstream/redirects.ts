@@ -1,11 +1,11 @@
 import { performance } from 'node:perf_hooks'
 import type { Dispatcher } from 'undici'
 import { type BasicLogin, formatBasic } from '../../base/net/basic-login.ts'
-import { discard, findHeader, mediaTypeOf, type OriginAnswer } from './answer.ts'
 import type { CredentialQuery, Credentials } from './credentials.ts'
 import { failureOf, invalid } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'
 import type { RateLimits } from './rate-limits.ts'
+import { discard, findHeader, mediaTypeOf, type OriginResponse } from './response.ts'
 import type { UrlRules } from './url-rules.ts'
 
 /** The signature parameters of S3, Google Cloud Storage, CloudFront and Azure Blob Storage. */
@@ -40,15 +40,19 @@ export interface RedirectedRequest {
  * each host gets only its own credentials.
  * @throws MirrorError, or AttemptFailed where another attempt makes sense
  */
-export async function openAnswer(rules: OriginRules, request: RedirectedRequest): Promise<OriginAnswer> {
+export async function openResponse(rules: OriginRules, request: RedirectedRequest): Promise<OriginResponse> {
   const visited = new Set<string>()
   let { url, trusted } = request
   for (;;) {
     visited.add(url.href)
-    const answer = await send(rules, { ...request, url, trusted }, findAuthorization(rules, request, { url, trusted }))
-    const location = isRedirect(answer.status) ? findHeader(answer, 'location') : undefined
-    if (location === undefined) return answer
-    discard(answer)
+    const response = await send(
+      rules,
+      { ...request, url, trusted },
+      findAuthorization(rules, request, { url, trusted }),
+    )
+    const location = isRedirect(response.status) ? findHeader(response, 'location') : undefined
+    if (location === undefined) return response
+    discard(response)
     const target = parseLocation(location, url)
     if (visited.has(target.href)) throw invalid(url, 'it redirects in a loop')
     if (visited.size > request.maxRedirects) throw invalid(url, `it redirects more than ${request.maxRedirects} times`)
@@ -75,18 +79,18 @@ async function send(
   rules: OriginRules,
   request: RedirectedRequest,
   authorization: string | undefined,
-): Promise<OriginAnswer> {
+): Promise<OriginResponse> {
   const isSigned = PRESIGNED.test(request.url.search)
-  const answer = await sendOnce(rules, request, isSigned ? undefined : authorization)
-  if (authorization === undefined) return answer
-  const { status } = answer
+  const response = await sendOnce(rules, request, isSigned ? undefined : authorization)
+  if (authorization === undefined) return response
+  const { status } = response
   // S3, Google Cloud Storage and Azure Blob Storage all report errors in XML.
-  const isFromStore = mediaTypeOf(answer).endsWith('/xml')
+  const isFromStore = mediaTypeOf(response).endsWith('/xml')
   const triesOther = isSigned
     ? !isFromStore && [401, 403, 404].includes(status)
     : !request.trusted && (status === 400 || (isFromStore && [401, 403].includes(status)))
-  if (!triesOther) return answer
-  discard(answer)
+  if (!triesOther) return response
+  discard(response)
   return await sendOnce(rules, request, isSigned ? authorization : undefined)
 }
 
@@ -94,7 +98,7 @@ async function sendOnce(
   rules: OriginRules,
   request: RedirectedRequest,
   authorization: string | undefined,
-): Promise<OriginAnswer> {
+): Promise<OriginResponse> {
   const { url, dispatcher, signal, headersTimeoutMs } = request
   rules.urlRules(url)
   rules.rateLimits.assertOpen(url)

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { Budget } from '../../../src/base/concurrency/budget.ts'
-import { errorAnswer } from '../../../src/server/http/error-response.ts'
+import { errorResponse } from '../../../src/server/http/error-response.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())
@@ -38,7 +38,7 @@ test('a wait that is too long, or one too many, gets 503 with Retry-After and th
   await vi.advanceTimersByTimeAsync(1_000)
   for (const error of await Promise.all(failures)) {
     const body = expect.stringContaining('test bytes')
-    expect(errorAnswer(error, '')).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body })
+    expect(errorResponse(error, '')).toMatchObject({ status: 503, headers: { 'Retry-After': '1' }, body })
   }
   all[Symbol.dispose]()
   expect(await isPending(budget.acquire(10))).toBe(false)

@@ -3,7 +3,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFields, MirrorError } from '../../../src/base/errors.ts'
 import type { Caller } from '../../../src/server/access/gate.ts'
-import { errorAnswer, isAbsence } from '../../../src/server/http/error-response.ts'
+import { errorResponse, isAbsence } from '../../../src/server/http/error-response.ts'
 
 const source = readFileSync(new URL('../../../src/base/errors.ts', import.meta.url), 'utf8')
 const union = source.slice(source.indexOf('interface ErrorFields'), source.indexOf('export type ErrorCode'))
@@ -16,7 +16,7 @@ function errorOf(code: ErrorCode, fields: object = {}): MirrorError {
 
 describe('every code', () => {
   it.each(CODES)('%s has a status, and an answer that is JSON with message, code and request id', (code) => {
-    const { status, headers, body } = errorAnswer(errorOf(code), 'the-id')
+    const { status, headers, body } = errorResponse(errorOf(code), 'the-id')
     expect(status).toBeGreaterThanOrEqual(400)
     expect(status).toBeLessThan(600)
     expect(JSON.parse(body)).toEqual({ error: `a message of ${code}`, code, request_id: 'the-id' })
@@ -32,7 +32,7 @@ describe('every code', () => {
   })
 
   it('an outage or a refusal is never reported as "not found", nor the reverse', () => {
-    const absent = CODES.filter((code) => errorAnswer(errorOf(code), '').status === 404)
+    const absent = CODES.filter((code) => errorResponse(errorOf(code), '').status === 404)
     expect(absent.sort()).toEqual([
       'INVALID_ADDRESS',
       // Of the admin API alone.
@@ -55,7 +55,7 @@ describe('every code', () => {
 describe('what an error says about the upstream', () => {
   it('has the names of the protocol', () => {
     const fields = { host: 'h', upstreamUrl: 'https://registry.example.test/x', upstreamStatus: 403, detail: 'no' }
-    expect(JSON.parse(errorAnswer(errorOf('UPSTREAM_STATUS', fields), 'the-id').body)).toEqual({
+    expect(JSON.parse(errorResponse(errorOf('UPSTREAM_STATUS', fields), 'the-id').body)).toEqual({
       error: 'a message of UPSTREAM_STATUS',
       code: 'UPSTREAM_STATUS',
       upstream_url: 'https://registry.example.test/x',
@@ -65,15 +65,15 @@ describe('what an error says about the upstream', () => {
   })
 
   it('hint and base URL are sent to the client; all other fields stay inside', () => {
-    const hint = errorAnswer(errorOf('INVALID_ADDRESS', { input: 'i', reason: 'r', hint: 'do this' }), '')
+    const hint = errorResponse(errorOf('INVALID_ADDRESS', { input: 'i', reason: 'r', hint: 'do this' }), '')
     expect(JSON.parse(hint.body)).toMatchObject({ hint: 'do this' })
-    const route = errorAnswer(errorOf('ROUTE_NOT_FOUND', { baseUrl: 'https://m.example/providers/' }), '')
+    const route = errorResponse(errorOf('ROUTE_NOT_FOUND', { baseUrl: 'https://m.example/providers/' }), '')
     expect(JSON.parse(route.body)).toMatchObject({ base_url: 'https://m.example/providers/' })
     expect(Object.keys(JSON.parse(hint.body)).sort()).toEqual(['code', 'error', 'hint', 'request_id'])
   })
 
   it('an empty URL is left out', () => {
-    expect(errorAnswer(errorOf('UPSTREAM_INVALID', { upstreamUrl: '' }), '').body).not.toContain('upstream_url')
+    expect(errorResponse(errorOf('UPSTREAM_INVALID', { upstreamUrl: '' }), '').body).not.toContain('upstream_url')
   })
 })
 
@@ -82,14 +82,14 @@ describe('a bug', () => {
     fc.assert(
       fc.property(fc.string({ minLength: 12, unit: 'grapheme-ascii' }), (secret) => {
         for (const bug of [new Error(secret), Object.assign(new TypeError(secret), { headers: secret }), secret]) {
-          const { status, body } = errorAnswer(bug, 'the-id')
+          const { status, body } = errorResponse(bug, 'the-id')
           expect(status).toBe(500)
           expect(Object.keys(JSON.parse(body))).toEqual(['error', 'code', 'request_id'])
-          expect(body).toBe(errorAnswer(undefined, 'the-id').body)
+          expect(body).toBe(errorResponse(undefined, 'the-id').body)
         }
       }),
     )
-    expect(JSON.parse(errorAnswer(new Error('x'), 'the-id').body)).toMatchObject({
+    expect(JSON.parse(errorResponse(new Error('x'), 'the-id').body)).toMatchObject({
       code: 'UNEXPECTED',
       request_id: 'the-id',
     })
@@ -97,7 +97,7 @@ describe('a bug', () => {
 
   it('is everything that only looks like one of our errors', () => {
     const impostor = Object.assign(new Error('secret'), { code: 'PROVIDER_NOT_FOUND', fields: {} })
-    expect(errorAnswer(impostor, '').status).toBe(500)
+    expect(errorResponse(impostor, '').status).toBe(500)
   })
 })
 
@@ -111,17 +111,17 @@ describe('headers', () => {
           upstreamStatus: 429,
           retryAfterMs,
         })
-        const { status, headers } = errorAnswer(limited, '')
+        const { status, headers } = errorResponse(limited, '')
         expect(status).toBe(503)
         expect(headers['Retry-After']).toMatch(/^[123]$/)
       }),
     )
-    expect(errorAnswer(errorOf('SHUTTING_DOWN'), '').headers['Retry-After']).toBe('1')
+    expect(errorResponse(errorOf('SHUTTING_DOWN'), '').headers['Retry-After']).toBe('1')
   })
 
   it('only a 503 tells to wait, only a 405 names methods, only a 404 is marked as negative', () => {
     for (const code of CODES) {
-      const { status, headers } = errorAnswer(errorOf(code), '')
+      const { status, headers } = errorResponse(errorOf(code), '')
       expect('Retry-After' in headers).toBe(status === 503)
       expect(headers.Allow).toBe(status === 405 ? 'GET, HEAD' : undefined)
       expect(headers['Terramirror-Cache']).toBe(status === 404 ? 'negative' : undefined)
@@ -135,6 +135,6 @@ it.each([
 ])('a full cache tells its totals only to callers without a policy (policy: %s)', (isEnforced, text) => {
   const caller = { view: { filter: { isEnforced } } } as Caller
   const full = new MirrorError('STORAGE_FULL', '3 MB are pinned', { operation: 'reserve' })
-  const { status, reasonPhrase, body } = errorAnswer(full, '', { caller })
+  const { status, reasonPhrase, body } = errorResponse(full, '', { caller })
   expect([status, reasonPhrase, body]).toEqual([507, expect.stringContaining(text), expect.stringContaining(text)])
 })

@@ -4,7 +4,7 @@ import { type AddressInfo, connect } from 'node:net'
 import { Hono } from 'hono'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
-import { errorAnswer } from '../../../src/server/http/error-response.ts'
+import { errorResponse } from '../../../src/server/http/error-response.ts'
 import { exchangeOf, type HttpEnv } from '../../../src/server/http/exchange.ts'
 import { RequestAccount } from '../../../src/server/http/request-account.ts'
 import { createRequestListener } from '../../../src/server/http/request-listener.ts'
@@ -46,7 +46,7 @@ function createApp(): Hono<HttpEnv> {
   app.onError((error, context) => {
     const exchange = exchangeOf(context.env.incoming)
     exchange.error = error
-    const { status, headers, body } = errorAnswer(error, exchange.id)
+    const { status, headers, body } = errorResponse(error, exchange.id)
     return new Response(body, { status, headers })
   })
   return app

@@ -1,5 +1,5 @@
 import { beforeEach, describe, expect, it } from 'vitest'
-import type { Answer } from '../../../src/server/mirror/call.ts'
+import type { CacheResult } from '../../../src/server/mirror/call.ts'
 import { type OriginList, OriginLists } from '../../../src/server/mirror/origin-lists.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
@@ -61,7 +61,7 @@ function isTestList(stored: unknown): stored is TestList {
   return typeof stored === 'object' && stored !== null && 'copy' in stored && typeof stored.copy === 'string'
 }
 
-async function get(lists: TestLists, deadlineMs?: number): Promise<Answer<string>> {
+async function get(lists: TestLists, deadlineMs?: number): Promise<CacheResult<string>> {
   const answer = await lists.get(widget, newCall(deadlineMs))
   return { ...answer, value: answer.value.copy }
 }

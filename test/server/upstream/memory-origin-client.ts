@@ -1,8 +1,8 @@
 import { MirrorError, redactUrl } from '../../../src/base/errors.ts'
 import type {
   ArchiveRequest,
-  DocumentAnswer,
   DocumentRequest,
+  DocumentResponse,
   OriginClient,
 } from '../../../src/server/upstream/http-client.ts'
 import type { ArchiveStream } from '../../../src/server/upstream/provider-upstream.ts'
@@ -41,7 +41,7 @@ export class MemoryOriginClient implements OriginClient {
     return this.requests.filter((request) => String(request.url) === url).length
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentAnswer> {
+  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
     this.requests.push(request)
     this.inFlight++
     this.maxInFlight = Math.max(this.maxInFlight, this.inFlight)
@@ -57,7 +57,7 @@ export class MemoryOriginClient implements OriginClient {
     }
   }
 
-  async #answer(request: DocumentRequest): Promise<DocumentAnswer> {
+  async #answer(request: DocumentRequest): Promise<DocumentResponse> {
     let url = new URL(request.url)
     for (let redirects = 0; redirects <= (request.maxRedirects ?? 5); redirects++) {
       const route = this.#routes.get(url.href) ?? { status: 404, mediaType: 'text/plain', body: 'not found' }
@@ -93,7 +93,7 @@ export function failure(code: 'UPSTREAM_TIMEOUT' | 'UPSTREAM_UNREACHABLE' | 'UPS
   return new MirrorError(code, code, where)
 }
 
-function readReply(reply: Exclude<Reply, { redirect: string }>, url: URL, maxBytes: number): DocumentAnswer {
+function readReply(reply: Exclude<Reply, { redirect: string }>, url: URL, maxBytes: number): DocumentResponse {
   const { status = 200, mediaType = 'application/json', body: content } = reply
   const host = url.host
   const upstreamUrl = redactUrl(url)

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { parseJsonAnswer } from '../../../src/server/upstream/registry/origin-answer.ts'
+import { parseJsonResponse } from '../../../src/server/upstream/registry/origin-response.ts'
 import { cpuMs, outcome, thrownBy } from '../../terraform/protocol/only-mirror-errors.ts'
 
 const url = new URL('https://registry.acme.example/v1/providers/acme/widget/versions?token=secret')
 
 function parse(text: string) {
-  return parseJsonAnswer({
+  return parseJsonResponse({
     ...{ url, status: 200, mediaType: 'application/json', terraformGet: undefined },
     body: Buffer.from(text),
   })

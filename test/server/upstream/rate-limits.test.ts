@@ -1,10 +1,10 @@
 import { Readable } from 'node:stream'
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import type { OriginAnswer } from '../../../src/server/upstream/answer.ts'
 import { parseRetryAfter } from '../../../src/server/upstream/backoff.ts'
 import { AttemptFailed } from '../../../src/server/upstream/failure.ts'
 import { RateLimits } from '../../../src/server/upstream/rate-limits.ts'
+import type { OriginResponse } from '../../../src/server/upstream/response.ts'
 import { cpuMs } from '../../terraform/protocol/only-mirror-errors.ts'
 import {
   archiveRequest,
@@ -18,8 +18,8 @@ import {
 
 const url = `https://${origin}/doc`
 
-function answer(status: number, headers = {}): OriginAnswer {
-  return { url: new URL(url), status, headers, body: Readable.from([]) as OriginAnswer['body'] }
+function answer(status: number, headers = {}): OriginResponse {
+  return { url: new URL(url), status, headers, body: Readable.from([]) as OriginResponse['body'] }
 }
 
 /** The limit that is thrown. */

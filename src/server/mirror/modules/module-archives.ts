@@ -7,7 +7,7 @@ import { formatModuleAddress } from '../../../terraform/protocol/module-address.
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { BlobStore, OpenBlob } from '../../store/blob-store.ts'
-import type { Answer, CacheOutcome, Call } from '../call.ts'
+import type { CacheOutcome, CacheResult, Call } from '../call.ts'
 import { SingleFlight } from '../single-flight.ts'
 import { notCached } from '../upstreams.ts'
 import type { CachedModules } from './cached-modules.ts'
@@ -91,14 +91,14 @@ export class ModuleArchives {
    * @throws MirrorError `MODULE_PENDING` in that case; `*_NOT_FOUND`, `NOT_CACHED`, `MODULE_*`, `RELEASE_CHANGED`,
    *   `UPSTREAM_*`, `STORAGE_*`
    */
-  async get(id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+  async get(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
     const found = await this.#getOrJoin(id, call)
     if ('value' in found) return found
     throw pending(id)
   }
 
   /** As `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
-  async getShared(id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
+  async getShared(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
     const { fleet } = this.#parts
     if (fleet !== undefined) await untilAborted(fleet.publish(id), call.leaving)
     return await this.get(id, call)
@@ -109,7 +109,7 @@ export class ModuleArchives {
    * longer than the caller can wait, the result has no digest yet, and `openLatest` waits for the archive.
    * @throws MirrorError `MODULE_PENDING` if the origin has not even said in time where the files are; as `get`
    */
-  async locate(id: ModuleId, call: Call): Promise<Answer<ModulePointer>> {
+  async locate(id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
     const found = await this.#getOrJoin(id, call, { untilDelayed: true })
     if ('value' in found) return found
     const { subfolder } = found.progress
@@ -129,7 +129,7 @@ export class ModuleArchives {
    * out the same.
    * @throws MirrorError `VERSION_NOT_FOUND` for a digest that this version never had; as `get`
    */
-  async open(id: ModuleId, digest: Sha256, call: Call): Promise<Answer<OpenBlob>> {
+  async open(id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
     const { cachedModules, blobs, fleet } = this.#parts
     if (fleet !== undefined && !(await this.#isCached(id, digest))) await fleet.obtain(id, digest)
     const record = await cachedModules.find(id)
@@ -140,12 +140,12 @@ export class ModuleArchives {
   }
 
   /** Opens the archive of the current state, which is fetched first if necessary. The caller disposes of it. @throws MirrorError as `get` */
-  async openLatest(id: ModuleId, call: Call): Promise<Answer<OpenBlob>> {
+  async openLatest(id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
     return await this.#openLatest(id, call)
   }
 
   /** What `open` would give, without opening or fetching anything. @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED` */
-  async describe(id: ModuleId, digest: Sha256): Promise<Answer<ModuleArchiveFacts>> {
+  async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
     const own = await this.#parts.cachedModules.recall(id)
     const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet?.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
@@ -199,7 +199,7 @@ export class ModuleArchives {
     id: ModuleId,
     call: Call,
     { untilDelayed = false } = {},
-  ): Promise<Answer<ModuleState> | PendingFetch> {
+  ): Promise<CacheResult<ModuleState> | PendingFetch> {
     const name = formatModuleName(id)
     const cached = await this.find(id)
     const { fleet, upstreamFor } = this.#parts
@@ -233,13 +233,13 @@ export class ModuleArchives {
   }
 
   /** With `expected`, only the archive with this digest. */
-  async #openLatest(id: ModuleId, call: Call, expected?: Sha256): Promise<Answer<OpenBlob>> {
+  async #openLatest(id: ModuleId, call: Call, expected?: Sha256): Promise<CacheResult<OpenBlob>> {
     for (let tries = 0; tries < MAX_OPENINGS; tries++) {
-      const answer = await this.get(id, call)
-      const { digest } = answer.value
+      const result = await this.get(id, call)
+      const { digest } = result.value
       if (expected !== undefined && digest !== expected) break
       const blob = await this.#parts.blobs.open(digest)
-      if (blob !== undefined) return { ...answer, value: blob }
+      if (blob !== undefined) return { ...result, value: blob }
     }
     throw unknownArchive(id)
   }

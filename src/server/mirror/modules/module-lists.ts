@@ -6,7 +6,7 @@ import type { ListedModuleVersion, ModuleVersions } from '../../../terraform/pro
 import { comparePrecedence, sortByVersion, type Version } from '../../../terraform/protocol/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { moduleVersion } from '../../cache/stored-record.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
@@ -53,13 +53,13 @@ export class ModuleLists {
    * versions. Sealed: only the cached versions.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ModuleAddress, call: Call): Promise<Answer<readonly Version[]>> {
-    const answer = await this.describe(address, call)
-    return { ...answer, value: answer.value.versions }
+  async list(address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
+    const result = await this.describe(address, call)
+    return { ...result, value: result.value.versions }
   }
 
   /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
-  async describe(address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
+  async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     const cached = await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
@@ -72,11 +72,11 @@ export class ModuleLists {
       return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
     try {
-      const answer = await this.#lists.get(address, call)
-      const { versions, source } = answer.value
+      const result = await this.#lists.get(address, call)
+      const { versions, source } = result.value
       const unlisted = (await this.#fleet?.unlisted(address, versions, call)) ?? []
       const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])
-      return { ...answer, value: { versions: all, source } }
+      return { ...result, value: { versions: all, source } }
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { versions, failure } = await withoutOrigin()

@@ -6,7 +6,7 @@ import type { Version } from '../../../terraform/protocol/version.ts'
 import type { UseObserver } from '../../cache/inventory/usage.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
 import type { ModuleArchiveFacts, ModuleArchives, ModulePointer } from './module-archives.ts'
 import type { ModuleLists } from './module-lists.ts'
@@ -30,7 +30,7 @@ export class Modules {
   }
 
   /** The versions that a client may choose. @throws MirrorError as `ModuleLists.list` */
-  async listVersions(view: View, address: ModuleAddress, call: Call): Promise<Answer<readonly Version[]>> {
+  async listVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.list(address, call),
       versionsOf: (versions) => versions,
@@ -39,7 +39,7 @@ export class Modules {
   }
 
   /** The same versions, with the source that the origin names. @throws MirrorError as `ModuleLists.list` */
-  async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
+  async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     return await listVisible(view, { kind: 'module', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
       versionsOf: ({ versions }) => versions,
@@ -48,18 +48,18 @@ export class Modules {
   }
 
   /** The archive of a module version, which is cached, also in a fleet's bucket, when this returns. @throws MirrorError as `ModuleArchives.get` */
-  async get(view: View, id: ModuleId, call: Call): Promise<Answer<ModuleState>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.getShared(id, call))
+  async get(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.getShared(id, call))
     this.#parts.usage.touch(formatModuleName(id), 0)
-    return answer
+    return result
   }
 
   /** Where clients get a module version. @throws MirrorError as `ModuleArchives.locate` */
-  async locate(view: View, id: ModuleId, call: Call): Promise<Answer<ModulePointer>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.locate(id, call))
+  async locate(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.locate(id, call))
     // The client fetches the archive next, so it counts as used.
     this.#parts.usage.touch(formatModuleName(id), 0)
-    return answer
+    return result
   }
 
   /** The record of a version if it is cached. @throws MirrorError as `ModuleArchives.find` */
@@ -68,10 +68,10 @@ export class Modules {
   }
 
   /** Opens an archive by its digest. The caller disposes of it. @throws MirrorError as `ModuleArchives.open` */
-  async openArchive(view: View, id: ModuleId, digest: Sha256, call: Call): Promise<Answer<OpenBlob>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, digest, call))
+  async openArchive(view: View, id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, digest, call))
     this.#parts.usage.touch(formatModuleName(id))
-    return answer
+    return result
   }
 
   /**
@@ -79,14 +79,14 @@ export class Modules {
    * it.
    * @throws MirrorError as `ModuleArchives.openLatest`
    */
-  async openLatestArchive(view: View, id: ModuleId, call: Call): Promise<Answer<OpenBlob>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.openLatest(id, call))
+  async openLatestArchive(view: View, id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.openLatest(id, call))
     this.#parts.usage.touch(formatModuleName(id))
-    return answer
+    return result
   }
 
   /** What `openArchive` would give, without opening it. @throws MirrorError as `ModuleArchives.describe` */
-  async describeArchive(view: View, id: ModuleId, digest: Sha256): Promise<Answer<ModuleArchiveFacts>> {
+  async describeArchive(view: View, id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
     return await ifVisible(view, itemOf(id), undefined, () => this.#parts.archives.describe(id, digest))
   }
 

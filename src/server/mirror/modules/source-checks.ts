@@ -5,7 +5,7 @@ import type { Log } from '../../../base/log.ts'
 import { isYoung } from '../../../base/runtime/age.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
 import type { Freshness } from '../freshness.ts'
 import { SingleFlight } from '../single-flight.ts'
@@ -37,7 +37,7 @@ export class SourceChecks {
   }
 
   /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
-  async current(id: ModuleId, cached: ModuleRecord, call: Call): Promise<Answer<ModuleState>> {
+  async current(id: ModuleId, cached: ModuleRecord, call: Call): Promise<CacheResult<ModuleState>> {
     const { freshness, upstreamFor, now } = this.#parts
     const { freshForMs, graceMs } = freshness()
     const { revision } = cached.state

@@ -6,7 +6,7 @@ import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
-import type { Answer, CacheOutcome, Call } from '../call.ts'
+import type { CacheOutcome, CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
 import { type Flight, SingleFlight } from '../single-flight.ts'
 import { notCached } from '../upstreams.ts'
@@ -64,7 +64,7 @@ export class Archives {
    * the same error for some minutes, without another download.
    * @throws MirrorError `*_NOT_FOUND`, `NOT_CACHED`, `UPSTREAM_*`, `STORAGE_*`, verification codes
    */
-  async open(id: PackageId, call: Call): Promise<Answer<OpenBlob>> {
+  async open(id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
     return await this.#insist(id, async () => (await this.#openCached(id)) ?? this.#openFetched(this.#fetch(id, call)))
   }
 
@@ -73,7 +73,11 @@ export class Archives {
    * is known from the start.
    * @throws MirrorError as `open`
    */
-  async follow(id: PackageId, call: Call, options: { sized: boolean }): Promise<Answer<OpenBlob | ArrivingArchive>> {
+  async follow(
+    id: PackageId,
+    call: Call,
+    options: { sized: boolean },
+  ): Promise<CacheResult<OpenBlob | ArrivingArchive>> {
     return await this.#insist<OpenBlob | ArrivingArchive>(id, async () => {
       const cached = await this.#openCached(id)
       if (cached !== undefined) return cached
@@ -88,7 +92,7 @@ export class Archives {
    * wait for it.
    * @throws MirrorError as `open`
    */
-  async describe(id: PackageId, call: Call): Promise<Answer<ArchiveFacts>> {
+  async describe(id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
     const cached = await this.find(id)
     if (cached !== undefined) return { value: { digest: cached.digest, size: cached.size }, outcome: 'hit' }
     const digest = await this.getDigest(id, call)
@@ -102,7 +106,7 @@ export class Archives {
   async get(
     id: PackageId,
     { call, onProgress, onSize, publish = false }: ArchiveRequest,
-  ): Promise<Answer<ArchiveRecord>> {
+  ): Promise<CacheResult<ArchiveRecord>> {
     const cached = await (publish ? this.findShared(id, call) : this.find(id))
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const flight = this.#fetch(id, call)
@@ -123,7 +127,7 @@ export class Archives {
    * @throws MirrorError `CHECKSUM_MISSING` if no release of it is recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
    *   `STORAGE_*`; what `open` throws
    */
-  async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<Answer<ArchiveRecord>> {
+  async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
     const cached = await this.findShared(id)
     if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.cachedProviders.find(id)
@@ -191,14 +195,14 @@ export class Archives {
     return archives.get(formatPlatform(id.platform))
   }
 
-  async #openCached(id: PackageId): Promise<Answer<OpenBlob> | undefined> {
+  async #openCached(id: PackageId): Promise<CacheResult<OpenBlob> | undefined> {
     const record = await this.#findRecord(id)
     const blob = record && (await this.#parts.blobs.open(record.digest))
     return blob && { value: blob, outcome: 'hit' }
   }
 
   /** Undefined if the archive was evicted or removed right after the download. */
-  async #openFetched(flight: Flight<ArchiveRecord, ArchiveProgress>): Promise<Answer<OpenBlob> | undefined> {
+  async #openFetched(flight: Flight<ArchiveRecord, ArchiveProgress>): Promise<CacheResult<OpenBlob> | undefined> {
     const { digest } = await flight.done
     const blob = await this.#parts.blobs.open(digest)
     return blob && { value: blob, outcome: outcomeOf(flight) }
@@ -226,10 +230,10 @@ export class Archives {
   }
 
   /** No request fails because its archive was evicted at the wrong moment. */
-  async #insist<T>(id: PackageId, open: () => Promise<Answer<T> | undefined>): Promise<Answer<T>> {
+  async #insist<T>(id: PackageId, open: () => Promise<CacheResult<T> | undefined>): Promise<CacheResult<T>> {
     for (let tries = 0; tries < MAX_OPENINGS; tries++) {
-      const answer = await open()
-      if (answer !== undefined) return answer
+      const result = await open()
+      if (result !== undefined) return result
     }
     throw vanished(formatPackageName(id))
   }

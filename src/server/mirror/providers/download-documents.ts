@@ -9,7 +9,7 @@ import type { SignedChecksums } from '../../../terraform/protocol/release-claim.
 import { findFault, type KnownPackage } from '../../../terraform/verify/stated-packages.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import { sha256 } from '../../store/digest.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { SignerFor, UpstreamFor } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 import type { PackageHashes } from './package-hashes.ts'
@@ -55,17 +55,17 @@ export class DownloadDocuments {
    * The document of one package, whether its archive is cached or not. If a part of it was lost, the origin is queried again.
    * @throws MirrorError as `Releases.getPackage`; `STORAGE_FAILED` if a part is lost and the origin does not give it again
    */
-  async get(id: PackageId, call: Call): Promise<Answer<DownloadFacts>> {
+  async get(id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
     const { releases, upstreamFor } = this.#parts
-    const answer = await releases.getPackage(id, call)
-    const { release, published } = answer.value
+    const result = await releases.getPackage(id, call)
+    const { release, published } = result.value
     const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
-    if (signed !== undefined) return { ...answer, value: withChecksums(published.document, signed) }
-    const facts = await this.#read(id, answer.value)
-    if (facts !== undefined && this.#isComplete(id, facts)) return { ...answer, value: facts }
+    if (signed !== undefined) return { ...result, value: withChecksums(published.document, signed) }
+    const facts = await this.#read(id, result.value)
+    if (facts !== undefined && this.#isComplete(id, facts)) return { ...result, value: facts }
     if (upstreamFor(id.address.hostname) === undefined) {
       if (facts === undefined) throw lostEvidence(id)
-      return { ...answer, value: facts }
+      return { ...result, value: facts }
     }
     try {
       const { reason } = await releases.refresh(id, call)
@@ -75,7 +75,7 @@ export class DownloadDocuments {
       throw reason ?? lostEvidence(id)
     } catch (error) {
       if (facts === undefined || !isMirrorError(error)) throw error
-      return { ...answer, value: facts }
+      return { ...result, value: facts }
     }
   }
 
@@ -84,7 +84,7 @@ export class DownloadDocuments {
    * @throws MirrorError `NOT_CACHED` if no document names it; if the file is lost, the reason why the origin does not give it
    *   again, or `STORAGE_FAILED`
    */
-  async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<Answer<Uint8Array>> {
+  async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
     const { releases, upstreamFor, fleet } = this.#parts
     let stored = await releases.readEvidence(id, digest)
     if (stored === 'unknown' && this.#parts.signerFor?.(id.address.hostname) !== undefined) {

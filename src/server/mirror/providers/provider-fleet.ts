@@ -1,7 +1,7 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 
 /*
  * What the use cases of providers need from the other replicas. A mirror without a bucket has none of it; `../fleet` implements
@@ -10,8 +10,8 @@ import type { Answer, Call } from '../call.ts'
 
 /** The releases that any replica has frozen. */
 export interface FleetReleases {
-  /** Runs `answer` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
-  consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>>
+  /** Runs `lookUp` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
+  consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   /** Makes the next `consult` read the bucket, however fresh the release is. */
   doubt(id: ReleaseId): void
   /** The origin was just queried. Compares a frozen release with the bucket, in the background. */

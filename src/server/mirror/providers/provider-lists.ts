@@ -7,7 +7,7 @@ import type { ListedVersion, ProviderVersions } from '../../../terraform/protoco
 import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
 import type { ReleaseId } from '../../cache/item-name.ts'
 import { version as storedVersion } from '../../cache/stored-record.ts'
-import { type Answer, type Call, currentUntil } from '../call.ts'
+import { type CacheResult, type Call, currentUntil } from '../call.ts'
 import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
@@ -58,9 +58,9 @@ export class ProviderLists {
    * versions. Sealed: only the cached versions.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ProviderAddress, call: Call): Promise<Answer<readonly Version[]>> {
-    const answer = await this.#join(address, call)
-    return { ...answer, value: answer.value.versions }
+  async list(address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
+    const result = await this.#join(address, call)
+    return { ...result, value: result.value.versions }
   }
 
   /**
@@ -68,17 +68,17 @@ export class ProviderLists {
    * list are described from their records; without a record they are left out. Sealed: only cached platforms.
    * @throws MirrorError as `list`
    */
-  async describe(address: ProviderAddress, call: Call): Promise<Answer<DescribedVersions>> {
-    const answer = await this.#join(address, call)
-    const { versions, origin, shared } = answer.value
+  async describe(address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
+    const result = await this.#join(address, call)
+    const { versions, origin, shared } = result.value
     const listed = new Map([...shared, ...(origin?.versions ?? [])].map((entry) => [entry.version, entry]))
     const entries: VersionEntry[] = []
     for (const version of versions) {
       const entry = listed.get(version) ?? (await this.#describeRecorded({ address, version }))
       if (entry !== undefined) entries.push(entry)
     }
-    if (entries.length === 0 && origin === undefined) throw answer.reason ?? notCached(formatProviderAddress(address))
-    return { ...answer, value: { versions: entries, warnings: origin?.warnings ?? [] } }
+    if (entries.length === 0 && origin === undefined) throw result.reason ?? notCached(formatProviderAddress(address))
+    return { ...result, value: { versions: entries, warnings: origin?.warnings ?? [] } }
   }
 
   /**
@@ -104,7 +104,7 @@ export class ProviderLists {
     return this.#lists.idle()
   }
 
-  async #join(address: ProviderAddress, call: Call): Promise<Answer<JoinedVersions>> {
+  async #join(address: ProviderAddress, call: Call): Promise<CacheResult<JoinedVersions>> {
     const cached = await this.#cachedProviders.installableVersions(address)
     const join = (shared: readonly VersionEntry[] = [], origin?: ProviderVersions): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
@@ -121,10 +121,10 @@ export class ProviderLists {
       return { value, outcome: 'hit', ...(this.#fleet === undefined && { isCurrent: always }) }
     }
     try {
-      const answer = await this.#lists.get(address, call)
+      const result = await this.#lists.get(address, call)
       const joined = {
-        ...answer,
-        value: join(await this.#fleet?.unlisted(address, answer.value.versions, call), answer.value),
+        ...result,
+        value: join(await this.#fleet?.unlisted(address, result.value.versions, call), result.value),
       }
       return this.#fleet === undefined ? joined : currentUntil(performance.now() + this.#fleet.freshForMs, joined)
     } catch (error) {

@@ -9,7 +9,7 @@ import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
 import type { UseObserver } from '../../cache/inventory/usage.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
-import { type Answer, alsoWhile, type Call } from '../call.ts'
+import { alsoWhile, type CacheResult, type Call } from '../call.ts'
 import type { UpstreamFor } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
 import type { ArrivingArchive } from './archive-progress.ts'
@@ -63,7 +63,7 @@ export class Providers {
   }
 
   /** The versions that a client may choose. @throws MirrorError as `ProviderLists.list` */
-  async listVersions(view: View, address: ProviderAddress, call: Call): Promise<Answer<readonly Version[]>> {
+  async listVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
     const { cachedProviders, lists } = this.#parts
     return await listVisible<readonly Version[]>(view, { kind: 'provider', address }, call, {
       get: async () =>
@@ -74,7 +74,7 @@ export class Providers {
   }
 
   /** The same versions with protocols, platforms and warnings. @throws MirrorError as `ProviderLists.describe` */
-  async describeVersions(view: View, address: ProviderAddress, call: Call): Promise<Answer<DescribedVersions>> {
+  async describeVersions(view: View, address: ProviderAddress, call: Call): Promise<CacheResult<DescribedVersions>> {
     return await listVisible(view, { kind: 'provider', address }, call, {
       get: () => this.#parts.lists.describe(address, call),
       versionsOf: ({ versions }) => versions.map(({ version }) => version),
@@ -86,14 +86,14 @@ export class Providers {
   }
 
   /** What the origin tells people and tools about one version. @throws MirrorError as `VersionDetails.get` */
-  async describeVersion(view: View, id: ReleaseId, call: Call): Promise<Answer<JsonObject>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.details.get(id, call))
-    const { versions } = answer.value
-    if (!view.filter?.isEnforced || !Array.isArray(versions)) return answer
+  async describeVersion(view: View, id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.details.get(id, call))
+    const { versions } = result.value
+    if (!view.filter?.isEnforced || !Array.isArray(versions)) return result
     // The public registry names all other versions here too.
     return {
-      ...answer,
-      value: { ...answer.value, versions: [...(await this.listVersions(view, id.address, call)).value] },
+      ...result,
+      value: { ...result.value, versions: [...(await this.listVersions(view, id.address, call)).value] },
     }
   }
 
@@ -102,15 +102,15 @@ export class Providers {
    * @throws MirrorError as `Releases.get`; the reason why the origin did not respond for a platform, if nothing else is known
    *   about it
    */
-  async listPackages(view: View, id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
+  async listPackages(view: View, id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
     return await ifVisible(view, itemOf(id), call, () => this.#listPackages(id, call))
   }
 
-  async #listPackages(id: ReleaseId, call: Call): Promise<Answer<readonly ListedPackage[]>> {
+  async #listPackages(id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
     const { cachedProviders, releases, hashes, upstreamFor } = this.#parts
     const epoch = cachedProviders.epochs.of(formatProviderAddress(id.address))
-    const answer = await releases.get(id, call)
-    const { release, inferred, unanswered } = answer.value
+    const result = await releases.get(id, call)
+    const { release, inferred, unanswered } = result.value
     if (unanswered !== undefined) throw unanswered
     const { archives } = await cachedProviders.find(id)
     const isSealed = upstreamFor(id.address.hostname) === undefined
@@ -129,25 +129,25 @@ export class Providers {
     for (const [name, { digest }] of isSealed ? [] : inferred) {
       packages.push({ platform: parsePlatform(name), hashes: [zipHash(digest)] })
     }
-    const { isCurrent, ...rest } = answer
+    const { isCurrent, ...rest } = result
     return within(epoch, { ...rest, value: packages, ...(hasAllHashes && isCurrent ? { isCurrent } : {}) })
   }
 
   /** What the origin said about one package, for clients that authenticate it themselves. @throws MirrorError as `DownloadDocuments.get` */
-  async getDownload(view: View, id: PackageId, call: Call): Promise<Answer<DownloadFacts>> {
+  async getDownload(view: View, id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
     return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.get(id, call))
   }
 
   /** SHA256SUMS or a signature, byte for byte. @throws MirrorError as `DownloadDocuments.readChecksums` */
-  async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<Answer<Uint8Array>> {
+  async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
     return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.readChecksums(id, digest, call))
   }
 
   /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */
-  async openArchive(view: View, id: PackageId, call: Call): Promise<Answer<OpenBlob>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, call))
+  async openArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, call))
     if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
-    return answer
+    return result
   }
 
   /** As `openArchive`, but gives bytes that may already be served without waiting for the rest. @throws MirrorError as `Archives.follow` */
@@ -156,19 +156,19 @@ export class Providers {
     id: PackageId,
     call: Call,
     options: { sized: boolean },
-  ): Promise<Answer<OpenBlob | ArrivingArchive>> {
-    const answer = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.follow(id, call, options))
+  ): Promise<CacheResult<OpenBlob | ArrivingArchive>> {
+    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.follow(id, call, options))
     if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
-    return answer
+    return result
   }
 
   /** What `openArchive` would give, without opening it. @throws MirrorError as `Archives.describe` */
-  async describeArchive(view: View, id: PackageId, call: Call): Promise<Answer<ArchiveFacts>> {
+  async describeArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
     return await ifVisible(view, itemOf(id), call, () => this.#parts.archives.describe(id, call))
   }
 
   /** Makes sure that an archive is cached, without opening it. @throws MirrorError as `Archives.get` */
-  async getArchive(view: View, id: PackageId, options: ArchiveRequest): Promise<Answer<ArchiveRecord>> {
+  async getArchive(view: View, id: PackageId, options: ArchiveRequest): Promise<CacheResult<ArchiveRecord>> {
     return await ifVisible(view, itemOf(id), options.call, () => this.#parts.archives.get(id, options))
   }
 
@@ -179,7 +179,7 @@ export class Providers {
 
   /** The digest that an archive must have. @throws MirrorError as `Archives.getDigest` */
   async getArchiveDigest(view: View, id: PackageId, call: Call): Promise<Sha256> {
-    const get = async (): Promise<Answer<Sha256>> => ({
+    const get = async (): Promise<CacheResult<Sha256>> => ({
       value: await this.#parts.archives.getDigest(id, call),
       outcome: 'hit',
     })
@@ -207,7 +207,7 @@ export class Providers {
   }
 
   /** What a lock file records for a package. Downloads the archive if necessary. @throws MirrorError as `getDownload`, `getArchive` */
-  async getLockHashes(view: View, id: PackageId, call: Call): Promise<Answer<LockHashes>> {
+  async getLockHashes(view: View, id: PackageId, call: Call): Promise<CacheResult<LockHashes>> {
     const { sums } = (await this.getDownload(view, id, call)).value.checksums
     const files = sums && parseSha256Sums((await this.readChecksums(view, id, sums, call)).value).entries
     const { value: archive, outcome } = await this.getArchive(view, id, { call })
@@ -238,6 +238,6 @@ function hashesOf({ digest, statedHashes }: ReleasePackage, computed: readonly P
 }
 
 /** A result that is current at most until its epoch ends. */
-function within<T>(epoch: Epoch, answer: Answer<T>): Answer<T> {
-  return alsoWhile(answer, () => epoch.isCurrent)
+function within<T>(epoch: Epoch, result: CacheResult<T>): CacheResult<T> {
+  return alsoWhile(result, () => epoch.isCurrent)
 }

@@ -42,20 +42,20 @@ export async function fetchAnyDocument(
 ): Promise<AuthenticatedRelease | undefined> {
   const finished = new AbortController()
   const signal = AbortSignal.any([request.signal, finished.signal])
-  const answers: Promise<AuthenticatedRelease | undefined>[] = []
+  const responses: Promise<AuthenticatedRelease | undefined>[] = []
   try {
     for (const platform of byPopularity(platforms).slice(0, MAX_HEDGES)) {
       const deferred = platforms.filter((other) => !isSamePlatform(other, platform))
-      answers.push(fetchDocuments({ ...request, signal }, [platform], { deferred }))
+      responses.push(fetchDocuments({ ...request, signal }, [platform], { deferred }))
       const late = sleep(HEDGE_MS, 'late' as const, { signal, ref: false })
-      const first = await Promise.race([...answers, late.catch(() => undefined)])
+      const first = await Promise.race([...responses, late.catch(() => undefined)])
       if (first !== 'late') return first && knowsAll(first, platforms) ? first : undefined
     }
-    const first = await Promise.race(answers)
+    const first = await Promise.race(responses)
     return first && knowsAll(first, platforms) ? first : undefined
   } finally {
     finished.abort()
-    for (const answer of answers) answer.catch(() => undefined)
+    for (const response of responses) response.catch(() => undefined)
   }
 }
 

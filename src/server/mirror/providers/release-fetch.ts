@@ -70,8 +70,8 @@ export async function fetchRelease(
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
-    const answer = await fetchDocuments(request, [probe.platform])
-    if (confirms(answer, probe.release)) return { unchanged: probe.release }
+    const response = await fetchDocuments(request, [probe.platform])
+    if (confirms(response, probe.release)) return { unchanged: probe.release }
   } else if (documents === 'needed' && platforms.length > MAX_PLATFORMS_AT_ONCE) {
     const offered = await fetchAnyDocument(request, platforms)
     if (offered !== undefined) return { listed, offered }

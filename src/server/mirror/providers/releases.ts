@@ -7,7 +7,7 @@ import type { ListedVersion } from '../../../terraform/protocol/provider-version
 import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
 import { type FreshnessFor, whileYoung } from '../freshness.ts'
 import { slowOrigin, waitFor } from '../patience.ts'
@@ -55,11 +55,11 @@ export class Releases {
    * @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`; a
    *   verification code if no platform could be authenticated
    */
-  get(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
+  get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
     return this.#parts.fleet?.consult(id, call, () => this.#get(id, call)) ?? this.#get(id, call)
   }
 
-  async #get(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
+  async #get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
     const { cachedProviders, upstreamFor, freshness, now } = this.#parts
     const cached = await cachedProviders.find(id)
     const check = this.#checks.find(id)
@@ -70,19 +70,19 @@ export class Releases {
     }
     if (known !== undefined && check !== undefined) {
       const isCurrent = whileYoung(check.at, this.#freshForMs(id, check), now)
-      const answer = this.#answer({ ...check, known }, 'hit')
-      if (isCurrent()) return answer.outcome === 'hit' ? { ...answer, isCurrent } : answer
+      const result = this.#answer({ ...check, known }, 'hit')
+      if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
 
     const flight = this.#checks.ask(id, { call, documents: 'needed' })
-    if (known === undefined || isEmpty(known)) return await this.#waitForAnswer(id, flight, call)
+    if (known === undefined || isEmpty(known)) return await this.#waitForResponse(id, flight, call)
     // A frozen and complete release can only grow: no client waits for that.
     if (cached.frozen !== undefined && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#answer({ ...check, known }, 'hit')
     }
     // While platforms lack a response, there is no complete response to fall back to.
     const patienceMs = known.unanswered === undefined ? freshness().graceMs - flight.ageMs : call.deadline.remainingMs()
-    if (await settledWithin(flight.done, patienceMs)) return await this.#waitForAnswer(id, flight, call)
+    if (await settledWithin(flight.done, patienceMs)) return await this.#waitForResponse(id, flight, call)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
     return this.#answer({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
   }
@@ -91,15 +91,15 @@ export class Releases {
    * What is published for one package. If only its checksum is known so far, the origin is queried for its document.
    * @throws MirrorError `PLATFORM_NOT_FOUND`; the reason why the package was rejected; what `get` throws
    */
-  async getPackage(id: PackageId, call: Call): Promise<Answer<PublishedPackage>> {
+  async getPackage(id: PackageId, call: Call): Promise<CacheResult<PublishedPackage>> {
     const name = formatPlatform(id.platform)
-    const answer = await this.get(id, call)
-    const isInferred = answer.value.inferred.has(name)
-    const { release, problems } = isInferred ? await this.#checks.getDocument(id, call) : answer.value
+    const result = await this.get(id, call)
+    const isInferred = result.value.inferred.has(name)
+    const { release, problems } = isInferred ? await this.#checks.getDocument(id, call) : result.value
     const published = release.platforms[name]
-    if (published !== undefined) return { ...answer, value: { release, published } }
+    if (published !== undefined) return { ...result, value: { release, published } }
     const remembered = problems.get(name)
-    const outage = isNotFound(answer.reason) ? undefined : answer.reason
+    const outage = isNotFound(result.reason) ? undefined : result.reason
     // An old 404 or timeout says nothing while the origin cannot be queried.
     const isOutdated = isNotFound(remembered) || remembered?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? remembered) : (remembered ?? outage)
@@ -109,8 +109,8 @@ export class Releases {
   }
 
   /** As `get`, but the origin is queried for every document, however fresh the release is. @throws MirrorError as `get` */
-  refresh(id: ReleaseId, call: Call): Promise<Answer<KnownRelease>> {
-    return this.#waitForAnswer(id, this.#checks.ask(id, { call, documents: 'all' }), call)
+  refresh(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
+    return this.#waitForResponse(id, this.#checks.ask(id, { call, documents: 'all' }), call)
   }
 
   /**
@@ -212,18 +212,18 @@ export class Releases {
     return known
   }
 
-  async #waitForAnswer(
+  async #waitForResponse(
     id: ReleaseId,
     { done, joined }: Flight<ReleaseCheck>,
     { deadline }: Call,
-  ): Promise<Answer<KnownRelease>> {
+  ): Promise<CacheResult<KnownRelease>> {
     return this.#answer(await waitFor(done, deadline.signal, awaited(id)), joined ? 'coalesced' : 'miss')
   }
 
   #answer(
     { known, failure, confirmedAt }: Pick<ReleaseCheck, 'known' | 'failure' | 'confirmedAt'>,
     outcome: 'hit' | 'miss' | 'coalesced',
-  ): Answer<KnownRelease> {
+  ): CacheResult<KnownRelease> {
     if (failure === undefined) return { value: known, outcome }
     const staleForMs = Math.max(0, this.#parts.now() - confirmedAt)
     return { value: known, outcome: 'stale', reason: failure, staleForMs }

@@ -3,7 +3,7 @@ import { isMirrorError, isNotFound } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
 import { isYoung } from '../../../base/runtime/age.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { OriginListsParts } from '../origin-lists.ts'
 import { waitFor } from '../patience.ts'
 import { SingleFlight } from '../single-flight.ts'
@@ -35,7 +35,7 @@ export class VersionDetails {
   }
 
   /** @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*` */
-  async get(id: ReleaseId, call: Call): Promise<Answer<JsonObject>> {
+  async get(id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
     const { upstreamFor, freshness, now } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseName(id)

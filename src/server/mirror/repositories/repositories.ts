@@ -27,7 +27,7 @@ const MAX_REF_LISTS = 16
 const MAX_WAIT_MS = 50_000
 
 /** Reads a response to its end. */
-type Send = (answer: AsyncIterable<Uint8Array>) => Promise<void>
+type Send = (response: AsyncIterable<Uint8Array>) => Promise<void>
 
 /**
  * Git repositories for clients, read-only. They follow their origins, but a release tag stays at the first commit that was
@@ -132,7 +132,7 @@ export class Repositories {
   async #sendPack(address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
     const { sent } = await this.#packs.run(async () => {
       const begun = Promise.withResolvers<void>()
-      const sent = this.#answer(address, request, (answer) => send(noticePack(answer, begun.resolve)))
+      const sent = this.#answer(address, request, (response) => send(noticePack(response, begun.resolve)))
       await Promise.race([begun.promise, sent])
       return { sent }
     })
@@ -156,8 +156,8 @@ export class Repositories {
       const { done, joined } = updates.join(address, request.body && findWantedCommits(request.body))
       // Even if the origin is down, the commit may have come from the bucket of a fleet.
       await Promise.allSettled([done])
-      const answer = (await copies.has(address)) ? await copies.answer(address, request) : undefined
-      if (answer !== undefined) return answer
+      const response = (await copies.has(address)) ? await copies.answer(address, request) : undefined
+      if (response !== undefined) return response
       // An update that was already running may have begun before the commit existed.
       if (joined && tries === 1) continue
       this.#missed.set(name, now())
@@ -168,9 +168,9 @@ export class Repositories {
 }
 
 /** Passes a response on, and calls `onPack` when the pack in it begins. Before that, git only tells its progress. */
-async function* noticePack(answer: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
+async function* noticePack(response: AsyncIterable<Uint8Array>, onPack: () => void): AsyncGenerator<Uint8Array> {
   let hasBegun = false
-  for await (const piece of answer) {
+  for await (const piece of response) {
     if (!hasBegun && Buffer.from(piece.buffer, piece.byteOffset, piece.byteLength).includes('PACK')) {
       hasBegun = true
       onPack()

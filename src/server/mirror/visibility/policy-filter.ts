@@ -19,7 +19,7 @@ import {
   signerRules,
   type VersionFacts,
 } from '../../policy/policy.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { Sources } from '../upstreams.ts'
 import type { Filter, Listing } from '../view.ts'
 import { absent, HiddenByPolicy, nameOf, notFound, waitingNotice } from './absence.ts'
@@ -48,14 +48,14 @@ export class PolicyFilter implements Filter {
     this.#parts = parts
   }
 
-  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>> {
+  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>> {
     const { research, report, now } = this.#parts
     const ofAddress = this.judgeAddress(item)
     this.#enforce(item, ofAddress)
     report.requested(nameOf(item), ofAddress)
-    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, listing.get())
-    const versions = listing.versionsOf(answer.value)
-    const isResearched = answer.outcome !== 'stale' && (await this.#research(item, versions, call))
+    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, listing.get())
+    const versions = listing.versionsOf(result.value)
+    const isResearched = result.outcome !== 'stale' && (await this.#research(item, versions, call))
     const isUnchanged = research.whileUnchanged()
     const judged = await this.judgeVersions(item, versions)
     for (const [version, objections] of judged) report.listed(nameOf({ ...item, version }), objections.filter(isNews))
@@ -71,13 +71,17 @@ export class PolicyFilter implements Filter {
       throw notFound(item, waitingNotice(denied, next.until), objection && new HiddenByPolicy(objection))
     }
     if (visible.length === 0) this.#enforce(item, [...judged.values()].at(-1) ?? [])
-    const value = listing.keep(answer.value, new Set(visible), notices)
-    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...answer, value }
+    const value = listing.keep(result.value, new Set(visible), notices)
+    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...result, value }
     const endsAt = Math.min(...waiting.map(({ until }) => until))
-    return { ...answer, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
+    return { ...result, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
   }
 
-  async version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>> {
+  async version<T>(
+    item: ItemVersion,
+    call: Call | undefined,
+    work: () => Promise<CacheResult<T>>,
+  ): Promise<CacheResult<T>> {
     const { research, report, now } = this.#parts
     const ofAddress = this.judgeAddress(item)
     this.#enforce(item, [...ofAddress, ...this.#judge(item, { version: item.version })])
@@ -86,7 +90,7 @@ export class PolicyFilter implements Filter {
       const facts = await this.#alikeIfAbsent(item, research.get(item, { ...needs, current: true }, call))
       this.#enforce(item, this.#judge(item, facts))
     }
-    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, work())
+    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, work())
     // No request waits or fails for facts that are only reported. The next one finds them.
     if (call !== undefined && this.#enforced.length < this.#policies.length) void this.learn(item, call)
     const isUnchanged = research.whileUnchanged()
@@ -97,10 +101,10 @@ export class PolicyFilter implements Filter {
       this.#enforce(item, objections)
       report.requested(nameOf(item), objections)
       // A document that is served from memory would not be reported again.
-      if (isCurrent === undefined || objections.length > 0) return answer
-      return { ...answer, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
+      if (isCurrent === undefined || objections.length > 0) return result
+      return { ...result, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
     } catch (error) {
-      await (answer.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
+      await (result.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
       throw error
     }
   }

@@ -3,7 +3,7 @@ import { formatModuleAddress, type ModuleAddress } from '../../../terraform/prot
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import { ANY_VERSION, newestMatching, newestMatchingModule } from '../../../terraform/protocol/version-constraint.ts'
-import { type Answer, originCall } from '../../mirror/call.ts'
+import { type CacheResult, originCall } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
 import { notCached, type Sources } from '../../mirror/upstreams.ts'
@@ -20,7 +20,7 @@ export interface VersionChoiceParts {
 }
 
 /** Lists the versions that a view shows. */
-type ListVersions = (view: View) => Promise<Answer<readonly Version[]>>
+type ListVersions = (view: View) => Promise<CacheResult<readonly Version[]>>
 
 /**
  * Chooses versions as a client of this mirror would, from the same lists. A version that the global policy hides is chosen

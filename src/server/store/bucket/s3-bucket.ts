@@ -76,11 +76,11 @@ class S3Bucket implements Bucket {
     this.#maxSilenceMs = Math.max(maxSilenceMs, MIN_SILENCE_MS)
     client.middlewareStack.add(
       (next) => async (request) => {
-        const answer = await next(request)
+        const output = await next(request)
         this.#silentSince = undefined
-        const date = Date.parse((answer.response as { headers: Record<string, string> }).headers.date ?? '')
+        const date = Date.parse((output.response as { headers: Record<string, string> }).headers.date ?? '')
         if (!Number.isNaN(date)) this.#setClock(date - performance.now())
-        return answer
+        return output
       },
       { step: 'deserialize', priority: 'low' },
     )

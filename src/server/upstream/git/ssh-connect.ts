@@ -11,17 +11,17 @@ const [proxyHost, proxyPort] = address.split(':')
 const socket = connect(Number(proxyPort), proxyHost)
 const login = Buffer.from(credentials).toString('base64')
 socket.write(`CONNECT ${host}:${port} HTTP/1.1\r\nHost: ${host}:${port}\r\nProxy-Authorization: Basic ${login}\r\n\r\n`)
-let answer = ''
+let response = ''
 socket.on('data', function onData(bytes) {
-  answer += bytes.toString('latin1')
-  const end = answer.indexOf('\r\n\r\n')
+  response += bytes.toString('latin1')
+  const end = response.indexOf('\r\n\r\n')
   if (end < 0) return
   socket.off('data', onData)
-  if (!/^HTTP\/1\.1 200 /.test(answer)) {
+  if (!/^HTTP\/1\.1 200 /.test(response)) {
     process.stderr.write('the connection was refused by the mirror\n')
     process.exit(1)
   }
-  process.stdout.write(Buffer.from(answer.slice(end + 4), 'latin1'))
+  process.stdout.write(Buffer.from(response.slice(end + 4), 'latin1'))
   process.stdin.pipe(socket)
   socket.pipe(process.stdout)
 })

@@ -22,7 +22,7 @@ import type {
   UpstreamRequest,
   WantedArchive,
 } from '../provider-upstream.ts'
-import { parseJsonAnswer, statusError } from '../registry/origin-answer.ts'
+import { parseJsonResponse, statusError } from '../registry/origin-response.ts'
 import { ArchiveDigests, type ArchiveDigestsParts } from './archive-digests.ts'
 
 const MAX_DOCUMENT_BYTES = 5_000_000
@@ -167,7 +167,7 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
     key: string,
     { signal, hops, memory }: UpstreamRequest,
   ): Promise<{ url: URL; members?: JsonObject }> {
-    const answer = await this.#parts.client.fetchDocument({
+    const response = await this.#parts.client.fetchDocument({
       url: this.#urlOf(address, name),
       signal,
       hops,
@@ -175,12 +175,13 @@ export class NetworkMirrorUpstream implements ProviderUpstream {
       maxBytes: MAX_DOCUMENT_BYTES,
       trusted: true,
     })
-    if (answer.status === 404) return { url: answer.url }
-    if (answer.status !== 200) throw statusError(answer, 'the network mirror returned status')
-    const document = parseJsonAnswer(answer)
+    if (response.status === 404) return { url: response.url }
+    if (response.status !== 200) throw statusError(response, 'the network mirror returned status')
+    const document = parseJsonResponse(response)
     const members = isJsonObject(document) ? goField(document, key) : undefined
-    if (!isJsonObject(members)) throw invalid(answer.url, `it is not from a network mirror: it has no object "${key}"`)
-    return { url: answer.url, members }
+    if (!isJsonObject(members))
+      throw invalid(response.url, `it is not from a network mirror: it has no object "${key}"`)
+    return { url: response.url, members }
   }
 }
 

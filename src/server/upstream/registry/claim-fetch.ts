@@ -2,11 +2,11 @@ import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
 import { type DownloadDocument, parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ChecksumsClaim, PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
-import type { DocumentAnswer, OriginClient } from '../http-client.ts'
+import type { DocumentResponse, OriginClient } from '../http-client.ts'
 import { findOriginText } from '../origin-text.ts'
 import type { ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
 import type { ChecksumsForecast, ChecksumsUrls } from './checksums-forecast.ts'
-import { parseJsonAnswer, statusError } from './origin-answer.ts'
+import { parseJsonResponse, statusError } from './origin-response.ts'
 
 const MAX_DOCUMENT_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
@@ -112,13 +112,13 @@ class ReleaseFetch implements Disposable {
 
   async #ask(platform: Platform, guessed: boolean): Promise<void> {
     const name = formatPlatform(platform)
-    const answer = await this.#fetchPlatform(platform)
-    if (answer.kind === 'absent' && guessed) return
-    if (answer.kind !== 'published') {
-      this.#claims.set(name, answer)
+    const response = await this.#fetchPlatform(platform)
+    if (response.kind === 'absent' && guessed) return
+    if (response.kind !== 'published') {
+      this.#claims.set(name, response)
       return
     }
-    const { sumsUrl, signatureUrl, ...published } = answer
+    const { sumsUrl, signatureUrl, ...published } = response
     if (sumsUrl === undefined) {
       this.#claims.set(name, { ...published, checksums: undefined })
       this.#endIfEnough()
@@ -135,17 +135,17 @@ class ReleaseFetch implements Disposable {
     const { client, base, request } = this.#origin
     const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
     try {
-      const answer = await client.fetchDocument({
+      const response = await client.fetchDocument({
         url,
         signal: this.#signal,
         hops: request.hops,
         maxBytes: MAX_DOCUMENT_BYTES,
         trusted: true,
       })
-      if (answer.status === 404) return absent(platform, answer)
-      if (answer.status !== 200)
-        throw statusError(answer, `the download metadata of ${formatPlatform(platform)} returned status`)
-      return parseDownloadDocument(parseJsonAnswer(answer), { documentUrl: answer.url.href, platform })
+      if (response.status === 404) return absent(platform, response)
+      if (response.status !== 200)
+        throw statusError(response, `the download metadata of ${formatPlatform(platform)} returned status`)
+      return parseDownloadDocument(parseJsonResponse(response), { documentUrl: response.url.href, platform })
     } catch (error) {
       return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
     }
@@ -193,14 +193,14 @@ class ReleaseFetch implements Disposable {
   async #fetchFile(url: string, what: string, maxBytes: number): Promise<Buffer | MirrorError> {
     const { client, request } = this.#origin
     try {
-      const answer = await client.fetchDocument({
+      const response = await client.fetchDocument({
         url,
         signal: this.#signal,
         hops: request.hops,
         accept: '*/*',
         maxBytes,
       })
-      return answer.status === 200 ? answer.body : statusError(answer, what)
+      return response.status === 200 ? response.body : statusError(response, what)
     } catch (error) {
       return this.#toMirrorError(error, url)
     }
@@ -234,9 +234,9 @@ function isSamePair(a: ChecksumsUrls, b: ChecksumsUrls): boolean {
   return a.sumsUrl === b.sumsUrl && a.signatureUrl === b.signatureUrl
 }
 
-function absent(platform: Platform, answer: DocumentAnswer): PlatformClaim & { kind: 'absent' } {
-  const detail = findOriginText(answer.body, 'json')
-  return { kind: 'absent', platform, upstreamUrl: redactUrl(answer.url), ...(detail === undefined ? {} : { detail }) }
+function absent(platform: Platform, response: DocumentResponse): PlatformClaim & { kind: 'absent' } {
+  const detail = findOriginText(response.body, 'json')
+  return { kind: 'absent', platform, upstreamUrl: redactUrl(response.url), ...(detail === undefined ? {} : { detail }) }
 }
 
 /** `+` is sent unescaped, as Terraform does: static file hosts do not decode it. */

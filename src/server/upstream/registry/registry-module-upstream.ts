@@ -5,11 +5,11 @@ import { type ModuleLocation, parseModuleLocation } from '../../../terraform/pro
 import { type ModuleVersions, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'
 import { parseModuleVersion } from '../../../terraform/protocol/version.ts'
 import type { Discovery } from '../discovery.ts'
-import type { DocumentAnswer, DocumentRequest, OriginClient } from '../http-client.ts'
+import type { DocumentRequest, DocumentResponse, OriginClient } from '../http-client.ts'
 import type { ModuleSources } from '../module-source/module-sources.ts'
 import type { ModuleTree, ModuleUpstream } from '../module-upstream.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
-import { invalidAnswer, parseJsonAnswer, statusError } from './origin-answer.ts'
+import { invalidResponse, parseJsonResponse, statusError } from './origin-response.ts'
 
 /** Some registries list the inputs and outputs of every version. The fields of a version are at the fifth level. */
 const VERSIONS_LIMITS = { maxBytes: 64_000_000, outlineDepth: 5 }
@@ -32,40 +32,43 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 
   async versions(address: ModuleAddress, request: UpstreamRequest): Promise<ModuleVersions> {
-    const answer = await this.#ask(address, 'versions', request, VERSIONS_LIMITS)
+    const response = await this.#ask(address, 'versions', request, VERSIONS_LIMITS)
     const name = formatModuleAddress(address)
-    if (answer.status === 404) throw notFound(address, answer)
-    if (answer.status !== 200) throw statusError(answer, `the list of versions of ${name} returned status`)
-    return parseModuleVersions(parseJsonAnswer(answer), { host: answer.url.host, upstreamUrl: redactUrl(answer.url) })
+    if (response.status === 404) throw notFound(address, response)
+    if (response.status !== 200) throw statusError(response, `the list of versions of ${name} returned status`)
+    return parseModuleVersions(parseJsonResponse(response), {
+      host: response.url.host,
+      upstreamUrl: redactUrl(response.url),
+    })
   }
 
   async details(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
-    const answer = await this.#ask(address, encodeURIComponent(spelling), request, {
+    const response = await this.#ask(address, encodeURIComponent(spelling), request, {
       ...VERSIONS_LIMITS,
       outlineDepth: 1,
     })
     const name = formatModuleAddress(address)
-    if (answer.status === 404) throw versionNotFound(name, spelling, answer)
-    if (answer.status !== 200) throw statusError(answer, `the details of ${name} ${spelling} returned status`)
-    const details = parseJsonAnswer(answer)
-    if (!isJsonObject(details)) throw invalidAnswer(answer, 'no object')
+    if (response.status === 404) throw versionNotFound(name, spelling, response)
+    if (response.status !== 200) throw statusError(response, `the details of ${name} ${spelling} returned status`)
+    const details = parseJsonResponse(response)
+    if (!isJsonObject(details)) throw invalidResponse(response, 'no object')
     return details
   }
 
   async locate(address: ModuleAddress, spelling: string, request: UpstreamRequest): Promise<ModuleLocation> {
     let path = `${encodeURIComponent(spelling)}/download`
-    let answer = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+    let response = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
     // Clients request the canonical version, unescaped. Some registries list `v1.0` but know only that path.
     const clientPath = `${parseModuleVersion(spelling) ?? encodeURIComponent(spelling)}/download`
-    if (answer.status === 404 && clientPath !== path) {
+    if (response.status === 404 && clientPath !== path) {
       path = clientPath
-      answer = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
+      response = await this.#ask(address, path, request, DOWNLOAD_LIMITS)
     }
-    const { status, terraformGet: header, body } = answer
+    const { status, terraformGet: header, body } = response
     const name = formatModuleAddress(address)
-    if (status === 404) throw versionNotFound(name, spelling, answer)
+    if (status === 404) throw versionNotFound(name, spelling, response)
     if (status !== 200 && status !== 204)
-      throw statusError(answer, `the location of ${name} ${spelling} returned status`)
+      throw statusError(response, `the location of ${name} ${spelling} returned status`)
     // Clients resolve relative locations against the URL they requested, not the one it redirected to.
     const endpoint = new URL(path, await this.#moduleBase(address, request))
     const location = parseModuleLocation({ status, header, body, endpoint })
@@ -85,7 +88,7 @@ export class RegistryModuleUpstream implements ModuleUpstream {
     path: string,
     request: UpstreamRequest,
     limits: Pick<DocumentRequest, 'maxBytes' | 'outlineDepth'>,
-  ): Promise<DocumentAnswer> {
+  ): Promise<DocumentResponse> {
     const { signal, hops, memory } = request
     const url = new URL(path, await this.#moduleBase(address, request))
     return await this.#options.client.fetchDocument({ url, signal, hops, memory, ...limits, trusted: true })
@@ -98,15 +101,19 @@ export class RegistryModuleUpstream implements ModuleUpstream {
   }
 }
 
-function notFound({ hostname, ...rest }: ModuleAddress, answer: DocumentAnswer): MirrorError<'MODULE_NOT_FOUND'> {
+function notFound({ hostname, ...rest }: ModuleAddress, response: DocumentResponse): MirrorError<'MODULE_NOT_FOUND'> {
   const address = formatModuleAddress({ hostname, ...rest })
-  const upstreamUrl = redactUrl(answer.url)
+  const upstreamUrl = redactUrl(response.url)
   const message = `${hostname} has no module ${address.slice(hostname.length + 1)}: ${upstreamUrl} returned 404`
   return new MirrorError('MODULE_NOT_FOUND', message, { address, upstreamUrl, upstreamStatus: 404 })
 }
 
-function versionNotFound(address: string, version: string, answer: DocumentAnswer): MirrorError<'VERSION_NOT_FOUND'> {
-  const upstreamUrl = redactUrl(answer.url)
+function versionNotFound(
+  address: string,
+  version: string,
+  response: DocumentResponse,
+): MirrorError<'VERSION_NOT_FOUND'> {
+  const upstreamUrl = redactUrl(response.url)
   const message = `${address} has no version ${version}: ${upstreamUrl} returned 404`
   return new MirrorError('VERSION_NOT_FOUND', message, { address, version, upstreamUrl, upstreamStatus: 404 })
 }

@@ -5,12 +5,12 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
 import type { PublishedPlatform, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
 import type { Discovery } from '../discovery.ts'
-import type { DocumentAnswer, OriginClient } from '../http-client.ts'
+import type { DocumentResponse, OriginClient } from '../http-client.ts'
 import type { ArchiveStream, ProviderUpstream, ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
 import { ChecksumsForecast } from './checksums-forecast.ts'
 import { fetchRelease } from './claim-fetch.ts'
 import { askProviderService } from './early-request.ts'
-import { invalidAnswer, parseJsonAnswer, statusError } from './origin-answer.ts'
+import { invalidResponse, parseJsonResponse, statusError } from './origin-response.ts'
 
 export interface RegistryUpstreamOptions {
   /** The origin's host as in provider addresses. */
@@ -34,26 +34,26 @@ export class RegistryUpstream implements ProviderUpstream {
   }
 
   async versions(address: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
-    const answer = await this.#fetch('versions', address, request)
-    const upstreamUrl = redactUrl(answer.url)
-    if (answer.status === 404) throw this.#notFound(address, upstreamUrl)
-    if (answer.status !== 200)
-      throw statusError(answer, `the list of versions of ${formatProviderAddress(address)} returned status`)
-    return parseProviderVersions(parseJsonAnswer(answer), { host: answer.url.host, upstreamUrl })
+    const response = await this.#fetch('versions', address, request)
+    const upstreamUrl = redactUrl(response.url)
+    if (response.status === 404) throw this.#notFound(address, upstreamUrl)
+    if (response.status !== 200)
+      throw statusError(response, `the list of versions of ${formatProviderAddress(address)} returned status`)
+    return parseProviderVersions(parseJsonResponse(response), { host: response.url.host, upstreamUrl })
   }
 
   async details(address: ProviderAddress, spelling: string, request: UpstreamRequest): Promise<JsonObject> {
-    const answer = await this.#fetch(encodeURIComponent(spelling), address, request)
+    const response = await this.#fetch(encodeURIComponent(spelling), address, request)
     const name = formatProviderAddress(address)
-    if (answer.status === 404) {
-      const upstreamUrl = redactUrl(answer.url)
+    if (response.status === 404) {
+      const upstreamUrl = redactUrl(response.url)
       const message = `${address.hostname} has no details of ${name} ${spelling}: ${upstreamUrl} returned 404`
       const fields = { address: name, version: spelling, upstreamUrl, upstreamStatus: 404 }
       throw new MirrorError('VERSION_NOT_FOUND', message, fields)
     }
-    if (answer.status !== 200) throw statusError(answer, `the details of ${name} ${spelling} returned status`)
-    const details = parseJsonAnswer(answer)
-    if (!isJsonObject(details)) throw invalidAnswer(answer, 'no object')
+    if (response.status !== 200) throw statusError(response, `the details of ${name} ${spelling} returned status`)
+    const details = parseJsonResponse(response)
+    if (!isJsonObject(details)) throw invalidResponse(response, 'no object')
     return details
   }
 
@@ -74,7 +74,7 @@ export class RegistryUpstream implements ProviderUpstream {
   }
 
   /** Fetches a document by its path below `NAMESPACE/TYPE/`. */
-  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentAnswer> {
+  async #fetch(path: string, address: ProviderAddress, request: UpstreamRequest): Promise<DocumentResponse> {
     return await askProviderService(this.#options, request, (service, signal) =>
       this.#options.client.fetchDocument({
         url: new URL(path, providerBase(address, service)),

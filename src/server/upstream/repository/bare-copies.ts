@@ -26,7 +26,7 @@ import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
 import { listRefs, localGit, readRefs, succeeds } from './local-git.ts'
 import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
 import { arePacksWhole } from './pack-check.ts'
-import { RecentAnswers } from './recent-answers.ts'
+import { RecentResponses } from './recent-responses.ts'
 import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
 import { answerUploadPack } from './upload-pack.ts'
 import { fetchWanted, type Wanted } from './wanted-commits.ts'
@@ -57,7 +57,7 @@ const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^
 /** Bare repositories below one directory: `github.com/acme/net.git`. */
 export class BareCopies implements RepositoryCopies {
   readonly #parts: BareCopiesParts
-  readonly #answers = new RecentAnswers()
+  readonly #responses = new RecentResponses()
   /** Copies whose packs are being joined, so that their temporary files are no leftovers. */
   readonly #tidying = new Set<string>()
   /** When the packs of a copy were last checked, by the clock of this process. */
@@ -92,7 +92,7 @@ export class BareCopies implements RepositoryCopies {
     const copy = this.#folderOf(address)
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
-    this.#answers.forget(copy)
+    this.#responses.forget(copy)
     await rm(copy, { recursive: true, force: true })
   }
 
@@ -119,7 +119,7 @@ export class BareCopies implements RepositoryCopies {
         return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
       })
       .catch(explainAbsence)
-      .finally(() => this.#answers.forget(this.#folderOf(address)))
+      .finally(() => this.#responses.forget(this.#folderOf(address)))
   }
 
   async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
@@ -143,7 +143,7 @@ export class BareCopies implements RepositoryCopies {
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
       return await this.#addWanted(updated, remote, copy, wanted)
-    }).finally(() => this.#answers.forget(this.#folderOf(address)))
+    }).finally(() => this.#responses.forget(this.#folderOf(address)))
   }
 
   async export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined> {
@@ -202,7 +202,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
-    return await this.#answers.answer(this.#folderOf(address), request, () => this.#askGit(address, request))
+    return await this.#responses.answer(this.#folderOf(address), request, () => this.#askGit(address, request))
   }
 
   async #askGit(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {

@@ -48,10 +48,10 @@ export async function answerUploadPack(
   }
   // From here on, the response disposes of git.
   opened.move()
-  return readAnswer(git, first, onDamage)
+  return readResponse(git, first, onDamage)
 }
 
-async function* readAnswer(
+async function* readResponse(
   running: GitProcess,
   first: IteratorResult<Buffer>,
   onDamage: () => Promise<boolean>,

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import type { Answer } from '../../../../src/server/mirror/call.ts'
+import type { CacheResult } from '../../../../src/server/mirror/call.ts'
 import { Epochs } from '../../../../src/server/mirror/providers/epochs.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
@@ -25,9 +25,9 @@ import { outage } from '../scripted-upstream.ts'
 const YEAR = 365 * 86_400_000
 
 const questions = {
-  'index.json': ({ providers }: TestParts): Promise<Answer<unknown>> =>
+  'index.json': ({ providers }: TestParts): Promise<CacheResult<unknown>> =>
     providers.listVersions(everything, widget, newCall()),
-  'VERSION.json': ({ providers }: TestParts): Promise<Answer<unknown>> =>
+  'VERSION.json': ({ providers }: TestParts): Promise<CacheResult<unknown>> =>
     providers.listPackages(everything, widgetV1, newCall()),
 }
 type Question = keyof typeof questions
@@ -58,7 +58,10 @@ async function held(options: Parameters<typeof createParts>[0] = {}): Promise<Te
 }
 
 /** The answer that is kept, with the promise that it makes. */
-async function keep(parts: TestParts, question: Question): Promise<Answer<unknown> & { isCurrent: () => boolean }> {
+async function keep(
+  parts: TestParts,
+  question: Question,
+): Promise<CacheResult<unknown> & { isCurrent: () => boolean }> {
   const { isCurrent, ...answer } = await questions[question](parts)
   if (isCurrent === undefined) throw new Error(`the ${answer.outcome} says nothing of how long it holds`)
   return { ...answer, isCurrent }

@@ -1,7 +1,7 @@
 import { MirrorError, redactUrl } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
 import { measureJson } from '../../../terraform/protocol/json-size.ts'
-import type { DocumentAnswer } from '../http-client.ts'
+import type { DocumentResponse } from '../http-client.ts'
 import { findOriginText } from '../origin-text.ts'
 
 /** Real documents have at most six levels. Much deeper ones can be parsed, but writing them again overflows the stack. */
@@ -13,36 +13,40 @@ const MAX_VALUES = 1_000_000
  * The JSON of a registry's response. Like the clients, it accepts any media type, and reads only the first object or list.
  * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
  */
-export function parseJsonAnswer(answer: DocumentAnswer): JsonValue {
-  const text = answer.body.toString('utf8')
+export function parseJsonResponse(response: DocumentResponse): JsonValue {
+  const text = response.body.toString('utf8')
   const { end, depth, values } = measureJson(text)
-  if (depth > MAX_NESTING) throw invalidAnswer(answer, `JSON that nests deeper than ${MAX_NESTING} levels`)
-  if (values > MAX_VALUES) throw invalidAnswer(answer, `JSON with more than ${MAX_VALUES} values`)
+  if (depth > MAX_NESTING) throw invalidResponse(response, `JSON that nests deeper than ${MAX_NESTING} levels`)
+  if (values > MAX_VALUES) throw invalidResponse(response, `JSON with more than ${MAX_VALUES} values`)
   try {
     return JSON.parse(text.slice(0, end))
   } catch (error) {
-    throw invalidAnswer(answer, answer.mediaType === 'text/html' ? 'a web page' : 'something that is not JSON', error)
+    throw invalidResponse(
+      response,
+      response.mediaType === 'text/html' ? 'a web page' : 'something that is not JSON',
+      error,
+    )
   }
 }
 
 /** The error for a response that is not what the protocol says. `found` names what it is instead. */
-export function invalidAnswer(answer: DocumentAnswer, found: string, cause?: unknown): MirrorError {
-  const upstreamUrl = redactUrl(answer.url)
-  const reason = `expected JSON, found ${found} (${answer.mediaType === '' ? 'no media type' : answer.mediaType})`
+export function invalidResponse(response: DocumentResponse, found: string, cause?: unknown): MirrorError {
+  const upstreamUrl = redactUrl(response.url)
+  const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
   const message = `${upstreamUrl} is not a valid provider registry response: ${reason}`
-  return new MirrorError('UPSTREAM_INVALID', message, { host: answer.url.host, upstreamUrl, reason }, cause)
+  return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
 /** The error for a response that means neither success nor absence. `what` names what was requested. */
-export function statusError(answer: DocumentAnswer, what: string): MirrorError<'UPSTREAM_STATUS'> {
-  const upstreamUrl = redactUrl(answer.url)
-  const detail = findOriginText(answer.body, 'json')
+export function statusError(response: DocumentResponse, what: string): MirrorError<'UPSTREAM_STATUS'> {
+  const upstreamUrl = redactUrl(response.url)
+  const detail = findOriginText(response.body, 'json')
   const said = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
-  const message = `${what} ${answer.status} from ${upstreamUrl}${said}${hint(answer.status)}`
+  const message = `${what} ${response.status} from ${upstreamUrl}${said}${hint(response.status)}`
   return new MirrorError('UPSTREAM_STATUS', message, {
-    host: answer.url.host,
+    host: response.url.host,
     upstreamUrl,
-    upstreamStatus: answer.status,
+    upstreamStatus: response.status,
     ...(detail === undefined ? {} : { detail }),
   })
 }

@@ -5,10 +5,10 @@ import type { UploadPackRequest } from '../repository-copies.ts'
 const KEEP_MS = 10_000
 /** How long equal requests wait for the first response, whose client sets the pace. */
 const WAIT_MS = 1_000
-const MAX_ANSWER_BYTES = 4 * 1024 * 1024
+const MAX_RESPONSE_BYTES = 4 * 1024 * 1024
 const MAX_TOTAL_BYTES = 32 * 1024 * 1024
 
-type Answer = AsyncIterable<Uint8Array>
+type GitResponse = AsyncIterable<Uint8Array>
 
 interface Recording {
   readonly pieces: Uint8Array[]
@@ -21,7 +21,7 @@ interface Recording {
  * Gives equal requests for a copy the same response. A clone needs three runs of git, and the jobs of a pipeline send the
  * same three requests.
  */
-export class RecentAnswers {
+export class RecentResponses {
   readonly #waitMs: number
   readonly #recordings = new LRUCache<string, Recording>({
     max: 1_000,
@@ -44,8 +44,8 @@ export class RecentAnswers {
   async answer(
     copy: string,
     { protocol, body }: UploadPackRequest,
-    ask: () => Promise<Answer | undefined>,
-  ): Promise<Answer | undefined> {
+    ask: () => Promise<GitResponse | undefined>,
+  ): Promise<GitResponse | undefined> {
     const key = [copy, protocol, body && createHash('sha256').update(body).digest('hex')].join('\0')
     const first = this.#recordings.get(key)
     if (first === undefined) return await this.#askFirst(key, ask)
@@ -59,27 +59,27 @@ export class RecentAnswers {
     for (const key of [...this.#recordings.keys()]) if (key.startsWith(`${copy}\0`)) this.#recordings.delete(key)
   }
 
-  async #askFirst(key: string, ask: () => Promise<Answer | undefined>): Promise<Answer | undefined> {
+  async #askFirst(key: string, ask: () => Promise<GitResponse | undefined>): Promise<GitResponse | undefined> {
     const recording: Recording = { pieces: [], wait: Promise.withResolvers(), isComplete: false }
     this.#recordings.set(key, recording, { size: 1 })
     setTimeout(recording.wait.resolve, this.#waitMs).unref()
-    let answer: Answer | undefined
+    let response: GitResponse | undefined
     try {
-      answer = await ask()
-      return answer && this.#record(key, recording, answer)
+      response = await ask()
+      return response && this.#record(key, recording, response)
     } finally {
-      if (answer === undefined) this.#end(key, recording)
+      if (response === undefined) this.#end(key, recording)
     }
   }
 
-  async *#record(key: string, recording: Recording, answer: Answer): Answer {
+  async *#record(key: string, recording: Recording, response: GitResponse): GitResponse {
     let size = 1
     try {
-      for await (const piece of answer) {
+      for await (const piece of response) {
         size += piece.length
         if (this.#isRecording(key, recording)) {
           recording.pieces.push(piece)
-          if (size > MAX_ANSWER_BYTES) this.#recordings.delete(key)
+          if (size > MAX_RESPONSE_BYTES) this.#recordings.delete(key)
           // The cache takes a new size only with a new value.
           else this.#recordings.set(key, { ...recording }, { size })
         }
@@ -103,6 +103,6 @@ export class RecentAnswers {
   }
 }
 
-async function* replay(pieces: readonly Uint8Array[]): Answer {
+async function* replay(pieces: readonly Uint8Array[]): GitResponse {
   yield* pieces
 }

@@ -1,7 +1,7 @@
 import type { Dispatcher } from 'undici'
 
 /** A response whose headers have arrived and whose body has not been read. The receiver reads or discards the body. */
-export interface OriginAnswer {
+export interface OriginResponse {
   /** The URL that responded. May carry a secret query. */
   readonly url: URL
   readonly status: number
@@ -10,14 +10,14 @@ export interface OriginAnswer {
 }
 
 /** One header of a response. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lowercase. */
-export function findHeader(answer: OriginAnswer, name: string): string | undefined {
-  const value = answer.headers[name]
+export function findHeader(response: OriginResponse, name: string): string | undefined {
+  const value = response.headers[name]
   return Array.isArray(value) ? value.join(', ') : value
 }
 
 /** `Content-Length`, if the response states one. */
-export function findContentLength(answer: OriginAnswer): number | undefined {
-  const value = findHeader(answer, 'content-length')
+export function findContentLength(response: OriginResponse): number | undefined {
+  const value = findHeader(response, 'content-length')
   return value !== undefined && /^\d+$/.test(value) ? Number(value) : undefined
 }
 
@@ -25,11 +25,11 @@ const drainableBytes = 16_384
 const drainMs = 1_000
 
 /** Drops a body. A short one is read to its end, so that the connection can be reused; a longer one is cut off. */
-export function discard({ body }: OriginAnswer): void {
+export function discard({ body }: OriginResponse): void {
   body.dump({ limit: drainableBytes, signal: AbortSignal.timeout(drainMs) }).catch(() => undefined)
 }
 
 /** Lowercase media type without parameters; empty if none was sent. */
-export function mediaTypeOf(answer: OriginAnswer): string {
-  return (findHeader(answer, 'content-type') ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
+export function mediaTypeOf(response: OriginResponse): string {
+  return (findHeader(response, 'content-type') ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
 }
