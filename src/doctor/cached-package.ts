@@ -1,6 +1,6 @@
 import type { Log } from '../base/log.ts'
 import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
-import { DurableFolders } from '../server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../server/store/disk/durable-directories.ts'
 import { findProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
 
 /** A package whose archive is cached. */
@@ -24,7 +24,7 @@ export async function* listCachedPackages(
   log: Log,
   host?: string,
 ): AsyncGenerator<CachedPackage, undefined> {
-  const records = new DiskRecordStore(new DurableFolders(dataDir), log)
+  const records = new DiskRecordStore(new DurableDirectories(dataDir), log)
   const below = (...names: string[]) => records.children(['providers', ...names]).catch(() => [])
   let looks = 0
   for (const hostname of host === undefined ? await below() : [host]) {

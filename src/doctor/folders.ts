@@ -3,7 +3,7 @@ import { access, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { FORMAT } from '../server/store/disk/data-folder.ts'
+import { FORMAT } from '../server/store/disk/data-directory.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 

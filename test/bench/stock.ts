@@ -9,7 +9,7 @@ import { CachedProviders } from '../../src/server/mirror/providers/cached-provid
 import { PackageHashes } from '../../src/server/mirror/providers/package-hashes.ts'
 import { PackageItems } from '../../src/server/mirror/providers/package-items.ts'
 import { Stock, type StockQuery } from '../../src/server/operations/stock.ts'
-import { openDataFolder } from '../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts'
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
 import { describingKinds } from '../server/cache/inventory/stock-fixture.ts'
 import type { BenchMirror } from './bench-mirror.ts'
@@ -83,7 +83,7 @@ async function until(condition: () => Promise<boolean>): Promise<void> {
 
 async function measurePages(dataDir: string): Promise<Row[]> {
   const log = silentLog()
-  await using folder = await openDataFolder({ dataDir, log })
+  await using folder = await openDataDirectory({ dataDir, log })
   await using hasher = new PackageHasher()
   const inventory = new Inventory({ log, journal: await folder.openJournal('inventory') })
   const cachedProviders = new CachedProviders(folder.records, inventory, log)

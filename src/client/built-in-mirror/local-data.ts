@@ -6,7 +6,7 @@ import { FolderLock } from '../../base/files/folder-lock.ts'
 import { describeThisProcess, type LockHolder, parseLockHolder } from '../../base/files/lock-holder.ts'
 import { unlessMissing } from '../../base/files/storage-error.ts'
 import { silentLog } from '../../base/log.ts'
-import { DATA_FOLDER_MODE } from '../../server/store/disk/durable-folders.ts'
+import { DATA_DIRECTORY_MODE } from '../../server/store/disk/durable-directories.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { findInstance, type Instance, listInstances } from './local-files.ts'
 import { mergeDataDirectory } from './local-merge.ts'
@@ -52,7 +52,7 @@ async function lockData({ home, data }: Instance): Promise<AsyncDisposable | und
   const [file, ownerFile] = [join(data, 'lock'), join(home, 'mirror.owner')]
   const nameOf = (holder?: LockHolder): string => JSON.stringify([holder?.hostname, holder?.pid, holder?.processStart])
   const read = (path: string): Promise<string> => unlessMissing(readFile(path, 'utf8'), '')
-  await mkdir(data, { recursive: true, mode: DATA_FOLDER_MODE })
+  await mkdir(data, { recursive: true, mode: DATA_DIRECTORY_MODE })
   if (nameOf(parseLockHolder(await read(file))) === (await read(ownerFile))) await rm(file, { force: true })
   await writeFile(ownerFile, nameOf(await describeThisProcess('', data)))
   try {

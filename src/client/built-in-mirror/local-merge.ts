@@ -5,8 +5,8 @@ import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { unlessMissing } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
-import { FORMAT } from '../../server/store/disk/data-folder.ts'
-import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-folders.ts'
+import { FORMAT } from '../../server/store/disk/data-directory.ts'
+import { GROUP_MODES, PRIVATE_MODES } from '../../server/store/disk/durable-directories.ts'
 
 /*
  * A mirror replaces its files instead of changing them, so two data directories can share them as hard links, and one can be
@@ -35,7 +35,7 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
   if (!existsSync(from)) return true
   const merge = { from, to, work: join(to, 'merging') }
   await rm(join(to, 'inventory.ndjson'), { force: true })
-  await mkdir(join(to, 'state'), { recursive: true, mode: PRIVATE_MODES.folder })
+  await mkdir(join(to, 'state'), { recursive: true, mode: PRIVATE_MODES.directory })
   await mkdir(merge.work, { recursive: true })
   await addFile(merge, join('state', 'signing-key.asc'))
   // Records come first, because a running mirror writes them after their blobs.
@@ -80,7 +80,7 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
   if (!existsSync(join(source, 'HEAD'))) return
   if (existsSync(join(target, 'HEAD')) && !(await isNewer(merge, join(path, 'packed-refs')))) return
   const shareAll = async (from: string, to: string): Promise<true> => {
-    await mkdir(to, { mode: GROUP_MODES.folder })
+    await mkdir(to, { mode: GROUP_MODES.directory })
     const entries = await readdir(from, { withFileTypes: true })
     // Refs come first, because git moves them after it has the objects.
     for (const { name } of entries.filter((entry) => entry.isFile())) await share(join(from, name), join(to, name))
@@ -90,7 +90,7 @@ async function addRepository(merge: Merge, path: string): Promise<void> {
   }
   // If a file vanishes, git is changing the repository, and the copy may be incomplete.
   if (!(await unlessMissing(shareAll(source, copy), false))) return
-  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.folder })
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
   await unlessMissing(rename(target, `${copy}.old`), undefined)
   await rename(copy, target)
 }
@@ -99,7 +99,7 @@ async function addFile({ from, to, work }: Merge, path: string, replaces = false
   const [target, copy] = [join(to, path), join(work, randomUUID())]
   if (!replaces && existsSync(target)) return
   if (!(await unlessMissing(share(join(from, path), copy), false))) return
-  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.folder })
+  await mkdir(dirname(target), { recursive: true, mode: GROUP_MODES.directory })
   await rename(copy, target)
 }
 

@@ -78,13 +78,13 @@ export class SignedLinks {
  * @throws MirrorError `CONFIGURATION` if the file contains no key; `STORAGE_FULL`, `STORAGE_FAILED`
  */
 export async function openLinkKey(stateDir: string): Promise<string> {
-  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key of signed links is' })
-  const key = (await folder.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
+  const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key of signed links is' })
+  const key = (await directory.read(KEY_FILE))?.trim() ?? randomBytes(32).toString('base64url')
   if (key.length < MIN_KEY_LENGTH) {
-    const message = `${folder.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
+    const message = `${directory.file(KEY_FILE)} contains no key; delete the file, and the mirror creates a new one`
     throw new MirrorError('CONFIGURATION', message, { key: 'auth.linkKey' })
   }
-  await folder.write(KEY_FILE, `${key}\n`, 0o600)
+  await directory.write(KEY_FILE, `${key}\n`, 0o600)
   return key
 }
 

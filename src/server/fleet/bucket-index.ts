@@ -115,8 +115,8 @@ export class BucketIndex {
     this.#unsaved++
   }
 
-  #kindOf([folder]: RecordKey): StoredKind | undefined {
-    return (Object.keys(this.#kinds) as StoredKind[]).find((kind) => this.#kinds[kind].root === folder)
+  #kindOf([directory]: RecordKey): StoredKind | undefined {
+    return (Object.keys(this.#kinds) as StoredKind[]).find((kind) => this.#kinds[kind].root === directory)
   }
 
   #set(key: RecordKey, entry: Entry | undefined): void {

@@ -63,9 +63,9 @@ export function downloadLinks(
  */
 export function moduleLocation({ digest, subfolder }: ModulePointer, signed?: SignedLink): string {
   const base = ['.', ...segmentOf(signed)].join('/')
-  const folder = subfolder === '' ? '' : `//${escapeSubfolder(subfolder)}`
-  if (digest === undefined) return `${base}/archive/module.tar.gz${folder}`
-  return `${base}/archives/${digest}/module.tar.gz${folder}?checksum=sha256:${digest}`
+  const directory = subfolder === '' ? '' : `//${escapeSubfolder(subfolder)}`
+  if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
+  return `${base}/archives/${digest}/module.tar.gz${directory}?checksum=sha256:${digest}`
 }
 
 /** Where a service discovery document points for the services of an origin; `base` leads to the root of the mirror. */

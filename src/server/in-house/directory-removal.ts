@@ -6,7 +6,7 @@ import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { parseReleaseFile } from '../../terraform/protocol/release-files.ts'
 import { parseVersion, type Version } from '../../terraform/protocol/version.ts'
-import { syncFolder } from '../store/disk/durable-folders.ts'
+import { syncDirectory } from '../store/disk/durable-directories.ts'
 import { Directory, type Entry } from './directory.ts'
 import { listProviderEntries, moduleNames, PROVIDER_DEPTH } from './directory-store.ts'
 import { moduleVersionOf } from './module-files.ts'
@@ -35,7 +35,7 @@ export class DirectoryRemoval implements ReleaseRemover {
       try {
         if (stats.isSymbolicLink()) links.push([path, await unlessMissing(realpath(path), path)])
         await rm(path, { recursive: true, force: true })
-        await syncFolder(dirname(path))
+        await syncDirectory(dirname(path))
         result.removed.push(path)
       } catch (error) {
         const reason = `the mirror cannot delete it (${errnoOf(error) ?? error}). It is no longer served; delete it yourself`

@@ -7,7 +7,7 @@ import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../terraform/protocol/version.ts'
-import { DurableFolders, syncFolder } from '../store/disk/durable-folders.ts'
+import { DurableDirectories, syncDirectory } from '../store/disk/durable-directories.ts'
 import type { Directory, Entry } from './directory.ts'
 import { readModuleReleases } from './module-files.ts'
 import type { ModuleParts } from './module-trees.ts'
@@ -104,10 +104,10 @@ export class DirectoryStore implements ReleaseStore {
       try {
         await mkdir(staged, { recursive: true })
         for (const file of files) await copyDurably(file, join(staged, basename(file)))
-        await syncFolder(staged)
-        await new DurableFolders(root, { folder: 0o777, file: 0o666 }).ensure(dirname(target))
+        await syncDirectory(staged)
+        await new DurableDirectories(root, { directory: 0o777, file: 0o666 }).ensure(dirname(target))
         await reveal(staged, target)
-        await syncFolder(dirname(target))
+        await syncDirectory(dirname(target))
         return true
       } catch (error) {
         if (errnoOf(error) === 'EEXIST' || errnoOf(error) === 'ENOTEMPTY') return false

@@ -3,7 +3,7 @@ import { lstat, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/
 import { dirname, join } from 'node:path'
 import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { syncFolder } from '../store/disk/durable-folders.ts'
+import { syncDirectory } from '../store/disk/durable-directories.ts'
 import type { ReportProblem } from './releases.ts'
 import { Tombstone, type TombstoneStore } from './tombstones.ts'
 
@@ -88,6 +88,6 @@ async function write(place: string, tombstone: Tombstone): Promise<void> {
   } finally {
     await rm(temporary, { force: true })
   }
-  await syncFolder(place)
-  await syncFolder(dirname(place))
+  await syncDirectory(place)
+  await syncDirectory(dirname(place))
 }

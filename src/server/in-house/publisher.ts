@@ -171,8 +171,8 @@ async function receiveFiles({ body, path }: Staging, maxFileBytes: number): Prom
   const names = new Set<string>()
   let bytes = 0
   const damaged = () => invalid(['body: it is damaged, incomplete, or not a tar file'])
-  for await (const { name: written, isFile, isFolder, size, content } of unpackTar(body, damaged)) {
-    if (isFolder) continue
+  for await (const { name: written, isFile, isDirectory, size, content } of unpackTar(body, damaged)) {
+    if (isDirectory) continue
     const name = written.replace(/^\.\//, '')
     const quoted = JSON.stringify(name.slice(0, 200))
     if (!isFile || parseReleaseFile(name) === undefined) {

@@ -66,10 +66,10 @@ export async function signsUntil(key: PrivateKey): Promise<number> {
 
 /** The mirror's own key in `stateDir`. It is created if it is missing. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
 export async function openOwnKey(stateDir: string): Promise<PrivateKey> {
-  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key that signs in-house providers is' })
-  const armored = (await folder.read(KEY_FILE)) ?? (await createKey()).armor()
-  await folder.write(KEY_FILE, armored, 0o600)
-  return await readSigningKeyFile(folder.file(KEY_FILE), 'stateDir')
+  const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the key that signs in-house providers is' })
+  const armored = (await directory.read(KEY_FILE)) ?? (await createKey()).armor()
+  await directory.write(KEY_FILE, armored, 0o600)
+  return await readSigningKeyFile(directory.file(KEY_FILE), 'stateDir')
 }
 
 /** Creates an RSA key that never expires. Older versions of Terraform read no other type. */

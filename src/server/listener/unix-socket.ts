@@ -20,16 +20,16 @@ const CONNECT_MS = 2_000
 export async function claimSocket(path: string, listen: (path: string) => Promise<void>): Promise<() => Promise<void>> {
   if (Buffer.byteLength(path) > MAX_BYTES) throw unusable(path, `its path is longer than ${MAX_BYTES} bytes`)
   try {
-    await prepareFolder(path)
+    await prepareDirectory(path)
     await assertFree(path)
-    const folder = await mkdtemp(join(dirname(path), '.t'))
+    const directory = await mkdtemp(join(dirname(path), '.t'))
     try {
-      const prepared = join(folder, 's')
+      const prepared = join(directory, 's')
       await listen(prepared)
       await chmod(prepared, 0o600)
       await rename(prepared, path)
     } finally {
-      await rm(folder, { recursive: true, force: true })
+      await rm(directory, { recursive: true, force: true })
     }
     const { ino } = await lstat(path)
     return () => removeSocket(path, ino)
@@ -40,14 +40,14 @@ export async function claimSocket(path: string, listen: (path: string) => Promis
 }
 
 /** Another user who can write the directory could replace the socket, and would then receive the token. */
-async function prepareFolder(path: string): Promise<void> {
-  const folder = dirname(path)
-  await mkdir(folder, { recursive: true, mode: 0o700 })
-  const { mode, uid } = await stat(folder)
+async function prepareDirectory(path: string): Promise<void> {
+  const directory = dirname(path)
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  const { mode, uid } = await stat(directory)
   const own = process.geteuid?.()
   if (uid !== 0 && uid !== own) throw unusable(path, `its directory belongs to another user (uid ${uid})`)
   if ((mode & GROUP_AND_OTHERS_WRITE) === 0) return
-  const advice = `use a directory below it, such as ${join(folder, 'terramirror', 'admin.sock')}, which is created with the right mode`
+  const advice = `use a directory below it, such as ${join(directory, 'terramirror', 'admin.sock')}, which is created with the right mode`
   throw unusable(path, `other users can write to its directory; ${advice}`)
 }
 

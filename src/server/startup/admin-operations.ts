@@ -23,9 +23,9 @@ import { Statistics } from '../operations/statistics.ts'
 import { Stock } from '../operations/stock.ts'
 import { Export } from '../operations/transfer/export.ts'
 import { Import } from '../operations/transfer/import.ts'
-import { damagedTar, MirrorFolderImport } from '../operations/transfer/mirror-folder-import.ts'
+import { damagedTar, MirrorDirectoryImport } from '../operations/transfer/mirror-directory-import.ts'
 import { Warm } from '../operations/warm/warm.ts'
-import { packFolder, unpackFolder } from '../store/disk/folder-archive.ts'
+import { packDirectory, unpackDirectory } from '../store/disk/directory-archive.ts'
 import { unpackTar } from '../store/tar-file.ts'
 import type { Mirror } from './assemble-mirror.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
@@ -56,7 +56,8 @@ export interface RunningOperations extends Operations {
 }
 
 export function createOperations(mirror: Mirror, lastReload: () => ReloadResult | undefined): RunningOperations {
-  const { config, folder, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } = mirror
+  const { config, dataDirectory, state, space, pins, inventory, origins, inHouse, fleet, metrics, view, now, log } =
+    mirror
   const parts = { ...mirror, repositories: mirror.git?.operations, defaultHost: config.defaultOrigin }
   const repositories = parts.repositories ?? NO_REPOSITORIES
   const pinsOf = (name: string) => pins.setsOf(name)
@@ -72,7 +73,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const localPurge = new Purge(parts)
   const verify = new Verify({
     ...parts,
-    records: folder.records,
+    records: dataDirectory.records,
     leases: space.leases,
     restoration,
     rate: () => config.verify.rate,
@@ -89,10 +90,10 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     startedAt: now(),
     traffic: () => metrics.totals(),
     space: async () => ({ ...(await space.figures()), evictions: (await metrics.totals()).evictions }),
-    quarantine: () => folder.measureQuarantine(),
+    quarantine: () => dataDirectory.measureQuarantine(),
     prefetch: mirror.prefetch?.figures,
   })
-  const cache = new CachedCopies({ ...parts, deleteQuarantined: folder.deleteQuarantined })
+  const cache = new CachedCopies({ ...parts, deleteQuarantined: dataDirectory.deleteQuarantined })
   const unpublishing = createUnpublishing({ ...parts, cache, activity, pinsOf, now: fleet?.now ?? now })
   jobs.register(warm.kind)
   jobs.register(verify)
@@ -129,7 +130,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       listPublished: inHouse.listPublished,
       restoration,
       findReleaseDate: (id) => mirror.access.findReleaseDate(id),
-      pack: packFolder,
+      pack: packDirectory,
     }),
     // Created for each import, because a reload changes its limits.
     import: { take: (...request) => createImport(mirror).take(...request) },
@@ -217,10 +218,10 @@ function createImport(mirror: Mirror): Operations['import'] {
     ...parts,
     repositories: git?.operations,
     noteReleaseDate: (...date) => access.noteReleaseDate(...date),
-    unpack: unpackFolder,
+    unpack: unpackDirectory,
   })
   const maxArchiveBytes = config.archives.maxArchiveSize
-  const directories = new MirrorFolderImport({ ...parts, pending: inventory.pending, readLockFile, maxArchiveBytes })
+  const directories = new MirrorDirectoryImport({ ...parts, pending: inventory.pending, readLockFile, maxArchiveBytes })
   return {
     take: (archive, leaving, { layout }) => {
       const signal = AbortSignal.any([leaving, shutdown])

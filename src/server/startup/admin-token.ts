@@ -15,13 +15,13 @@ export async function openAdminToken(
   stateDir: string,
 ): Promise<{ token: string; name: string }> {
   if (configured !== undefined) return { token: configured, name: 'admin.token' }
-  const folder = new AtomicFolder(stateDir, { mode: 0o700, content: 'the token of the admin API is' })
-  const stored = (await folder.read(ADMIN_TOKEN_FILE))?.trim()
+  const directory = new AtomicFolder(stateDir, { mode: 0o700, content: 'the token of the admin API is' })
+  const stored = (await directory.read(ADMIN_TOKEN_FILE))?.trim()
   if (stored !== undefined && !/^[\x21-\x7e]+$/.test(stored)) {
-    const message = `${folder.file(ADMIN_TOKEN_FILE)} contains no token; delete the file, and the next start creates a new one`
+    const message = `${directory.file(ADMIN_TOKEN_FILE)} contains no token; delete the file, and the next start creates a new one`
     throw new MirrorError('CONFIGURATION', message, { key: 'admin.token' })
   }
   const token = stored ?? randomBytes(32).toString('base64url')
-  await folder.write(ADMIN_TOKEN_FILE, `${token}\n`, 0o600)
+  await directory.write(ADMIN_TOKEN_FILE, `${token}\n`, 0o600)
   return { token, name: ADMIN_TOKEN_FILE }
 }

@@ -49,13 +49,13 @@ export class ConfiguredAccess {
 
   /** Denies everyone until a configuration is applied. */
   constructor(foundation: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
-    const { folder, sources, metrics, shutdown, log } = foundation
+    const { dataDirectory, sources, metrics, shutdown, log } = foundation
     const now = fleet?.now ?? foundation.now
     const sharedHistory = () => (this.#countsAge ? fleet?.history : undefined)
     this.#foundation = foundation
     this.#fleet = fleet
     this.#commonNow = now
-    this.#history = new VersionHistory({ records: folder.records, fleet: sharedHistory, now, log })
+    this.#history = new VersionHistory({ records: dataDirectory.records, fleet: sharedHistory, now, log })
     this.#research = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
     this.#report = new ObjectionReport({ observer: metrics.access, now, log })
   }

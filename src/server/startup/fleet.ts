@@ -44,7 +44,7 @@ export type Fleet = ReturnType<typeof createFleet>
 
 /** Puts the shared parts together. `releases` is not called before the use cases are complete. */
 export function createFleet(store: SharedStore, foundation: Foundation, releases: () => Releases) {
-  const { config, folder, blobs, space, pins, inventory, removal, cachedProviders, cachedModules } = foundation
+  const { config, dataDirectory, blobs, space, pins, inventory, removal, cachedProviders, cachedModules } = foundation
   const { sources, clientWork, metrics, shutdown, log } = foundation
   const releaseBlob = (digest: string): void =>
     store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
@@ -62,7 +62,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     removal,
     releaseBlob,
     rememberVersions,
-    metadata: folder.metadata,
+    metadata: dataDirectory.metadata,
     observer: metrics.verification,
     shutdown,
     log,
@@ -111,7 +111,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
     copies: new SharedCopies(operatorParts),
     shareRepositories: (local: Omit<FleetSourceParts, 'store' | 'records' | 'shutdown'>) =>
-      new FleetSource({ ...local, store, records: folder.records, shutdown }),
+      new FleetSource({ ...local, store, records: dataDirectory.records, shutdown }),
     sharePurge: (local: Pick<Purge, 'purge'>) => new SharedPurge(operatorParts, local),
     shareRefresh: (local: Pick<Refresh, 'refresh'>) => new SharedRefresh(operatorParts, local),
     publish: (id: ItemVersion) => forAddress(kinds, id).publish(id),

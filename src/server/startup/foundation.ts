@@ -25,7 +25,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   const common = { config, version, metrics, shutdown, now, log }
 
   const storage = await openStorage({ ...options, ...common }, opened)
-  const { folder, state, workspaces } = storage
+  const { dataDirectory, state, workspaces } = storage
   // Only a fleet loads the AWS SDK.
   const sharedStore = opened.use(
     config.shared &&
@@ -40,7 +40,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   const upstreams =
     config.mode === 'sealed'
       ? undefined
-      : opened.use(await OriginUpstreams.create({ ...forOrigins, ...connections, memory: folder.metadata }))
+      : opened.use(await OriginUpstreams.create({ ...forOrigins, ...connections, memory: dataDirectory.metadata }))
   const inHouse = new InHouseOrigins({ ...forOrigins, records: state.records, limitsOf: moduleLimits, sharedStore })
 
   return {

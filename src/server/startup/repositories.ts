@@ -19,8 +19,8 @@ const LONG_UNUSED_MS = 7 * 24 * 3_600_000
 
 /** Creates the use cases of git repositories. From now on they count as used space, and are evicted too. */
 export function createRepositories(parts: Foundation, access: ConfiguredAccess, fleet: Fleet | undefined) {
-  const { folder, sources, usage, pins, metrics, shutdown, now, log } = parts
-  const { records } = folder
+  const { dataDirectory, sources, usage, pins, metrics, shutdown, now, log } = parts
+  const { records } = dataDirectory
   const { ledger } = parts.space
   const copies = createCopies(parts, access)
   const onChange = (bytes: number): void => ledger.setRepositories(bytes)
@@ -45,9 +45,9 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
 }
 
 function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
-  const { config, folder, upstreams, workspaces } = parts
+  const { config, dataDirectory, upstreams, workspaces } = parts
   return new BareCopies({
-    folder: join(folder.dataDir, 'git'),
+    directory: join(dataDirectory.dataDir, 'git'),
     workspaces,
     maxBytes: () => config.archives.maxArchiveSize,
     repositoriesOf: (host) => {

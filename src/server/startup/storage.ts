@@ -20,8 +20,8 @@ import { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import { PackageHashes } from '../mirror/providers/package-hashes.ts'
 import { PackageItems } from '../mirror/providers/package-items.ts'
 import { CheckedBlobStore } from '../store/checked-blob-store.ts'
-import { type DataFolder, findDataFolder, openDataFolder } from '../store/disk/data-folder.ts'
-import { openStateFolder } from '../store/disk/state-folder.ts'
+import { type DataDirectory, findDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
+import { openStateDirectory } from '../store/disk/state-directory.ts'
 import { LeasedBlobStore } from '../store/leased-blob-store.ts'
 import type { StateStore } from '../store/state-store.ts'
 import type { ServerOptions } from './server-options.ts'
@@ -36,13 +36,15 @@ interface StorageParts extends ServerOptions {
 export async function openStorage(parts: StorageParts, opened: AsyncDisposableStack) {
   const { config, metrics, onFatal, now, log } = parts
   const { dataDir, stateDir } = config
-  const folder = opened.use(await openDataFolder({ dataDir, log, onLost: () => onFatal?.(lostFolder(dataDir)) }))
+  const dataDirectory = opened.use(
+    await openDataDirectory({ dataDir, log, onLost: () => onFatal?.(lostDirectory(dataDir)) }),
+  )
   const lockDir = await findStateLock(config)
   const state: StateStore = opened.use(
-    await openStateFolder({ stateDir, log, lockDir, onLost: () => onFatal?.(lostFolder(stateDir)) }),
+    await openStateDirectory({ stateDir, log, lockDir, onLost: () => onFatal?.(lostDirectory(stateDir)) }),
   )
   const pins = await PinnedSets.open({ records: state.records, now, log })
-  const space = createSpace(parts, folder)
+  const space = createSpace(parts, dataDirectory)
   const checked = new CheckedBlobStore(space.blobs, {
     recheckAfterMs: () => config.archives.recheckAfter,
     now,
@@ -52,7 +54,7 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
     },
   })
   return {
-    folder,
+    dataDirectory,
     /** What belongs to this instance alone. */
     state,
     /** The blobs for all use cases: counted, checked and leased. */
@@ -61,7 +63,7 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
     checked,
     space,
     /** Temporary directories, which count as used space. */
-    workspaces: new CountedWorkspaces(folder.workspaces, space.ledger),
+    workspaces: new CountedWorkspaces(dataDirectory.workspaces, space.ledger),
     pins,
   }
 }
@@ -73,11 +75,11 @@ export type Storage = Awaited<ReturnType<typeof openStorage>>
  * are evicted when space is short. @throws MirrorError `STORAGE_FAILED`
  */
 export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
-  const { folder, state, blobs, space, pins, metrics, shutdown, now, log } = parts
-  const { records } = folder
+  const { dataDirectory, state, blobs, space, pins, metrics, shutdown, now, log } = parts
+  const { records } = dataDirectory
   const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
   const inventory = new Inventory({
-    journal: opened.use(await folder.openJournal('inventory')),
+    journal: opened.use(await dataDirectory.openJournal('inventory')),
     onRemoved: (name) => usage.forget(name),
     log,
   })
@@ -111,20 +113,20 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
  * another mirror, both may use the same state.
  */
 async function findStateLock({ dataDir, stateDir }: Config): Promise<string | false> {
-  const around = await findDataFolder(stateDir)
+  const around = await findDataDirectory(stateDir)
   if (around === undefined) return stateDir
   return (await realpath(around)) === (await realpath(dataDir)) ? false : around
 }
 
 /** A sealed mirror evicts nothing, because only operators add files to it; unless it can copy them from a bucket again. */
-function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts, folder: DataFolder): Space {
+function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts, dataDirectory: DataDirectory): Space {
   const { maxSize, minFree } = config.archives
   const keepsAll = config.mode === 'sealed' && config.shared === undefined
   const space = new Space({
-    blobs: wrapBlobs?.(folder.blobs) ?? folder.blobs,
+    blobs: wrapBlobs?.(dataDirectory.blobs) ?? dataDirectory.blobs,
     limits: keepsAll ? { maxSize: undefined, minFree: undefined } : { maxSize, minFree },
-    diskFree: () => folder.freeBytes(),
-    memory: folder.metadata,
+    diskFree: () => dataDirectory.freeBytes(),
+    memory: dataDirectory.metadata,
     shutdown,
     log,
     onChange: () => {
@@ -138,8 +140,8 @@ function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts
   return space
 }
 
-function lostFolder(folder: string): MirrorError {
-  return new MirrorError('STORAGE_FAILED', `another process took over ${folder}; this one must not write anymore`, {
+function lostDirectory(path: string): MirrorError {
+  return new MirrorError('STORAGE_FAILED', `another process took over ${path}; this one must not write anymore`, {
     operation: 'lock',
   })
 }

@@ -64,7 +64,7 @@ export async function createUseCases(foundation: Foundation, onList: OnList) {
 }
 
 function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
-  const { config, folder, blobs, space, cachedProviders, inventory, hashes, removal, usage } = foundation
+  const { config, dataDirectory, blobs, space, cachedProviders, inventory, hashes, removal, usage } = foundation
   const { sources, clientWork, metrics, shutdown, now, log } = foundation
   const common = { cachedProviders, upstreamFor: sources.providers, hashes, log }
   const fetching = {
@@ -77,7 +77,7 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     now,
   }
   const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet?.providerVersions })
-  const replacement = new ReleaseReplacement({ cachedProviders, records: folder.records, removal, log })
+  const replacement = new ReleaseReplacement({ cachedProviders, records: dataDirectory.records, removal, log })
   const releases = new Releases({
     ...fetching,
     lists: providerLists,
@@ -113,11 +113,11 @@ function createModules(foundation: Foundation, lists: OriginListsParts, fleet: F
 }
 
 function listsParts(
-  { config, folder, origins, clientWork, shutdown, now, log }: Foundation,
+  { config, dataDirectory, origins, clientWork, shutdown, now, log }: Foundation,
   onList: OnList,
 ): OriginListsParts {
   return {
-    cache: folder.metadata,
+    cache: dataDirectory.metadata,
     freshness: (hostname?: Hostname) => {
       const isInHouse = hostname !== undefined && config.origins[hostname]?.filesystem !== undefined
       const maxMs = isInHouse ? IN_HOUSE_FRESH_MS : Number.POSITIVE_INFINITY

@@ -46,7 +46,7 @@ export interface TarEntry {
   readonly name: string
   /** False for directories, links and all else. */
   readonly isFile: boolean
-  readonly isFolder: boolean
+  readonly isDirectory: boolean
   readonly size: number
   /** Can only be read before the next entry is requested. Unread bytes are skipped. */
   readonly content: Pick<AsyncIterator<Uint8Array>, 'next'>
@@ -76,7 +76,7 @@ export async function* unpackTar(
     for await (const entry of extract) {
       const content = explained(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, explain)
       const { name, type, size = 0 } = entry.header
-      yield { name, isFile: type === 'file', isFolder: type === 'directory', size, content }
+      yield { name, isFile: type === 'file', isDirectory: type === 'directory', size, content }
       while ((await content.next()).done !== true);
     }
     await reading

@@ -12,7 +12,7 @@ import type { Operations } from '../../../src/server/admin/operations.ts'
 import { Operators } from '../../../src/server/admin/operators.ts'
 import { openListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { standIns } from './stand-ins.ts'
 
 export const TOKEN = 'a-token-that-nobody-guesses'
@@ -53,7 +53,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
   const folder = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
-  const state = await openStateFolder({ stateDir: folder, log })
+  const state = await openStateDirectory({ stateDir: folder, log })
   const journal = await state.journal('audit')
   const own = await AuditLog.open({ journal, now: Date.now })
   const audit = given ?? own

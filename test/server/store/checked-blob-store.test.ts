@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, test } from 'vitest'
 import type { BlobStore, OpenBlob } from '../../../src/server/store/blob-store.ts'
 import { CheckedBlobStore } from '../../../src/server/store/checked-blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
 const RECHECK_MS = 1000
@@ -17,7 +17,7 @@ let damaged: string[]
 
 beforeEach(async () => {
   folder = await makeTempFolder()
-  inner = new DiskBlobStore(new DurableFolders(folder.path))
+  inner = new DiskBlobStore(new DurableDirectories(folder.path))
   nowMs = 0
   damaged = []
   store = checked(inner)
@@ -161,7 +161,7 @@ test('a damaged copy does not count as checked because the same bytes were store
 })
 
 test('a new blob is not hashed again, and one check serves all readers', async () => {
-  const counting = new CountingStore(new DurableFolders(folder.path))
+  const counting = new CountingStore(new DurableDirectories(folder.path))
   const fresh = checked(counting)
   const { digest } = await fresh.put(randomBytes(3_000_000))
   await isHeld(fresh, digest)
@@ -172,7 +172,7 @@ test('a new blob is not hashed again, and one check serves all readers', async (
 })
 
 test('at most two checks run in parallel', async () => {
-  const counting = new CountingStore(new DurableFolders(folder.path))
+  const counting = new CountingStore(new DurableDirectories(folder.path))
   const stats = await Promise.all(Array.from({ length: 6 }, () => inner.put(randomBytes(2_000_000))))
   const fresh = checked(counting)
   const files = await Promise.all(stats.map(({ digest }) => fresh.localFile(digest)))
@@ -197,7 +197,7 @@ test('an intact copy that replaces a damaged one during its check stays', async 
       return blob
     }
   }
-  const fresh = checked(new ReplacingStore(new DurableFolders(folder.path)))
+  const fresh = checked(new ReplacingStore(new DurableDirectories(folder.path)))
   expect(await isHeld(fresh, digest)).toBe(true)
   expect(damaged).toEqual([])
 })
@@ -212,7 +212,7 @@ test('an I/O error is thrown, and the blob stays', async () => {
       return blob
     }
   }
-  const failing = checked(new FailingStore(new DurableFolders(folder.path)))
+  const failing = checked(new FailingStore(new DurableDirectories(folder.path)))
   await expect(failing.open(digest)).rejects.toMatchObject({ code: 'STORAGE_FAILED' })
   expect(await isHeld(store, digest)).toBe(true)
   expect(damaged).toEqual([])

@@ -4,9 +4,9 @@ import { BlobLeases } from '../../../src/server/store/blob-leases.ts'
 import { CheckedBlobStore } from '../../../src/server/store/checked-blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
 import { LeasedBlobStore } from '../../../src/server/store/leased-blob-store.ts'
 import { blobStoreSuite } from '../conformance/blob-store.suite.ts'
@@ -26,9 +26,9 @@ const checking = {
   onDamaged: (digest: string) => expect.fail(`${digest} is not damaged`),
 }
 
-async function diskFolders(): Promise<AsyncDisposable & { folders: DurableFolders }> {
+async function diskFolders(): Promise<AsyncDisposable & { folders: DurableDirectories }> {
   const folder = await makeTempFolder()
-  return { folders: new DurableFolders(folder.path), [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose]() }
+  return { folders: new DurableDirectories(folder.path), [Symbol.asyncDispose]: () => folder[Symbol.asyncDispose]() }
 }
 
 blobStoreSuite('MemoryBlobStore', async () => ({ ...nothing, store: new MemoryBlobStore() }))
@@ -55,7 +55,7 @@ recordStoreSuite('DiskRecordStore', async () => {
 stateStoreSuite('MemoryStateStore', async () => ({ ...nothing, store: new MemoryStateStore() }))
 stateStoreSuite('StateFolder', async () => {
   const folder = await makeTempFolder()
-  const state = await openStateFolder({ stateDir: folder.path, log: silentLog() })
+  const state = await openStateDirectory({ stateDir: folder.path, log: silentLog() })
   const dispose = async (): Promise<void> => {
     await state[Symbol.asyncDispose]()
     await folder[Symbol.asyncDispose]()

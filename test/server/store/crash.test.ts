@@ -4,11 +4,11 @@ import { join } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
 import { pino } from 'pino'
 import { expect, test } from 'vitest'
-import { type DataFolder, openDataFolder } from '../../../src/server/store/disk/data-folder.ts'
+import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { startChild } from './child-process.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
-async function assertWhole(folder: DataFolder): Promise<number> {
+async function assertWhole(folder: DataDirectory): Promise<number> {
   let blobs = 0
   for await (const { digest, size } of folder.blobs.list()) {
     const bytes = await readFile(join(folder.dataDir, 'blobs', 'sha256', digest.slice(0, 2), digest))
@@ -43,7 +43,7 @@ test('after kill -9 at random moments, all visible files are complete, and no un
     await delay(moments.at(-1))
     await child[Symbol.asyncDispose]()
     leftovers += (await readdir(join(dir.path, 'tmp'))).length
-    await using folder = await openDataFolder({ dataDir: dir.path, log })
+    await using folder = await openDataDirectory({ dataDir: dir.path, log })
     expect(await readdir(join(dir.path, 'tmp'))).toEqual([])
     blobs = await assertWhole(folder)
   }

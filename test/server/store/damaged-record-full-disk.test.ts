@@ -2,12 +2,12 @@ import { mkdir, rm, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { openDataFolder } from '../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
 test('a damaged record that cannot be moved to the quarantine counts as missing, and can be written again', async () => {
   await using folder = await makeTempFolder()
-  await using data = await openDataFolder({ dataDir: folder.path, log: silentLog() })
+  await using data = await openDataDirectory({ dataDir: folder.path, log: silentLog() })
   await data.records.put(['a', 'b'], { whole: true })
   await truncate(join(folder.path, 'records', 'a', 'b.json'), 3)
   const quarantine = join(folder.path, 'quarantine')

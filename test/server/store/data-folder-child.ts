@@ -4,9 +4,9 @@
  */
 import { createHash, randomBytes, randomInt } from 'node:crypto'
 import { pino } from 'pino'
-import { type DataFolder, openDataFolder } from '../../../src/server/store/disk/data-folder.ts'
+import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 
-async function writeForEver(folder: DataFolder): Promise<void> {
+async function writeForEver(folder: DataDirectory): Promise<void> {
   for (let round = 0; ; round += 1) {
     await using incoming = await folder.blobs.create()
     for (let left = randomInt(4); left >= 0; left -= 1) await incoming.append(randomBytes(randomInt(700_000)))
@@ -22,7 +22,7 @@ async function writeForEver(folder: DataFolder): Promise<void> {
 
 const [dataDir = '', mode] = process.argv.slice(2)
 try {
-  const folder = await openDataFolder({ dataDir, log: pino({ level: 'silent' }) })
+  const folder = await openDataDirectory({ dataDir, log: pino({ level: 'silent' }) })
   console.log('open')
   if (mode === 'write') await writeForEver(folder)
   else setInterval(() => undefined, 1000)

@@ -2,7 +2,7 @@ import { chmod, mkdir, readdir, readFile, stat, writeFile } from 'node:fs/promis
 import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { type DataFolder, openDataFolder } from '../../../src/server/store/disk/data-folder.ts'
+import { type DataDirectory, openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
 let temp: Awaited<ReturnType<typeof makeTempFolder>>
@@ -14,7 +14,7 @@ beforeEach(async () => {
 })
 afterEach(() => temp[Symbol.asyncDispose]())
 
-const openIt = (): Promise<DataFolder> => openDataFolder({ dataDir, log: silentLog() })
+const openIt = (): Promise<DataDirectory> => openDataDirectory({ dataDir, log: silentLog() })
 
 test('a new folder is made, whose content only user and group can see, and says its format', async () => {
   {
@@ -100,7 +100,7 @@ test('a file in place of the folder is a CONFIGURATION error in one line', async
     code: 'CONFIGURATION',
     message: expect.stringMatching(/^.*dataDir\.$/),
   })
-  const below = openDataFolder({ dataDir: join(temp.path, 'deep', 'file', 'below'), log: silentLog() })
+  const below = openDataDirectory({ dataDir: join(temp.path, 'deep', 'file', 'below'), log: silentLog() })
   await expect(below).rejects.toMatchObject({ code: 'CONFIGURATION' })
 })
 
@@ -112,7 +112,7 @@ test('closing twice is fine', async () => {
 
 test('if the folder cannot be created, the start fails and says so', async () => {
   // The recursive `mkdir` of Node.js never comes back from there.
-  await expect(openDataFolder({ dataDir: '/proc/terramirror/data', log: silentLog() })).rejects.toMatchObject({
+  await expect(openDataDirectory({ dataDir: '/proc/terramirror/data', log: silentLog() })).rejects.toMatchObject({
     code: 'CONFIGURATION',
     message: expect.stringMatching(
       '^Cannot write data directory /proc/terramirror/data .*, /proc has mode .*: ENOENT. .*',

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { sha256 } from '../../../src/server/store/digest.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
 let folder: Awaited<ReturnType<typeof makeTempFolder>>
@@ -13,7 +13,7 @@ let store: DiskBlobStore
 
 beforeEach(async () => {
   folder = await makeTempFolder()
-  store = new DiskBlobStore(new DurableFolders(folder.path))
+  store = new DiskBlobStore(new DurableDirectories(folder.path))
 })
 afterEach(() => folder[Symbol.asyncDispose]())
 

@@ -4,8 +4,8 @@ import { readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { openDataFolder } from '../../../src/server/store/disk/data-folder.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openDataDirectory } from '../../../src/server/store/disk/data-directory.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { prefers } from '../../prerequisites.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
@@ -38,7 +38,7 @@ test.skipIf(probe === undefined)(
   async () => {
     await using disk = await mountSmall()
     const dataDir = disk?.path ?? ''
-    await using folder = await openDataFolder({ dataDir, log: silentLog() })
+    await using folder = await openDataDirectory({ dataDir, log: silentLog() })
     const held = await folder.blobs.put(randomBytes(100_000))
     await using incoming = await folder.blobs.create()
     const append = async (): Promise<void> => {
@@ -65,7 +65,7 @@ test.skipIf(probe === undefined)(
     await using disk = await mountSmall()
     const dataDir = disk?.path ?? ''
     {
-      await using folder = await openDataFolder({ dataDir, log: silentLog() })
+      await using folder = await openDataDirectory({ dataDir, log: silentLog() })
       const held = await folder.blobs.put(randomBytes(100_000))
       await folder.records.put(['r'], 'old')
       await folder.metadata.set('key', 'old')
@@ -78,7 +78,7 @@ test.skipIf(probe === undefined)(
       expect(await folder.blobs.read(held.digest)).toHaveLength(100_000)
       expect(await readdir(join(dataDir, 'tmp'))).toEqual([])
     }
-    await using folder = await openDataFolder({ dataDir, log: silentLog() })
+    await using folder = await openDataDirectory({ dataDir, log: silentLog() })
     expect(await folder.records.get(['r'])).toBe('old')
     expect(await folder.metadata.get('key')).toBe('old')
     await folder.records.delete(['r'])
@@ -93,7 +93,7 @@ test.skipIf(probe === undefined)(
   async () => {
     await using disk = await mountSmall()
     const stateDir = disk?.path ?? ''
-    await using state = await openStateFolder({ stateDir, log: silentLog(), lockDir: false })
+    await using state = await openStateDirectory({ stateDir, log: silentLog(), lockDir: false })
     await using journal = await state.journal('j')
     await journal.append('kept')
     const pad = 'x'.repeat(300_000)
@@ -109,7 +109,7 @@ test.skipIf(probe === undefined)(
     expect(await readdir(join(stateDir, 'tmp'))).toEqual([])
     await journal.append('small')
     {
-      await using again = await openStateFolder({ stateDir, log: silentLog(), lockDir: false })
+      await using again = await openStateDirectory({ stateDir, log: silentLog(), lockDir: false })
       await using same = await again.journal('j')
       expect(await Array.fromAsync(same.read())).toEqual([...held, 'small'])
     }
@@ -119,7 +119,7 @@ test.skipIf(probe === undefined)(
 test.skipIf(probe === undefined)('a disk without free inodes is STORAGE_FULL', async () => {
   await using disk = await mountSmall('size=2m,nr_inodes=12')
   const dataDir = disk?.path ?? ''
-  await using folder = await openDataFolder({ dataDir, log: silentLog() })
+  await using folder = await openDataDirectory({ dataDir, log: silentLog() })
   const fillInodes = async (): Promise<void> => {
     for (let i = 0; i < 20; i += 1) await folder.records.put([`r${i}`], i)
   }
@@ -131,14 +131,14 @@ test.skipIf(probe === undefined)(
   async () => {
     await using disk = await mountSmall('ro,mode=755')
     const dataDir = disk?.path ?? ''
-    await expect(openDataFolder({ dataDir, log: silentLog() })).rejects.toMatchObject({
+    await expect(openDataDirectory({ dataDir, log: silentLog() })).rejects.toMatchObject({
       code: 'CONFIGURATION',
       message: expect.stringMatching(
         new RegExp(`^Cannot write data directory ${dataDir} as uid \\d+, mode 0755, .*EROFS.*read-only.*$`),
       ),
     })
     const below = join(dataDir, 'below')
-    await expect(openDataFolder({ dataDir: below, log: silentLog() })).rejects.toMatchObject({
+    await expect(openDataDirectory({ dataDir: below, log: silentLog() })).rejects.toMatchObject({
       code: 'CONFIGURATION',
       message: expect.stringMatching(new RegExp(`^Cannot write data directory ${below} .*EROFS.*read-only.*$`)),
     })

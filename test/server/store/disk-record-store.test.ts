@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
 let folder: Awaited<ReturnType<typeof makeTempFolder>>
@@ -14,7 +14,7 @@ beforeEach(async () => {
   folder = await makeTempFolder()
   lines = []
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  store = new DiskRecordStore(new DurableFolders(folder.path), log)
+  store = new DiskRecordStore(new DurableDirectories(folder.path), log)
 })
 afterEach(() => folder[Symbol.asyncDispose]())
 

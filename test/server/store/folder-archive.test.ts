@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, test } from 'vitest'
-import { packFolder, unpackFolder } from '../../../src/server/store/disk/folder-archive.ts'
-import type { FolderEntry } from '../../../src/server/store/folder-entry.ts'
+import type { DirectoryEntry } from '../../../src/server/store/directory-entry.ts'
+import { packDirectory, unpackDirectory } from '../../../src/server/store/disk/directory-archive.ts'
 
 type Whole =
   | { readonly key: readonly string[]; readonly document: unknown }
@@ -15,7 +15,7 @@ const entry: fc.Arbitrary<Whole> = fc.oneof(
   fc.record({ digest: fc.stringMatching(/^[0-9a-f]{64}$/), bytes: fc.stringMatching(/^[a-z]{0,2000}$/) }),
 )
 
-async function* given(entries: readonly Whole[]): AsyncGenerator<FolderEntry> {
+async function* given(entries: readonly Whole[]): AsyncGenerator<DirectoryEntry> {
   for (const each of entries) {
     if ('key' in each) yield { kind: 'record', ...each }
     else yield { kind: 'blob', digest: each.digest, size: each.bytes.length, bytes: [Buffer.from(each.bytes)] }
@@ -28,7 +28,7 @@ async function unpack(archive: Buffer, reads = () => true): Promise<Whole[]> {
   async function* pieces() {
     for (let start = 0; start < archive.length; start += 700) yield archive.subarray(start, start + 700)
   }
-  for await (const each of unpackFolder(pieces())) {
+  for await (const each of unpackDirectory(pieces())) {
     if (each.kind === 'record') entries.push({ key: each.key, document: each.document })
     else
       entries.push({ digest: each.digest, bytes: reads() ? `${Buffer.concat(await Array.fromAsync(each.bytes))}` : '' })
@@ -36,7 +36,7 @@ async function unpack(archive: Buffer, reads = () => true): Promise<Whole[]> {
   return entries
 }
 
-const pack = async (entries: readonly Whole[]) => Buffer.concat(await Array.fromAsync(packFolder(given(entries))))
+const pack = async (entries: readonly Whole[]) => Buffer.concat(await Array.fromAsync(packDirectory(given(entries))))
 
 test('records and blobs are unpacked as they were packed, in order', async () => {
   await fc.assert(

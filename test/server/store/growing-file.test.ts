@@ -1,5 +1,5 @@
 import { expect, test, vi } from 'vitest'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { GrowingFile } from '../../../src/server/store/disk/growing-file.ts'
 import { TempFile } from '../../../src/server/store/disk/temp-file.ts'
 import { makeTempFolder } from './temp-folder.ts'
@@ -11,7 +11,7 @@ test.each(['sync', 'write'] as const)(
   'an error of the disk at an early %s is told, and nothing is published',
   async (step) => {
     await using folder = await makeTempFolder()
-    await using file = await GrowingFile.open(new DurableFolders(folder.path))
+    await using file = await GrowingFile.open(new DurableDirectories(folder.path))
     using spy = vi.spyOn(TempFile.prototype, step).mockRejectedValueOnce(new Error('EIO'))
     const fill = async (): Promise<void> => {
       for (let block = 0; block < 18; block++) await file.append(Buffer.alloc(MIB, block))
@@ -25,8 +25,8 @@ test.each(['sync', 'write'] as const)(
 
 test('a large file is synced while it grows, one sync at a time', async () => {
   await using folder = await makeTempFolder()
-  await using first = await GrowingFile.open(new DurableFolders(folder.path))
-  await using second = await GrowingFile.open(new DurableFolders(folder.path))
+  await using first = await GrowingFile.open(new DurableDirectories(folder.path))
+  await using second = await GrowingFile.open(new DurableDirectories(folder.path))
   let running = 0
   let most = 0
   let syncs = 0

@@ -1,9 +1,9 @@
 /** A process that appends numbers for ever, a few at a time, and prints each one that is durable: `journal-child.ts FOLDER`. */
 import { silentLog } from '../../../src/base/log.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 
 const [stateDir = ''] = process.argv.slice(2)
-const state = await openStateFolder({ stateDir, log: silentLog() })
+const state = await openStateDirectory({ stateDir, log: silentLog() })
 const journal = await state.journal('j')
 let next = (await Array.fromAsync(journal.read())).length
 

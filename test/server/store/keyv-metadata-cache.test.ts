@@ -2,7 +2,7 @@ import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
-import { DurableFolders } from '../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
 import { makeTempFolder } from './temp-folder.ts'
@@ -18,7 +18,7 @@ afterEach(() => folder[Symbol.asyncDispose]())
 
 function openCache(maxCharacters?: number): KeyvMetadataCache {
   const log = pino({ level: 'trace' }, { write: (line: string) => lines.push(JSON.parse(line)) })
-  const store = new MetadataFiles(new DurableFolders(folder.path))
+  const store = new MetadataFiles(new DurableDirectories(folder.path))
   return new KeyvMetadataCache({ store, log, ...(maxCharacters === undefined ? {} : { maxCharacters }) })
 }
 

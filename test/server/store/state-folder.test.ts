@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url'
 import { pino } from 'pino'
 import { afterEach, beforeEach, expect, test } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import type { StateStore } from '../../../src/server/store/state-store.ts'
 import { makeTempFolder } from './temp-folder.ts'
 
@@ -20,7 +20,7 @@ beforeEach(async () => {
 })
 afterEach(() => temp[Symbol.asyncDispose]())
 
-const openIt = (log = silentLog()): Promise<StateStore & AsyncDisposable> => openStateFolder({ stateDir, log })
+const openIt = (log = silentLog()): Promise<StateStore & AsyncDisposable> => openStateDirectory({ stateDir, log })
 const file = (name: string): string => join(stateDir, 'journals', `${name}.ndjson`)
 const modeOf = async (path: string): Promise<number> => (await stat(path)).mode & 0o777
 

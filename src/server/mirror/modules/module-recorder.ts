@@ -74,7 +74,7 @@ export class ModuleRecorder {
     await using tree = await open()
     if (tree.notes.length > 0)
       log.warn({ module: formatModuleName(id), notes: tree.notes }, 'skipped an entry in a module')
-    assertFolder(id, tree, subfolder)
+    assertDirectory(id, tree, subfolder)
     // Loaded when it is first needed.
     const { packModule } = await import('./module-archive.ts')
     const { revision } = tree
@@ -125,7 +125,7 @@ export class ModuleRecorder {
 }
 
 /** The first copy wins, so it must be one that clients can use: the registry may still correct its location. */
-function assertFolder(id: ModuleId, { files }: ModuleTree, subfolder: string): void {
+function assertDirectory(id: ModuleId, { files }: ModuleTree, subfolder: string): void {
   const paths = [...files.keys()]
   if (subfolder === '' || paths.some((path) => path.startsWith(`${subfolder}/`))) return
   const reason = `its location names the directory ${JSON.stringify(subfolder)}, which is not in it`

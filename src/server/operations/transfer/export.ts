@@ -9,7 +9,7 @@ import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
 import { type BlobStore, blobBytes } from '../../store/blob-store.ts'
-import type { FolderEntry } from '../../store/folder-entry.ts'
+import type { DirectoryEntry } from '../../store/directory-entry.ts'
 import { packTar } from '../../store/tar-file.ts'
 import type { Kinds } from '../kinds/kind.ts'
 import type { Restoration } from '../maintenance/restoration.ts'
@@ -18,7 +18,7 @@ import { exportBundle } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
-import { toMirrorFolder } from './mirror-folder-export.ts'
+import { toMirrorDirectory } from './mirror-directory-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
@@ -75,7 +75,7 @@ export interface ExportParts {
   /** From when the age of an item counts, if that is known. */
   readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
   /** Packs the entries into one file. */
-  readonly pack: (entries: AsyncIterable<FolderEntry>) => AsyncIterable<Uint8Array>
+  readonly pack: (entries: AsyncIterable<DirectoryEntry>) => AsyncIterable<Uint8Array>
   readonly hashes: Pick<PackageHashes, 'get'>
   readonly log: Log
 }
@@ -130,7 +130,7 @@ export class Export {
       warnings,
       archive: () => {
         const exported = this.#export(items, copies, signal)
-        return isMirror ? packTar(toMirrorFolder(exported, hashes)) : pack(toEntries(exported))
+        return isMirror ? packTar(toMirrorDirectory(exported, hashes)) : pack(toEntries(exported))
       },
     }
   }

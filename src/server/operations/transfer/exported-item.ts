@@ -3,7 +3,7 @@ import { type ErrorFields, MirrorError } from '../../../base/errors.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
-import { type FolderEntry, invalidExport } from '../../store/folder-entry.ts'
+import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
 import type { JobOutcome } from '../jobs/job.ts'
 
@@ -12,13 +12,13 @@ import type { JobOutcome } from '../jobs/job.ts'
  * a record tells its kind; the record itself tells its address.
  */
 
-export type RecordEntry = Extract<FolderEntry, { kind: 'record' }>
-export type BlobEntry = Extract<FolderEntry, { kind: 'blob' }>
+export type RecordEntry = Extract<DirectoryEntry, { kind: 'record' }>
+export type BlobEntry = Extract<DirectoryEntry, { kind: 'blob' }>
 
 /** The record of an item, and the digest of the archive that follows it. */
 export interface OutgoingItem {
   /** Entries that the reader needs first, such as signed checksums. */
-  readonly before?: readonly FolderEntry[]
+  readonly before?: readonly DirectoryEntry[]
   readonly key: RecordKey
   readonly record: object
   readonly digest: Sha256
@@ -54,7 +54,7 @@ export type RecordReader = (entry: RecordEntry) => IncomingItem | IncomingEviden
 const Dated = z.object({ releasedAt: z.number().positive().max(Date.UTC(9999)) })
 
 /** @throws what `items` throws */
-export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGenerator<FolderEntry, void, undefined> {
+export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGenerator<DirectoryEntry, void, undefined> {
   for await (const { before = [], key, record, releasedAt, digest, size, bytes } of items) {
     yield* before
     yield { kind: 'record', key, document: { ...record, releasedAt } }
@@ -63,7 +63,7 @@ export async function* toEntries(items: AsyncIterable<ExportedItem>): AsyncGener
 }
 
 /** The inverse of `toEntries`. @throws MirrorError `REQUEST_INVALID` for anything else; what `entries` throws */
-export async function* toItems(entries: AsyncIterable<FolderEntry>, readers: readonly RecordReader[]) {
+export async function* toItems(entries: AsyncIterable<DirectoryEntry>, readers: readonly RecordReader[]) {
   let evidence: IncomingEvidence | undefined
   let next: (IncomingItem & Partial<z.infer<typeof Dated>>) | undefined
   for await (const entry of entries) {

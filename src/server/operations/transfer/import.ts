@@ -3,7 +3,7 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import type { View } from '../../mirror/view.ts'
-import { type FolderEntry, invalidExport } from '../../store/folder-entry.ts'
+import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
 import type { Kinds } from '../kinds/kind.ts'
 import { startBundleImport } from '../repositories/bundle-record.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
@@ -21,7 +21,7 @@ export interface ImportParts {
   /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
   readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
   /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
-  readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<FolderEntry>
+  readonly unpack: (archive: AsyncIterable<Uint8Array>) => AsyncIterable<DirectoryEntry>
 }
 
 /** Longer than any valid address, version and platform. */

@@ -125,13 +125,13 @@ function parseModule(
     if (call === undefined) throw notA('git repository', source)
     return version === 'latest' ? call : { ...call, ref: version }
   }
-  const [name = '', ...folders] = source.split('//')
+  const [name = '', ...directories] = source.split('//')
   const { kind, address } = parseItemAddress(name, defaultOrigin)
   if (kind !== 'module') throw notA('registry module', source)
   return {
     address,
     wanted: parseWantedVersion(version, 'module'),
-    subfolder: folders.length === 0 ? undefined : folders.join('/'),
+    subfolder: directories.length === 0 ? undefined : directories.join('/'),
   }
 }
 

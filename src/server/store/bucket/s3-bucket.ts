@@ -66,11 +66,11 @@ class S3Bucket implements Bucket {
   constructor(location: S3Location, { observer, maxSilenceMs = Infinity }: S3Options) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
     const client = createS3Client(location)
-    const [name = '', ...folders] = bucket.split('/').filter((part) => part !== '')
+    const [name = '', ...directories] = bucket.split('/').filter((part) => part !== '')
     this.name = endpoint === undefined ? bucket : `${bucket} at ${endpoint}`
     this.#client = client
     this.#bucket = name
-    this.#prefix = folders.map((folder) => `${folder}/`).join('')
+    this.#prefix = directories.map((directory) => `${directory}/`).join('')
     this.#encryption = { ServerSideEncryption: encryption, SSEKMSKeyId: kmsKeyId }
     this.#observer = observer
     this.#maxSilenceMs = Math.max(maxSilenceMs, MIN_SILENCE_MS)

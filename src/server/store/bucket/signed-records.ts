@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { findRecordKey, recordFile, recordFolder } from '../disk/record-path.ts'
+import { findRecordKey, recordDirectory, recordFile } from '../disk/record-path.ts'
 import type { RecordKey } from '../record-store.ts'
 import type { Bucket, BucketObserver } from './bucket.ts'
 import type { FleetKeys } from './fleet-keys.ts'
@@ -128,7 +128,9 @@ export class SignedRecords {
 
   /** As `list`, with one page in memory at a time. */
   async *scan(prefix: RecordKey): AsyncIterable<ListedRecord> {
-    for await (const { name, etag } of this.#parts.bucket.list(prefix.length === 0 ? '' : `${recordFolder(prefix)}/`)) {
+    for await (const { name, etag } of this.#parts.bucket.list(
+      prefix.length === 0 ? '' : `${recordDirectory(prefix)}/`,
+    )) {
       const key = findRecordKey(name)
       if (key !== undefined) yield { key, etag }
     }

@@ -9,7 +9,7 @@ import type { BlobStat, BlobStore, IncomingBlob, OpenBlob } from '../blob-store.
 import { isDigest, sha256 } from '../digest.ts'
 import { moveDurably } from './atomic-write.ts'
 import { DiskIncomingBlob } from './disk-incoming-blob.ts'
-import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
 import type { GrowingFile } from './growing-file.ts'
 import { pruneQuarantine } from './quarantine.ts'
 
@@ -26,19 +26,19 @@ const STATS_AT_ONCE = 8
  * A blob becomes visible when it is complete and durable. This store does not verify contents; `CheckedBlobStore` does.
  */
 export class DiskBlobStore implements BlobStore {
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   readonly #root: string
   /** Blobs whose names this process has synced. Saves a sync when many releases store the same keys. */
   readonly #durable = new LRUCache<string, true>({ max: 10_000 })
 
-  constructor(folders: DurableFolders) {
-    this.#folders = folders
-    this.#root = join(folders.root, 'blobs', 'sha256')
+  constructor(directories: DurableDirectories) {
+    this.#directories = directories
+    this.#root = join(directories.root, 'blobs', 'sha256')
   }
 
   async create(): Promise<IncomingBlob> {
-    return withStorageErrors('create a file in', this.#folders.tmp, () =>
-      DiskIncomingBlob.create(this.#folders, (file, digest, size) => this.#keep(file, digest, size)),
+    return withStorageErrors('create a file in', this.#directories.tmp, () =>
+      DiskIncomingBlob.create(this.#directories, (file, digest, size) => this.#keep(file, digest, size)),
     )
   }
 
@@ -97,9 +97,9 @@ export class DiskBlobStore implements BlobStore {
     if (!isDigest(digest)) return
     const path = this.#path(digest)
     await withStorageErrors('set aside', path, () =>
-      unlessMissing(moveDurably(this.#folders, path, join(this.#folders.quarantine, digest)), undefined),
+      unlessMissing(moveDurably(this.#directories, path, join(this.#directories.quarantine, digest)), undefined),
     )
-    await pruneQuarantine(this.#folders.quarantine)
+    await pruneQuarantine(this.#directories.quarantine)
   }
 
   /** Not synced: if a power failure undoes the deletion, the blob is still valid. */
@@ -122,8 +122,8 @@ export class DiskBlobStore implements BlobStore {
     }
   }
 
-  async #names(folder: string): Promise<string[]> {
-    return withStorageErrors('list', folder, () => unlessMissing(readdir(folder), []))
+  async #names(directory: string): Promise<string[]> {
+    return withStorageErrors('list', directory, () => unlessMissing(readdir(directory), []))
   }
 
   async #keep(file: GrowingFile, digest: string, size: number): Promise<BlobStat> {
@@ -140,8 +140,8 @@ export class DiskBlobStore implements BlobStore {
     const existing = await this.stat(digest)
     if (existing?.size !== size) return undefined
     if (!this.#durable.has(digest)) {
-      const folder = dirname(this.#path(digest))
-      await withStorageErrors('sync', folder, () => syncFolder(folder))
+      const directory = dirname(this.#path(digest))
+      await withStorageErrors('sync', directory, () => syncDirectory(directory))
       this.#durable.set(digest, true)
     }
     return existing

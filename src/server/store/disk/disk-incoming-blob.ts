@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { MirrorError } from '../../../base/errors.ts'
 import { storageError } from '../../../base/files/storage-error.ts'
 import type { BlobReader, BlobStat, IncomingBlob } from '../blob-store.ts'
-import type { DurableFolders } from './durable-folders.ts'
+import type { DurableDirectories } from './durable-directories.ts'
 import { GrowingFile } from './growing-file.ts'
 
 /** Moves a finished file to its place in the store. */
@@ -10,7 +10,7 @@ export type Keep = (file: GrowingFile, digest: string, size: number) => Promise<
 
 /** A new blob of a `DiskBlobStore`, in a temporary file. */
 export class DiskIncomingBlob implements IncomingBlob {
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   readonly #keep: Keep
   #file: GrowingFile | undefined
   #hash = createHash('sha256')
@@ -19,14 +19,14 @@ export class DiskIncomingBlob implements IncomingBlob {
   #kept: BlobStat | undefined
   #disposed = false
 
-  private constructor(folders: DurableFolders, file: GrowingFile, keep: Keep) {
-    this.#folders = folders
+  private constructor(directories: DurableDirectories, file: GrowingFile, keep: Keep) {
+    this.#directories = directories
     this.#file = file
     this.#keep = keep
   }
 
-  static async create(folders: DurableFolders, keep: Keep): Promise<DiskIncomingBlob> {
-    return new DiskIncomingBlob(folders, await GrowingFile.open(folders), keep)
+  static async create(directories: DurableDirectories, keep: Keep): Promise<DiskIncomingBlob> {
+    return new DiskIncomingBlob(directories, await GrowingFile.open(directories), keep)
   }
 
   get size(): number {
@@ -55,9 +55,9 @@ export class DiskIncomingBlob implements IncomingBlob {
     if (this.#kept !== undefined || this.#disposed) throw closedError('it is committed or disposed of')
     await this.#discard()
     try {
-      this.#file = await GrowingFile.open(this.#folders)
+      this.#file = await GrowingFile.open(this.#directories)
     } catch (error) {
-      throw storageError('restart', this.#folders.tmp, error)
+      throw storageError('restart', this.#directories.tmp, error)
     }
     this.#hash = createHash('sha256')
     this.#size = 0

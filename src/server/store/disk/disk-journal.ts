@@ -5,7 +5,7 @@ import { unlessMissing, withStorageErrors } from '../../../base/files/storage-er
 import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Durability, Journal } from '../journal.ts'
-import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
 import { TempFile } from './temp-file.ts'
 
 const LINE_FEED = 0x0a
@@ -18,8 +18,8 @@ interface Waiting {
 }
 
 export interface DiskJournalOptions {
-  readonly folders: DurableFolders
-  /** Absolute, below `folders.root`. Created with the first entry. */
+  readonly directories: DurableDirectories
+  /** Absolute, below `directories.root`. Created with the first entry. */
   readonly path: string
   readonly log: Log
 }
@@ -29,7 +29,7 @@ export interface DiskJournalOptions {
  * before the next write.
  */
 export class DiskJournal implements Journal {
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   readonly #path: string
   readonly #log: Log
   /** Length of all complete lines, in bytes. */
@@ -41,8 +41,8 @@ export class DiskJournal implements Journal {
   #work: Promise<void> = Promise.resolve()
   #closed = false
 
-  private constructor({ folders, path, log }: DiskJournalOptions, size: number) {
-    this.#folders = folders
+  private constructor({ directories, path, log }: DiskJournalOptions, size: number) {
+    this.#directories = directories
     this.#path = path
     this.#log = log
     this.#size = size
@@ -169,19 +169,21 @@ export class DiskJournal implements Journal {
   }
 
   async #create(): Promise<FileHandle> {
-    const folder = dirname(this.#path)
-    const handle = await this.#folders.within(folder, () => open(this.#path, 'wx+', this.#folders.modes.file))
+    const directory = dirname(this.#path)
+    const handle = await this.#directories.within(directory, () =>
+      open(this.#path, 'wx+', this.#directories.modes.file),
+    )
     this.#size = 0
-    await syncFolder(folder)
+    await syncDirectory(directory)
     return handle
   }
 
   async #replace(entries: Iterable<unknown>): Promise<void> {
     if (this.#closed) await this.#open()
-    await using temp = await TempFile.open(this.#folders)
+    await using temp = await TempFile.open(this.#directories)
     for (const piece of inPieces(entries)) await temp.write(piece)
     const size = temp.size
-    await temp.publish(this.#path, this.#folders.modes.file)
+    await temp.publish(this.#path, this.#directories.modes.file)
     await this.#handle?.close().catch(() => undefined)
     this.#handle = undefined
     this.#size = size

@@ -6,7 +6,7 @@ import type { Log } from '../../../base/log.ts'
 import type { Durability, Journal } from '../journal.ts'
 import { assertJournalName, isJournalName } from '../state-store.ts'
 import { DiskJournal } from './disk-journal.ts'
-import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
 
 const EXTENSION = '.ndjson'
 
@@ -17,15 +17,15 @@ interface Opened {
 
 /** The journals in a directory, as `NAME.ndjson`. Each file has one writer, even if several callers have it open. */
 export class DiskJournals {
-  readonly #folders: DurableFolders
-  readonly #folder: string
+  readonly #directories: DurableDirectories
+  readonly #directory: string
   readonly #log: Log
   readonly #open = new Map<string, Opened>()
 
-  /** `folder` is an absolute path below the root of `folders`. */
-  constructor(folders: DurableFolders, folder: string, log: Log) {
-    this.#folders = folders
-    this.#folder = folder
+  /** `directory` is an absolute path below the root of `directories`. */
+  constructor(directories: DurableDirectories, directory: string, log: Log) {
+    this.#directories = directories
+    this.#directory = directory
     this.#log = log
   }
 
@@ -44,8 +44,8 @@ export class DiskJournals {
 
   /** As `StateStore.journals`. @throws MirrorError `STORAGE_FAILED` */
   async list(): Promise<string[]> {
-    const entries = await withStorageErrors('list', this.#folder, () =>
-      unlessMissing(readdir(this.#folder, { withFileTypes: true }), []),
+    const entries = await withStorageErrors('list', this.#directory, () =>
+      unlessMissing(readdir(this.#directory, { withFileTypes: true }), []),
     )
     const names: string[] = []
     for (const entry of entries) {
@@ -75,7 +75,7 @@ export class DiskJournals {
   }
 
   #begin(name: string): Opened {
-    const journal = DiskJournal.open({ folders: this.#folders, path: this.#path(name), log: this.#log })
+    const journal = DiskJournal.open({ directories: this.#directories, path: this.#path(name), log: this.#log })
     const opened = { journal, shares: 0 }
     this.#open.set(name, opened)
     return opened
@@ -93,11 +93,11 @@ export class DiskJournals {
 
   async #removeDurably(name: string): Promise<void> {
     await rm(this.#path(name))
-    await syncFolder(this.#folder)
+    await syncDirectory(this.#directory)
   }
 
   #path(name: string): string {
-    return join(this.#folder, `${name}${EXTENSION}`)
+    return join(this.#directory, `${name}${EXTENSION}`)
   }
 }
 

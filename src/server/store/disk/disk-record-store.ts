@@ -8,9 +8,9 @@ import { parseJson } from '../../../base/json.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordKey, RecordStore } from '../record-store.ts'
 import { moveDurably, writeAtomic } from './atomic-write.ts'
-import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
 import { pruneQuarantine } from './quarantine.ts'
-import { decodeName, recordFile, recordFolder } from './record-path.ts'
+import { decodeName, recordDirectory, recordFile } from './record-path.ts'
 
 /** For small files, this takes less than half the time of `readFile` from `node:fs/promises`. */
 const readFile = promisify(readFileWithCallback)
@@ -20,15 +20,15 @@ const readFile = promisify(readFileWithCallback)
  * it: `a.json` and `a/b.json`. Writes and deletions of a record keep the order of the calls.
  */
 export class DiskRecordStore implements RecordStore {
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   readonly #log: Log
   readonly #root: string
   readonly #serial = new SerialByKey()
 
-  constructor(folders: DurableFolders, log: Log) {
-    this.#folders = folders
+  constructor(directories: DurableDirectories, log: Log) {
+    this.#directories = directories
     this.#log = log
-    this.#root = join(folders.root, 'records')
+    this.#root = join(directories.root, 'records')
   }
 
   async get(key: RecordKey): Promise<unknown> {
@@ -45,7 +45,7 @@ export class DiskRecordStore implements RecordStore {
     const text: string | undefined = JSON.stringify(document, null, 2)
     if (text === undefined) throw new TypeError('a record is a JSON value')
     await this.#serial.run(path, () =>
-      withStorageErrors('write', path, () => writeAtomic(this.#folders, path, `${text}\n`)),
+      withStorageErrors('write', path, () => writeAtomic(this.#directories, path, `${text}\n`)),
     )
   }
 
@@ -53,7 +53,7 @@ export class DiskRecordStore implements RecordStore {
     const path = this.#path(key)
     const removeDurably = async () => {
       await rm(path)
-      await syncFolder(dirname(path))
+      await syncDirectory(dirname(path))
     }
     await this.#serial.run(path, () =>
       withStorageErrors('delete', path, () => unlessMissing(removeDurably(), undefined)),
@@ -61,8 +61,8 @@ export class DiskRecordStore implements RecordStore {
   }
 
   async children(prefix: RecordKey): Promise<string[]> {
-    const folder = prefix.length === 0 ? this.#root : join(this.#root, recordFolder(prefix))
-    const encoded = await withStorageErrors('list', folder, () => listNames(folder, ''))
+    const directory = prefix.length === 0 ? this.#root : join(this.#root, recordDirectory(prefix))
+    const encoded = await withStorageErrors('list', directory, () => listNames(directory, ''))
     const names = new Set(encoded.map(decodeName).filter((name) => name !== undefined))
     return [...names].sort()
   }
@@ -81,10 +81,10 @@ export class DiskRecordStore implements RecordStore {
     if (text === undefined) return undefined
     const parsed = parseJson(text)
     if (parsed !== undefined) return parsed
-    const aside = join(this.#folders.quarantine, 'records', relative(this.#root, path))
+    const aside = join(this.#directories.quarantine, 'records', relative(this.#root, path))
     try {
-      await withStorageErrors('set aside', path, () => moveDurably(this.#folders, path, aside))
-      await pruneQuarantine(this.#folders.quarantine)
+      await withStorageErrors('set aside', path, () => moveDurably(this.#directories, path, aside))
+      await pruneQuarantine(this.#directories.quarantine)
       this.#log.error({ path, aside }, 'a record is not JSON; moved it to the quarantine')
     } catch (error) {
       // This may happen on a full disk. The record still counts as missing, and nothing else has to fail.
@@ -95,10 +95,10 @@ export class DiskRecordStore implements RecordStore {
 }
 
 /** The encoded names in a directory that lead to a record. `head` is the first part of a long name, from the directories above. */
-async function listNames(folder: string, head: string): Promise<string[]> {
+async function listNames(directory: string, head: string): Promise<string[]> {
   const names: string[] = []
-  for (const entry of await unlessMissing(readdir(folder, { withFileTypes: true }), [])) {
-    const path = join(folder, entry.name)
+  for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true }), [])) {
+    const path = join(directory, entry.name)
     if (entry.isFile()) {
       if (entry.name.endsWith('.json')) names.push(head + entry.name.slice(0, -'.json'.length))
     } else if (!entry.isDirectory()) {
@@ -112,11 +112,11 @@ async function listNames(folder: string, head: string): Promise<string[]> {
 }
 
 /** False for empty directories, which remain after deletions and crashes. */
-async function leadsToRecord(folder: string): Promise<boolean> {
-  const entries = await unlessMissing(readdir(folder, { withFileTypes: true }), [])
+async function leadsToRecord(directory: string): Promise<boolean> {
+  const entries = await unlessMissing(readdir(directory, { withFileTypes: true }), [])
   if (entries.some((entry) => entry.isFile() && entry.name.endsWith('.json'))) return true
   for (const entry of entries) {
-    if (entry.isDirectory() && (await leadsToRecord(join(folder, entry.name)))) return true
+    if (entry.isDirectory() && (await leadsToRecord(join(directory, entry.name)))) return true
   }
   return false
 }

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import { storageError } from '../../../base/files/storage-error.ts'
 import type { BlobReader } from '../blob-store.ts'
-import type { DurableFolders } from './durable-folders.ts'
+import type { DurableDirectories } from './durable-directories.ts'
 import type { SharedHandle } from './shared-handle.ts'
 import { TempFile } from './temp-file.ts'
 
@@ -46,8 +46,8 @@ export class GrowingFile implements AsyncDisposable {
   }
 
   /** Creates an empty file. The caller disposes of it. */
-  static async open(folders: DurableFolders): Promise<GrowingFile> {
-    return new GrowingFile(await TempFile.open(folders))
+  static async open(directories: DurableDirectories): Promise<GrowingFile> {
+    return new GrowingFile(await TempFile.open(directories))
   }
 
   get path(): string {

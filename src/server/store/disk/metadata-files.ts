@@ -12,7 +12,7 @@ import { z } from 'zod'
 import { replaceFile } from '../../../base/files/replace-file.ts'
 import { errnoOf, unlessMissing } from '../../../base/files/storage-error.ts'
 import type { MetadataStorage } from '../keyv-metadata-cache.ts'
-import type { DurableFolders } from './durable-folders.ts'
+import type { DurableDirectories } from './durable-directories.ts'
 
 const Entry = z.object({ key: z.string(), value: z.any(), expires: z.number().optional() })
 type Entry = z.infer<typeof Entry>
@@ -25,13 +25,13 @@ type Entry = z.infer<typeof Entry>
 export class MetadataFiles extends EventEmitter implements MetadataStorage {
   /** Part of the name of every file; Keyv sets it. */
   namespace?: string | undefined
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   readonly #root: string
 
-  constructor(folders: DurableFolders) {
+  constructor(directories: DurableDirectories) {
     super()
-    this.#folders = folders
-    this.#root = join(folders.root, 'metadata')
+    this.#directories = directories
+    this.#root = join(directories.root, 'metadata')
   }
 
   /** Tells Keyv that `set` expects an absolute expiry time. */
@@ -46,11 +46,11 @@ export class MetadataFiles extends EventEmitter implements MetadataStorage {
 
   async set(key: string, value: unknown, expires?: number): Promise<boolean> {
     const path = this.#path(key)
-    const temp = join(this.#folders.tmp, randomUUID())
+    const temp = join(this.#directories.tmp, randomUUID())
     const text = JSON.stringify({ key, value, expires })
     try {
-      await this.#folders.within(this.#folders.tmp, () => writeFile(temp, text, { flag: 'wx', mode: 0o640 }))
-      await this.#folders.within(dirname(path), () => replaceFile(temp, path))
+      await this.#directories.within(this.#directories.tmp, () => writeFile(temp, text, { flag: 'wx', mode: 0o640 }))
+      await this.#directories.within(dirname(path), () => replaceFile(temp, path))
     } catch (error) {
       await rm(temp, { force: true }).catch(() => undefined)
       throw error

@@ -7,10 +7,10 @@ const MAX_BYTES = 1_000_000_000
 
 /** Deletes the oldest files beyond the limits, but never the newest one. Ignores files that cannot be deleted. */
 export async function pruneQuarantine(
-  folder: string,
+  directory: string,
   { maxFiles = MAX_FILES, maxBytes = MAX_BYTES }: { maxFiles?: number; maxBytes?: number } = {},
 ): Promise<void> {
-  const entries = await readdir(folder, { recursive: true, withFileTypes: true }).catch(() => [])
+  const entries = await readdir(directory, { recursive: true, withFileTypes: true }).catch(() => [])
   const files: { path: string; size: number; at: number }[] = []
   for (const entry of entries) {
     if (!entry.isFile()) continue

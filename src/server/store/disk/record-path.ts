@@ -35,7 +35,7 @@ export function decodeName(encoded: string): string | undefined {
 /** The file of a record, e.g. `a/b.json`, relative to the directory of all records. */
 export function recordFile(key: readonly string[]): string {
   assertRecordKey(key)
-  return `${recordFolder(key)}.json`
+  return `${recordDirectory(key)}.json`
 }
 
 /** The inverse of `recordFile`; undefined for anything that it never returns. */
@@ -50,7 +50,7 @@ export function findRecordKey(file: string): string[] | undefined {
 }
 
 /** The directory for records below another one. A name that is too long for one directory continues in the next: `aaa%/bbb`. */
-export function recordFolder(prefix: readonly string[]): string {
+export function recordDirectory(prefix: readonly string[]): string {
   return join(...prefix.flatMap((name) => pieces(encodeName(name))))
 }
 

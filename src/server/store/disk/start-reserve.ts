@@ -14,10 +14,10 @@ export class StartReserve {
   readonly #file: string
   readonly #expendable: readonly string[]
 
-  /** `expendable`: other files of `folder` that may be lost. They are deleted if the reserve is not enough. */
-  constructor(folder: string, expendable: readonly string[] = []) {
-    this.#file = join(folder, 'reserve')
-    this.#expendable = expendable.map((name) => join(folder, name))
+  /** `expendable`: other files of `directory` that may be lost. They are deleted if the reserve is not enough. */
+  constructor(directory: string, expendable: readonly string[] = []) {
+    this.#file = join(directory, 'reserve')
+    this.#expendable = expendable.map((name) => join(directory, name))
   }
 
   /**

@@ -3,7 +3,7 @@ import { open, rm } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { replaceFile } from '../../../base/files/replace-file.ts'
 import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
-import { type DurableFolders, syncFolder } from './durable-folders.ts'
+import { type DurableDirectories, syncDirectory } from './durable-directories.ts'
 import { SharedHandle } from './shared-handle.ts'
 
 /**
@@ -13,21 +13,21 @@ import { SharedHandle } from './shared-handle.ts'
  */
 export class TempFile implements AsyncDisposable {
   readonly path: string
-  readonly #folders: DurableFolders
+  readonly #directories: DurableDirectories
   #file: SharedHandle | undefined
   #size = 0
 
-  private constructor(folders: DurableFolders, path: string, file: SharedHandle) {
-    this.#folders = folders
+  private constructor(directories: DurableDirectories, path: string, file: SharedHandle) {
+    this.#directories = directories
     this.path = path
     this.#file = file
   }
 
   /** Creates an empty file. The caller disposes of it. */
-  static async open(folders: DurableFolders): Promise<TempFile> {
-    const path = join(folders.tmp, randomUUID())
-    const handle = await folders.within(folders.tmp, () => open(path, 'wx+', 0o600))
-    return new TempFile(folders, path, new SharedHandle(handle))
+  static async open(directories: DurableDirectories): Promise<TempFile> {
+    const path = join(directories.tmp, randomUUID())
+    const handle = await directories.within(directories.tmp, () => open(path, 'wx+', 0o600))
+    return new TempFile(directories, path, new SharedHandle(handle))
   }
 
   /** The size of the file, in bytes. */
@@ -58,11 +58,11 @@ export class TempFile implements AsyncDisposable {
   /** Syncs the content, then renames the file durably. Replaces an existing file atomically. */
   async publish(destination: string, mode: number): Promise<void> {
     const { handle } = this.#open()
-    const folder = dirname(destination)
+    const directory = dirname(destination)
     await handle.chmod(mode).catch(ignoreFixedMode)
     await handle.sync()
-    await this.#folders.within(folder, () => replaceFile(this.path, destination))
-    await syncFolder(folder)
+    await this.#directories.within(directory, () => replaceFile(this.path, destination))
+    await syncDirectory(directory)
     await this.#close()
   }
 

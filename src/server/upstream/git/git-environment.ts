@@ -10,7 +10,7 @@ import type { TunnelProxy } from './tunnel-proxy.ts'
 
 export interface GitEnvironmentParts {
   /** A directory for this fetch only. The caller deletes it. */
-  readonly folder: string
+  readonly directory: string
   readonly proxy: TunnelProxy
   /** By `host[:port]`, as configured. */
   readonly credentials: ReadonlyMap<string, GitCredentials>
@@ -67,11 +67,11 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
  * the directory (mode 0600) and in the environment, never in arguments.
  */
 export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
-  const { folder, proxy } = parts
+  const { directory, proxy } = parts
   const files = {
-    ca: join(folder, 'ca.pem'),
-    credentials: join(folder, 'credentials'),
-    ssh: join(folder, 'ssh_config'),
+    ca: join(directory, 'ca.pem'),
+    credentials: join(directory, 'credentials'),
+    ssh: join(directory, 'ssh_config'),
   }
   const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
   await writeFile(files.ca, [...listPublicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
@@ -80,9 +80,9 @@ export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<En
   const settings = gitSettings({ ...parts, files })
   return {
     PATH: process.env.PATH ?? '/usr/local/bin:/usr/bin:/bin',
-    HOME: folder,
-    XDG_CONFIG_HOME: folder,
-    TMPDIR: folder,
+    HOME: directory,
+    XDG_CONFIG_HOME: directory,
+    TMPDIR: directory,
     LC_ALL: 'C',
     GIT_CONFIG_NOSYSTEM: '1',
     GIT_CONFIG_GLOBAL: '/dev/null',
@@ -149,7 +149,7 @@ export function sshHost({ hostname, port }: URL): string {
 }
 
 /** The ssh configuration, with key and known hosts of each host. Hosts without them cannot be reached by ssh. */
-async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<string> {
+async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promise<string> {
   const connect = fileURLToPath(
     new URL(import.meta.url.endsWith('.ts') ? './ssh-connect.ts' : './ssh-connect.js', import.meta.url),
   )
@@ -158,7 +158,7 @@ async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<
   for (const [host, { sshKeyFile, knownHostsFile }] of credentials) {
     if (sshKeyFile === undefined || knownHostsFile === undefined) continue
     // ssh rejects keys that other users can read, which mounted secrets often are.
-    const key = join(folder, `key-${count++}`)
+    const key = join(directory, `key-${count++}`)
     await copyKey(host, sshKeyFile, key)
     const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []
     lines.push(`Match originalhost ${name.replace(/^\[|\]$/g, '')} exec "test %p = ${port}"`)

@@ -33,9 +33,9 @@ function tokenUser(host: string, token: string): string {
  */
 export async function withLogin(
   env: Environment,
-  { url, authorization, proxy, folder }: { url: URL; authorization: string; proxy: TunnelProxy; folder: string },
+  { url, authorization, proxy, directory }: { url: URL; authorization: string; proxy: TunnelProxy; directory: string },
 ): Promise<Environment> {
-  const path = join(folder, 'login')
+  const path = join(directory, 'login')
   const header = `Authorization: ${authorization}`.replaceAll(/["\\]/g, '\\$&')
   const section = `[http "${url.origin}/"]\n\textraHeader = "${header}"\n`
   await writeFile(path, section, { mode: 0o600 })

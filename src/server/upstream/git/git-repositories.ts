@@ -101,8 +101,10 @@ export class GitRepositories {
     const received = (host: string, bytes: number): void => observer.received(host, bytes)
     const maxBytes = limits.downloadBytes
     const proxy = opened.use(await TunnelProxy.start({ urlRules, dial, maxBytes, idleTimeoutMs, received }))
-    const folder = workspace.path
-    const env = await workspace.run(() => makeGitEnvironment({ credentials, ca, userAgent, folder, proxy, allowFile }))
+    const directory = workspace.path
+    const env = await workspace.run(() =>
+      makeGitEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
+    )
     return new GitSession({
       workspace,
       proxy,

@@ -41,7 +41,7 @@ export interface GitSessionParts {
 /** A git that can connect to one host. */
 export interface ConnectedGit {
   /** A temporary directory. */
-  readonly folder: string
+  readonly directory: string
   /**
    * Runs a command in the bare repository `cwd`, or without a repository in the directory. Returns its output.
    * @throws GitFailed; the reason of the signal
@@ -50,12 +50,12 @@ export interface ConnectedGit {
 }
 
 /** A git that reaches what its environment allows. */
-export function createConnectedGit(folder: string, env: Environment, signal: AbortSignal): ConnectedGit {
+export function createConnectedGit(directory: string, env: Environment, signal: AbortSignal): ConnectedGit {
   const run: ConnectedGit['run'] = async (args, { cwd, ...options } = {}) => {
-    const context = cwd === undefined ? { cwd: folder, env } : inRepository(cwd, env)
+    const context = cwd === undefined ? { cwd: directory, env } : inRepository(cwd, env)
     return String(await runGit(args, { ...context, signal, ...options }))
   }
-  return { folder, run }
+  return { directory, run }
 }
 
 /** One fetch: a repository and its submodules. */
@@ -140,7 +140,7 @@ export class GitSession {
     const ordered = new Set([...forms.filter((form) => form === accepted.get(url.host)), ...forms])
     for (const authorization of url.protocol === 'https:' ? ordered : []) {
       try {
-        const result = await work(await withLogin(env, { url, authorization, proxy, folder: workspace.path }))
+        const result = await work(await withLogin(env, { url, authorization, proxy, directory: workspace.path }))
         if (forms.length > 1) accepted.set(url.host, authorization)
         return result
       } catch (error) {

@@ -33,7 +33,7 @@ import { fetchWanted, type Wanted } from './wanted-commits.ts'
 
 export interface BareCopiesParts {
   /** The directory of all copies. */
-  readonly folder: string
+  readonly directory: string
   readonly workspaces: Workspaces
   /** The size limit of a bundle. */
   readonly maxBytes: Reloadable<number>
@@ -72,24 +72,24 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async *list(): AsyncIterable<StoredCopy> {
-    const { folder } = this.#parts
-    for (const path of await findRepositories(folder)) {
+    const { directory } = this.#parts
+    for (const path of await findRepositories(directory)) {
       const [host = '', ...segments] = path.split(sep)
       const address = parseRepositoryAddress(host.replace('_', ':'), segments.join('/'))
       if (await this.has(address)) yield await this.#describe(address)
-      else await rm(join(folder, path), { recursive: true, force: true })
+      else await rm(join(directory, path), { recursive: true, force: true })
     }
   }
 
   async touch(address: RepositoryAddress): Promise<StoredCopy | undefined> {
     if (!(await this.has(address))) return undefined
     const now = new Date()
-    await utimes(join(this.#folderOf(address), 'HEAD'), now, now)
+    await utimes(join(this.#directoryOf(address), 'HEAD'), now, now)
     return await this.#describe(address)
   }
 
   async delete(address: RepositoryAddress): Promise<void> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     // First, so that a crash leaves no copy that looks complete.
     await rm(join(copy, 'HEAD'), { force: true })
     this.#responses.forget(copy)
@@ -97,7 +97,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async has(address: RepositoryAddress): Promise<boolean> {
-    return await stat(join(this.#folderOf(address), 'HEAD')).then(
+    return await stat(join(this.#directoryOf(address), 'HEAD')).then(
       () => true,
       () => false,
     )
@@ -107,7 +107,7 @@ export class BareCopies implements RepositoryCopies {
     const { repositoriesOf, settingsOf, mayFollow } = this.#parts
     const { base, allowsUnlisted } = settingsOf(address.host)
     const { wanted = [], signal } = options
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     const lost = this.#lost.get(copy) ?? new Set()
     this.#lost.set(copy, lost, { noUpdateTTL: true })
     return await repositoriesOf(address.host)
@@ -119,7 +119,7 @@ export class BareCopies implements RepositoryCopies {
         return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
       })
       .catch(explainAbsence)
-      .finally(() => this.#responses.forget(this.#folderOf(address)))
+      .finally(() => this.#responses.forget(this.#directoryOf(address)))
   }
 
   async import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy> {
@@ -135,7 +135,7 @@ export class BareCopies implements RepositoryCopies {
     await using workspace = await workspaces.create()
     return await withBundleErrors(workspace, 'import', async () => {
       const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
-      const copy = this.#folderOf(address)
+      const copy = this.#directoryOf(address)
       // This is the only way to repair a copy of a sealed mirror.
       const updated = (await this.isIntact(address, options))
         ? await this.#follow(address, { ...remote, refs: await withNewerRefs(remote, copy) }, options)
@@ -143,42 +143,42 @@ export class BareCopies implements RepositoryCopies {
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
       return await this.#addWanted(updated, remote, copy, wanted)
-    }).finally(() => this.#responses.forget(this.#folderOf(address)))
+    }).finally(() => this.#responses.forget(this.#directoryOf(address)))
   }
 
   async export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined> {
     await using opened = new AsyncDisposableStack()
     const workspace = opened.use(await this.#parts.workspaces.create())
     const git = localGit(workspace.path, signal)
-    const bundle = await withBundleErrors(workspace, 'export', () => createBundle(git, this.#folderOf(address)))
+    const bundle = await withBundleErrors(workspace, 'export', () => createBundle(git, this.#directoryOf(address)))
     if (bundle === undefined) return undefined
     const resources = opened.move()
     return { ...bundle, [Symbol.asyncDispose]: () => resources.disposeAsync() }
   }
 
   async commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     const listing = await listRefs(localGit(copy, signal), copy)
     return new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseKeptRefs(listing)])
   }
 
   resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined> {
-    return resolveCommit(this.#folderOf(address), ref ?? 'HEAD', signal)
+    return resolveCommit(this.#directoryOf(address), ref ?? 'HEAD', signal)
   }
 
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree> {
-    return openCommitTree(this.#folderOf(address), commit, signal)
+    return openCommitTree(this.#directoryOf(address), commit, signal)
   }
 
   async isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     if (!(await this.has(address)) || !(await arePacksWhole(copy, options))) return false
     const walk = ['rev-list', '--quiet', '--objects', '--all']
     return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
   }
 
   async tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
-    const cwd = this.#folderOf(address)
+    const cwd = this.#directoryOf(address)
     const checkedAt = this.#checked.get(cwd)
     if (checkedAt === undefined || performance.now() - checkedAt > CHECK_MS) {
       this.#checked.set(cwd, performance.now())
@@ -202,11 +202,11 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
-    return await this.#responses.answer(this.#folderOf(address), request, () => this.#askGit(address, request))
+    return await this.#responses.answer(this.#directoryOf(address), request, () => this.#askGit(address, request))
   }
 
   async #askGit(address: RepositoryAddress, request: UploadPackRequest): ReturnType<RepositoryCopies['answer']> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     const inode = await inodeOf(copy)
     return await answerUploadPack(copy, request, async () => {
       const check = this.#suspected.get(copy) ?? this.isIntact(address, { signal: this.#parts.shutdown })
@@ -219,7 +219,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async #follow(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     if (!(await this.has(address))) return await cloneCopy(remote, copy, options)
     await this.#removeLeftovers(copy)
     try {
@@ -242,7 +242,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async #describe(address: RepositoryAddress): Promise<StoredCopy> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     const { mtimeMs } = await stat(join(copy, 'HEAD'))
     const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
     return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
@@ -250,7 +250,7 @@ export class BareCopies implements RepositoryCopies {
 
   /** Drops a damaged copy, unless it was cloned again meanwhile. Without its HEAD, a copy is not complete. */
   async #drop(address: RepositoryAddress, inode: number | undefined): Promise<void> {
-    const copy = this.#folderOf(address)
+    const copy = this.#directoryOf(address)
     if (!this.#parts.keepsDamaged(address.host) && (await inodeOf(copy)) === inode)
       await rm(join(copy, 'HEAD'), { force: true })
   }
@@ -266,19 +266,19 @@ export class BareCopies implements RepositoryCopies {
     await Promise.all(left.map((file) => rm(join(copy, file), { force: true })))
   }
 
-  #folderOf({ host, path }: RepositoryAddress): string {
-    return join(this.#parts.folder, host.replace(':', '_'), `${path}.git`)
+  #directoryOf({ host, path }: RepositoryAddress): string {
+    return join(this.#parts.directory, host.replace(':', '_'), `${path}.git`)
   }
 }
 
 /** The paths of all bare repositories below a directory. */
-async function findRepositories(folder: string, below = ''): Promise<string[]> {
-  const entries = await readdir(join(folder, below), { withFileTypes: true }).catch(() => [])
+async function findRepositories(directory: string, below = ''): Promise<string[]> {
+  const entries = await readdir(join(directory, below), { withFileTypes: true }).catch(() => [])
   const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
-  const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(folder, path)))
+  const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(directory, path)))
   return (await Promise.all(nested)).flat()
 }
 
-async function inodeOf(folder: string): Promise<number | undefined> {
-  return (await stat(folder).catch(() => undefined))?.ino
+async function inodeOf(directory: string): Promise<number | undefined> {
+  return (await stat(directory).catch(() => undefined))?.ino
 }

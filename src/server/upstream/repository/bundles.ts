@@ -28,7 +28,7 @@ export async function createBundle(
   cwd: string,
 ): Promise<Omit<CreatedBundle, keyof AsyncDisposable> | undefined> {
   if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
-  const file = join(git.folder, FILE)
+  const file = join(git.directory, FILE)
   await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
   const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
   const head = branch === '' ? undefined : `refs/heads/${branch}`
@@ -42,14 +42,14 @@ export async function createBundle(
  */
 export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): Promise<UnpackedBundle> {
   const { digest: expected, head } = bundle
-  const file = join(git.folder, FILE)
+  const file = join(git.directory, FILE)
   await bundle.receive((bytes) => writeFile(file, bytes))
   const actual = await hashFile(file)
   if (actual !== expected) {
     const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
     throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
   }
-  const cwd = join(git.folder, 'unpacked')
+  const cwd = join(git.directory, 'unpacked')
   const heads = await git.run(['bundle', 'list-heads', file])
   const format = objectFormatOf(heads.split(' ', 1)[0])
   await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${format}`, cwd])

@@ -24,7 +24,7 @@ const NO_SUCH_COMMIT = /not our ref|unadvertised object|no such remote ref|want 
 /** Clones into a temporary directory, which is renamed to `copy` when it is complete. @throws GitFailed */
 export async function cloneCopy(remote: Remote, copy: string, options: UpdateOptions): Promise<UpdatedCopy> {
   const { git, url } = remote
-  const cwd = join(git.folder, 'copy')
+  const cwd = join(git.directory, 'copy')
   // `clone` writes all refs into one file. `fetch` would write a file for each.
   await git.run([...STAY, 'clone', '--quiet', '--bare', '--template=', '--', url.href, cwd])
   await forgetOrigin(cwd)

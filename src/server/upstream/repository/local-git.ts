@@ -40,8 +40,8 @@ export function localEnvironment(): Environment {
 }
 
 /** A git that works in a directory, and can fetch from other directories only. */
-export function localGit(folder: string, signal: AbortSignal): ConnectedGit {
-  return createConnectedGit(folder, { ...localEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
+export function localGit(directory: string, signal: AbortSignal): ConnectedGit {
+  return createConnectedGit(directory, { ...localEnvironment(), GIT_ALLOW_PROTOCOL: 'file' }, signal)
 }
 
 /** The branches and tags of the repository in a directory. @throws GitFailed */

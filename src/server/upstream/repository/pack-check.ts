@@ -9,13 +9,13 @@ import type { CheckOptions } from '../repository-copies.ts'
  * so that only its clients notice the damage.
  */
 export async function arePacksWhole(copy: string, options: CheckOptions): Promise<boolean> {
-  const folder = join(copy, 'objects/pack')
-  for (const name of await readdir(folder).catch(() => [])) {
+  const directory = join(copy, 'objects/pack')
+  for (const name of await readdir(directory).catch(() => [])) {
     const [, id] = /^pack-([0-9a-f]+)\.(?:pack|idx)$/.exec(name) ?? []
     if (id === undefined) continue
     // The name is as long as the checksums of the repository.
     const algorithm = id.length === 64 ? 'sha256' : 'sha1'
-    const check = endsWithChecksum(join(folder, name), { ...options, algorithm, length: id.length / 2 })
+    const check = endsWithChecksum(join(directory, name), { ...options, algorithm, length: id.length / 2 })
     if (!(await check.catch(ignoreMissing))) return false
   }
   return true

@@ -14,15 +14,15 @@ const MAX_TAIL = 4_096
  * files, which returns whether that is true: git also repeats what a client has sent.
  */
 export async function answerUploadPack(
-  folder: string,
+  directory: string,
   { body, protocol, signal }: UploadPackRequest,
   onDamage: () => Promise<boolean>,
 ): Promise<AsyncIterable<Uint8Array> | undefined> {
   const args = ['upload-pack', '--strict', '--stateless-rpc', '--timeout=60']
   await using opened = new AsyncDisposableStack()
   const git = opened.use(
-    await startGit([...args, ...(body === undefined ? ['--advertise-refs'] : []), folder], {
-      cwd: folder,
+    await startGit([...args, ...(body === undefined ? ['--advertise-refs'] : []), directory], {
+      cwd: directory,
       env: { ...localEnvironment(), ...(protocol === undefined ? {} : { GIT_PROTOCOL: protocol }) },
       signal,
     }),

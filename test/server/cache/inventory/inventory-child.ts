@@ -3,12 +3,12 @@
  * changes one of two packages, and dies right after its record was written, or right before.
  */
 import { silentLog } from '../../../../src/base/log.ts'
-import { openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
 import { never, openStock } from './stock-fixture.ts'
 
 const [dataDir = '', moment, what] = process.argv.slice(2)
-const folder = await openDataFolder({ dataDir, log: silentLog() })
+const folder = await openDataDirectory({ dataDir, log: silentLog() })
 const journal = await folder.openJournal('inventory')
 let armed = false
 

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import type { ItemRecords } from '../../../../src/server/cache/inventory/item-records.ts'
-import { openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import { makeTempFolder } from '../../store/temp-folder.ts'
 import { openStock, recordedItems } from './stock-fixture.ts'
 
@@ -24,7 +24,7 @@ it.each(cases)(
     await using temp = await makeTempFolder()
     const child = spawn(process.execPath, [SCRIPT, temp.path, moment, what], { stdio: 'inherit' })
     expect(await once(child, 'exit')).toEqual([null, 'SIGKILL'])
-    await using folder = await openDataFolder({ dataDir: temp.path, log: silentLog() })
+    await using folder = await openDataDirectory({ dataDir: temp.path, log: silentLog() })
     await using journal = await folder.openJournal('inventory')
     const stock = openStock({ records: folder.records, journal })
     const recorded = await recordedItems(stock.itemRecords)

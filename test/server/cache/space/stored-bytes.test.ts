@@ -6,7 +6,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest'
 import { CountedBlobStore } from '../../../../src/server/cache/space/counted-blob-store.ts'
 import { SpaceLedger } from '../../../../src/server/cache/space/space-ledger.ts'
 import { DiskBlobStore } from '../../../../src/server/store/disk/disk-blob-store.ts'
-import { DurableFolders } from '../../../../src/server/store/disk/durable-folders.ts'
+import { DurableDirectories } from '../../../../src/server/store/disk/durable-directories.ts'
 import { makeTempFolder } from '../../store/temp-folder.ts'
 
 let folder: Awaited<ReturnType<typeof makeTempFolder>>
@@ -15,7 +15,7 @@ const signal = new AbortController().signal
 
 beforeEach(async () => {
   folder = await makeTempFolder()
-  disk = new DiskBlobStore(new DurableFolders(folder.path))
+  disk = new DiskBlobStore(new DurableDirectories(folder.path))
 })
 afterEach(() => folder[Symbol.asyncDispose]())
 
@@ -79,7 +79,7 @@ it('a failed commit changes nothing, and its reservation ends', async () => {
       return incoming
     }
   }
-  const store = count(new Failing(new DurableFolders(folder.path)))
+  const store = count(new Failing(new DurableDirectories(folder.path)))
   await store.stored.measure(signal)
   await expect(keep(store, randomBytes(500_000))).rejects.toThrow('disk error')
   expect(store.stored.sum).toEqual({ blobs: 0, size: 0, diskBytes: 0 })

@@ -2,7 +2,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { sha256 } from '../../../../src/server/store/digest.ts'
-import { packFolder } from '../../../../src/server/store/disk/folder-archive.ts'
+import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
 import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -130,7 +130,7 @@ describe.skipIf(!ready)('a sealed mirror', () => {
       yield { kind: 'blob', digest, size: bytes.length, bytes: [bytes] } as const
     }
     const file = stage.newPath()
-    await writeFile(file, packFolder(entries()))
+    await writeFile(file, packDirectory(entries()))
     return file
   }
 

@@ -8,8 +8,8 @@ import { Readable } from 'node:stream'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { ImportedItem } from '../../../../src/admin-api/transfer.ts'
 import { Release as ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
-import { packFolder, unpackFolder } from '../../../../src/server/store/disk/folder-archive.ts'
-import type { FolderEntry } from '../../../../src/server/store/folder-entry.ts'
+import type { DirectoryEntry } from '../../../../src/server/store/directory-entry.ts'
+import { packDirectory, unpackDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
 import { readToken, targetOf } from '../../../fixtures/admin-client.ts'
 import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
 import { blobFile } from '../../../fixtures/cached-archive.ts'
@@ -86,12 +86,12 @@ async function importInto(mirror: TestMirror, from = file): Promise<Record<strin
   return Object.fromEntries(items.map(({ item, outcome, code }) => [item, code ?? outcome]))
 }
 
-type Entries = ((FolderEntry & { kind: 'record' }) | { kind: 'blob'; digest: string; bytes: Buffer })[]
+type Entries = ((DirectoryEntry & { kind: 'record' }) | { kind: 'blob'; digest: string; bytes: Buffer })[]
 
 /** An export after somebody has changed it. */
 async function altered(change: (entries: Entries) => Entries, from = file): Promise<string> {
   const entries: Entries = []
-  for await (const entry of unpackFolder(createReadStream(from))) {
+  for await (const entry of unpackDirectory(createReadStream(from))) {
     if (entry.kind === 'record') entries.push(entry)
     else entries.push({ ...entry, bytes: Buffer.concat(await Array.fromAsync(entry.bytes)) })
   }
@@ -99,7 +99,7 @@ async function altered(change: (entries: Entries) => Entries, from = file): Prom
   const next = change(entries).map((entry) =>
     entry.kind === 'record' ? entry : { ...entry, size: entry.bytes.length, bytes: [entry.bytes] },
   )
-  await writeFile(path, packFolder(Readable.from(next)))
+  await writeFile(path, packDirectory(Readable.from(next)))
   return path
 }
 

@@ -9,7 +9,7 @@ import type {
   Release,
   TrustRecord,
 } from '../../../../src/server/mirror/providers/release-record.ts'
-import { openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
 import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
@@ -87,7 +87,7 @@ const stores = [
       const stack = new AsyncDisposableStack()
       const { path } = stack.use(await makeTempFolder())
       const dataDir = join(path, 'data')
-      const folder = stack.use(await openDataFolder({ dataDir, log: recordingLog().log }))
+      const folder = stack.use(await openDataDirectory({ dataDir, log: recordingLog().log }))
       return { records: folder.records, close: () => stack.disposeAsync() }
     },
   },

@@ -10,7 +10,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { describe, expect, it } from 'vitest'
 import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
 import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
-import { openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { PROCESS_ENV } from '../../../fixtures/mirror-fixture.ts'
@@ -151,7 +151,7 @@ async function textOf(file: string): Promise<string> {
 }
 
 async function judgeFolder(dataDir: string): Promise<'old' | 'new'> {
-  await using folder = await openDataFolder({ dataDir, log: recordingLog().log })
+  await using folder = await openDataDirectory({ dataDir, log: recordingLog().log })
   const blobs = new CheckedBlobStore(folder.blobs, {
     recheckAfterMs: () => 1e9,
     now: Date.now,

@@ -1,5 +1,5 @@
 import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
-import { openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { createParts, newCall, recordingLog, v1, widget } from '../../mirror/parts-fixture.ts'
 import { ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
@@ -11,7 +11,7 @@ import { createMaintenance } from './maintenance-fixture.ts'
  */
 const [dataDir = ''] = process.argv.slice(2)
 const { log } = recordingLog()
-const folder = await openDataFolder({ dataDir, log })
+const folder = await openDataDirectory({ dataDir, log })
 const blobs = new CheckedBlobStore(folder.blobs, {
   recheckAfterMs: () => 1e9,
   now: Date.now,

@@ -10,7 +10,7 @@ import { Restoration } from '../../../../src/server/operations/maintenance/resto
 import { Verify, type VerifyRequest } from '../../../../src/server/operations/maintenance/verify.ts'
 import { BlobLeases } from '../../../../src/server/store/blob-leases.ts'
 import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
-import { type DataFolder, openDataFolder } from '../../../../src/server/store/disk/data-folder.ts'
+import { type DataDirectory, openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { everything, newCall, recordingLog, v1, widget, widgetV1 } from '../../mirror/parts-fixture.ts'
 import { moduleId } from '../../mirror/scripted-module-upstream.ts'
@@ -25,10 +25,10 @@ const NET = 'registry.example.test/acme/net/aws 1.0.0'
 const everythingAtAll: VerifyRequest = { prefix: '', repair: true }
 
 let dataDir: string
-let folder: DataFolder
+let folder: DataDirectory
 beforeEach(async () => {
   dataDir = await mkdtemp(join(tmpdir(), 'test-verify-'))
-  folder = await openDataFolder({ dataDir, log: recordingLog().log })
+  folder = await openDataDirectory({ dataDir, log: recordingLog().log })
 })
 afterEach(async () => {
   await folder[Symbol.asyncDispose]()

@@ -4,7 +4,7 @@ import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ChecksumsClaim, PublishedPlatform, ReleaseClaim } from '../../../../terraform/protocol/release-claim.ts'
 import { checksumsOf, type Release, type ReleasePackage } from '../../../mirror/providers/release-record.ts'
-import { invalidExport } from '../../../store/folder-entry.ts'
+import { invalidExport } from '../../../store/directory-entry.ts'
 
 /** A release in an export, with every blob that `evidenceFor` names. */
 export interface ExportedRelease {

@@ -13,7 +13,7 @@ import type { Releases } from '../../../mirror/providers/releases.ts'
 import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import { sha256 } from '../../../store/digest.ts'
-import { type FolderEntry, invalidExport } from '../../../store/folder-entry.ts'
+import { type DirectoryEntry, invalidExport } from '../../../store/directory-entry.ts'
 import type { ArchivePiece, ArchiveStream } from '../../../upstream/provider-upstream.ts'
 import type { JobOutcome } from '../../jobs/job.ts'
 import {
@@ -50,7 +50,7 @@ export async function exportPackage(
   const { release, archives } = await cachedProviders.read(id)
   const record = archives.get(formatPlatform(id.platform))
   if (record === undefined || release === undefined) return undefined
-  const before: FolderEntry[] = isFirst
+  const before: DirectoryEntry[] = isFirst
     ? [{ kind: 'record', key: releaseKey(id), document: withoutSecrets(release) }]
     : []
   for (const digest of isFirst ? evidenceFor(release) : []) {

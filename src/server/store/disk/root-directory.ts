@@ -3,10 +3,10 @@ import { mkdir, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { errnoOf, storageError } from '../../../base/files/storage-error.ts'
-import { syncFolder } from './durable-folders.ts'
+import { syncDirectory } from './durable-directories.ts'
 
 /** The data directory or state directory of the configuration. */
-export interface RootFolder {
+export interface RootDirectory {
   /** For messages. */
   readonly name: 'data directory' | 'state directory'
   readonly key: 'dataDir' | 'stateDir'
@@ -20,22 +20,22 @@ export interface RootFolder {
  * Creates the directory and its parents, unless they exist. Throws plain system errors. The recursive `mkdir` of Node.js does not
  * report a read-only file system, and never returns if a parent rejects new directories.
  */
-export async function makeRootFolder({ path, mode }: Pick<RootFolder, 'path' | 'mode'>): Promise<void> {
+export async function makeRootDirectory({ path, mode }: Pick<RootDirectory, 'path' | 'mode'>): Promise<void> {
   try {
     await mkdir(path, { mode })
   } catch (error) {
     const parent = dirname(path)
-    if (errnoOf(error) === 'EEXIST' && (await isFolder(path))) return
-    if (errnoOf(error) !== 'ENOENT' || (await isFolder(parent))) throw error
-    await makeRootFolder({ path: parent, mode })
-    return makeRootFolder({ path, mode })
+    if (errnoOf(error) === 'EEXIST' && (await isDirectory(path))) return
+    if (errnoOf(error) !== 'ENOENT' || (await isDirectory(parent))) throw error
+    await makeRootDirectory({ path: parent, mode })
+    return makeRootDirectory({ path, mode })
   }
   // A parent without read permission cannot be synced, but the directory exists.
-  await syncFolder(dirname(path)).catch(() => undefined)
+  await syncDirectory(dirname(path)).catch(() => undefined)
 }
 
 /** Converts a system error to one that says why the directory cannot be used, and what to do. A `MirrorError` passes through. */
-export async function rootFolderError({ name, key, path }: RootFolder, cause: unknown): Promise<MirrorError> {
+export async function rootDirectoryError({ name, key, path }: RootDirectory, cause: unknown): Promise<MirrorError> {
   const remedy = isMirrorError(cause) ? undefined : remedies[errnoOf(cause) ?? '']
   if (remedy === undefined) return storageError(`open ${name}`, path, cause)
   const { found, facts } = await nearest(path)
@@ -57,7 +57,7 @@ const remedies: Readonly<Record<string, string>> = {
   ENOENT: 'No directory can be created there',
 }
 
-async function isFolder(path: string): Promise<boolean> {
+async function isDirectory(path: string): Promise<boolean> {
   return stat(path).then(
     (facts) => facts.isDirectory(),
     () => false,

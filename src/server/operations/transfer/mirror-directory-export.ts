@@ -17,7 +17,7 @@ type Archive = { readonly platform: Platform; readonly url: string; readonly has
  * Lays provider packages out as `terraform providers mirror` does: archives, then the documents that make the directory a network
  * mirror on any web server. Leaves modules out. @throws what `items` throws; MirrorError `STORAGE_FAILED`
  */
-export async function* toMirrorFolder(
+export async function* toMirrorDirectory(
   items: AsyncIterable<ExportedItem>,
   hashes: Pick<PackageHashes, 'get'>,
 ): AsyncGenerator<TarFile, void, undefined> {

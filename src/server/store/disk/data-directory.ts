@@ -13,16 +13,16 @@ import { writeAtomic } from './atomic-write.ts'
 import { DiskBlobStore } from './disk-blob-store.ts'
 import { DiskJournals } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
-import { DATA_FOLDER_MODE, DurableFolders } from './durable-folders.ts'
+import { DATA_DIRECTORY_MODE, DurableDirectories } from './durable-directories.ts'
 import { MetadataFiles } from './metadata-files.ts'
-import { makeRootFolder, rootFolderError } from './root-folder.ts'
+import { makeRootDirectory, rootDirectoryError } from './root-directory.ts'
 import { StartReserve } from './start-reserve.ts'
 import { DiskWorkspaces, isWorkspaceName } from './workspaces.ts'
 
 /** The format that this version reads and writes. */
 export const FORMAT = 1
 
-export interface DataFolderOptions {
+export interface DataDirectoryOptions {
   /** Created if it does not exist, with its parents. */
   readonly dataDir: string
   readonly log: Log
@@ -31,7 +31,7 @@ export interface DataFolderOptions {
 }
 
 /** An open data directory. The opener disposes of it after all use, which releases its lock. */
-export interface DataFolder extends AsyncDisposable {
+export interface DataDirectory extends AsyncDisposable {
   readonly blobs: BlobStore
   readonly records: RecordStore
   readonly metadata: MetadataCache
@@ -65,40 +65,40 @@ export interface DataFolder extends AsyncDisposable {
  * @throws MirrorError `CONFIGURATION` if it cannot be written, is in use, or has another format; `STORAGE_FULL`,
  * `STORAGE_FAILED`
  */
-export async function openDataFolder(options: DataFolderOptions): Promise<DataFolder> {
+export async function openDataDirectory(options: DataDirectoryOptions): Promise<DataDirectory> {
   const dataDir = resolve(options.dataDir)
   const { log } = options
-  const folders = new DurableFolders(dataDir)
-  const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_FOLDER_MODE } as const
+  const directories = new DurableDirectories(dataDir)
+  const root = { name: 'data directory', key: 'dataDir', path: dataDir, mode: DATA_DIRECTORY_MODE } as const
   const reserve = new StartReserve(dataDir, ['inventory.ndjson'])
   try {
-    await makeRootFolder(root)
+    await makeRootDirectory(root)
     const isNew = (await readFormat(dataDir)) === undefined
-    await folders.ensure(folders.tmp)
+    await directories.ensure(directories.tmp)
     const lock = await reserve.use(() =>
       FolderLock.acquire({ folder: dataDir, key: 'dataDir', log, onLost: options.onLost }),
     )
     try {
-      if (isNew) await writeAtomic(folders, join(dataDir, 'format'), `${FORMAT}\n`)
+      if (isNew) await writeAtomic(directories, join(dataDir, 'format'), `${FORMAT}\n`)
       for (const name of ['blobs/sha256', 'records', 'metadata', 'quarantine'])
-        await folders.ensure(join(dataDir, name))
-      await removeLeftovers(folders.tmp, log)
+        await directories.ensure(join(dataDir, name))
+      await removeLeftovers(directories.tmp, log)
     } catch (error) {
       await lock[Symbol.asyncDispose]()
       throw error
     }
-    const journals = new DiskJournals(folders, dataDir, log)
+    const journals = new DiskJournals(directories, dataDir, log)
     return {
       dataDir,
-      blobs: new DiskBlobStore(folders),
-      records: new DiskRecordStore(folders, log),
-      metadata: new KeyvMetadataCache({ store: new MetadataFiles(folders), log }),
-      workspaces: new DiskWorkspaces(folders.tmp),
+      blobs: new DiskBlobStore(directories),
+      records: new DiskRecordStore(directories, log),
+      metadata: new KeyvMetadataCache({ store: new MetadataFiles(directories), log }),
+      workspaces: new DiskWorkspaces(directories.tmp),
       openJournal: (name) => journals.open(name),
       freeBytes: () => withStorageErrors('read', dataDir, () => freeBytes(dataDir)),
-      measureQuarantine: () => withStorageErrors('read', folders.quarantine, () => measure(folders.quarantine)),
+      measureQuarantine: () => withStorageErrors('read', directories.quarantine, () => measure(directories.quarantine)),
       deleteQuarantined(digest) {
-        const path = join(folders.quarantine, digest)
+        const path = join(directories.quarantine, digest)
         return withStorageErrors('delete', path, async () => (await unlessMissing(rm(path), false)) !== false)
       },
       async [Symbol.asyncDispose]() {
@@ -108,15 +108,15 @@ export async function openDataFolder(options: DataFolderOptions): Promise<DataFo
       },
     }
   } catch (error) {
-    throw await rootFolderError(root, error)
+    throw await rootDirectoryError(root, error)
   }
 }
 
 /** The data directory, of any mirror, at or above an absolute path; undefined if there is none. */
-export async function findDataFolder(path: string): Promise<string | undefined> {
+export async function findDataDirectory(path: string): Promise<string | undefined> {
   const format = await readFile(join(path, 'format'), 'utf8').catch(() => '')
   if (/^\d+\s*$/.test(format)) return path
-  return dirname(path) === path ? undefined : findDataFolder(dirname(path))
+  return dirname(path) === path ? undefined : findDataDirectory(dirname(path))
 }
 
 /** Undefined in a new directory. @throws MirrorError `CONFIGURATION` for another format */
@@ -145,9 +145,9 @@ async function freeBytes(dataDir: string): Promise<number> {
   return bavail * bsize
 }
 
-async function measure(folder: string): Promise<{ files: number; bytes: number }> {
+async function measure(directory: string): Promise<{ files: number; bytes: number }> {
   const sum = { files: 0, bytes: 0 }
-  for (const entry of await unlessMissing(readdir(folder, { withFileTypes: true, recursive: true }), [])) {
+  for (const entry of await unlessMissing(readdir(directory, { withFileTypes: true, recursive: true }), [])) {
     if (!entry.isFile()) continue
     const facts = await unlessMissing(stat(join(entry.parentPath, entry.name)), undefined)
     sum.files += 1

@@ -5,22 +5,22 @@ import { errnoOf } from '../../../base/files/storage-error.ts'
 
 /** Permissions for the directories and files of a store. */
 export interface Modes {
-  readonly folder: number
+  readonly directory: number
   readonly file: number
 }
 
 /** For cached content: the user and group of this process. */
-export const GROUP_MODES: Modes = { folder: 0o750, file: 0o640 }
+export const GROUP_MODES: Modes = { directory: 0o750, file: 0o640 }
 /** For the data directory itself: everyone can pass through to a directory that is open to them, but no one else sees its names. */
-export const DATA_FOLDER_MODE = 0o751
+export const DATA_DIRECTORY_MODE = 0o751
 /** For secret or personal data: only the user of this process. */
-export const PRIVATE_MODES: Modes = { folder: 0o700, file: 0o600 }
+export const PRIVATE_MODES: Modes = { directory: 0o700, file: 0o600 }
 
 /**
  * Creates directories below a data directory durably: they survive a power failure, because their parents are synced too. All
  * methods throw plain system errors, which the stores convert.
  */
-export class DurableFolders {
+export class DurableDirectories {
   /** The data directory itself; it must exist. Absolute. */
   readonly root: string
   /** For unfinished files. They are never served, and deleted at the next start. */
@@ -39,47 +39,47 @@ export class DurableFolders {
   }
 
   /** Creates a directory and its parents, unless they exist. */
-  async ensure(folder: string): Promise<void> {
-    if (folder === this.root || this.#known.has(folder)) return
-    const pending = this.#pending.get(folder)
+  async ensure(directory: string): Promise<void> {
+    if (directory === this.root || this.#known.has(directory)) return
+    const pending = this.#pending.get(directory)
     if (pending !== undefined) return pending
-    const made = this.#make(folder).finally(() => this.#pending.delete(folder))
-    this.#pending.set(folder, made)
+    const made = this.#make(directory).finally(() => this.#pending.delete(directory))
+    this.#pending.set(directory, made)
     return made
   }
 
   /** Runs `action` in a directory. Creates the directory first, and again if another program has deleted it. */
-  async within<T>(folder: string, action: () => Promise<T>): Promise<T> {
-    await this.ensure(folder)
+  async within<T>(directory: string, action: () => Promise<T>): Promise<T> {
+    await this.ensure(directory)
     try {
       return await action()
     } catch (error) {
       if (errnoOf(error) !== 'ENOENT') throw error
       this.#known.clear()
-      await this.ensure(folder)
+      await this.ensure(directory)
       return action()
     }
   }
 
-  async #make(folder: string): Promise<void> {
-    const parent = dirname(folder)
+  async #make(directory: string): Promise<void> {
+    const parent = dirname(directory)
     await this.ensure(parent)
     try {
-      await mkdir(folder, { mode: this.modes.folder })
+      await mkdir(directory, { mode: this.modes.directory })
     } catch (error) {
       if (errnoOf(error) !== 'EEXIST') throw error
     }
     // Syncs an existing directory too, because its creator may have been killed before it could.
-    await syncFolder(parent)
-    this.#known.set(folder, true)
+    await syncDirectory(parent)
+    this.#known.set(directory, true)
   }
 }
 
 /** Syncs the entries of a directory, if the file system supports that. */
-export async function syncFolder(folder: string): Promise<void> {
+export async function syncDirectory(directory: string): Promise<void> {
   // Windows cannot sync a directory.
   if (process.platform === 'win32') return
-  const handle = await open(folder, 'r')
+  const handle = await open(directory, 'r')
   try {
     await handle.sync()
   } catch (error) {

@@ -1,6 +1,6 @@
-import { type FolderEntry, invalidExport } from '../folder-entry.ts'
+import { type DirectoryEntry, invalidExport } from '../directory-entry.ts'
 import { packTar, type TarEntry, type TarFile, unpackTar } from '../tar-file.ts'
-import { FORMAT } from './data-folder.ts'
+import { FORMAT } from './data-directory.ts'
 import { findRecordKey, recordFile } from './record-path.ts'
 
 /*
@@ -10,7 +10,7 @@ import { findRecordKey, recordFile } from './record-path.ts'
 
 const FORMAT_FILE = 'format'
 const RECORD = /^records\/(.+)$/
-const BLOB = /^blobs\/sha256\/(?<folder>[0-9a-f]{2})\/(?<digest>\k<folder>[0-9a-f]{62})$/
+const BLOB = /^blobs\/sha256\/(?<prefix>[0-9a-f]{2})\/(?<digest>\k<prefix>[0-9a-f]{62})$/
 /** Blobs are read-only. */
 const BLOB_MODE = 0o444
 const RECORD_MODE = 0o644
@@ -20,11 +20,11 @@ const MAX_RECORD_BYTES = 4_000_000
 type Content = TarEntry['content']
 
 /** Packs entries as fast as the result is read. @throws what `entries` throws */
-export function packFolder(entries: AsyncIterable<FolderEntry>): AsyncGenerator<Uint8Array, void, undefined> {
+export function packDirectory(entries: AsyncIterable<DirectoryEntry>): AsyncGenerator<Uint8Array, void, undefined> {
   return packTar(toFiles(entries))
 }
 
-async function* toFiles(entries: AsyncIterable<FolderEntry>): AsyncGenerator<TarFile, void, undefined> {
+async function* toFiles(entries: AsyncIterable<DirectoryEntry>): AsyncGenerator<TarFile, void, undefined> {
   for await (const entry of entries) {
     if (entry.kind === 'record') {
       yield textFile(`records/${recordFile(entry.key)}`, JSON.stringify(entry.document, null, 2))
@@ -46,18 +46,20 @@ function textFile(name: string, line: string): TarFile {
  * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early, after the last complete
  *   entry; what `archive` throws
  */
-export async function* unpackFolder(archive: AsyncIterable<Uint8Array>): AsyncGenerator<FolderEntry, void, undefined> {
+export async function* unpackDirectory(
+  archive: AsyncIterable<Uint8Array>,
+): AsyncGenerator<DirectoryEntry, void, undefined> {
   const damaged = (cause: unknown): Error => invalidExport('it is damaged, incomplete, or not a tar file', cause)
   let isWhole = false
-  for await (const { name, isFile, isFolder, size, content } of unpackTar(archive, damaged)) {
+  for await (const { name, isFile, isDirectory, size, content } of unpackTar(archive, damaged)) {
     isWhole = isFile && name === FORMAT_FILE
     if (isWhole) assertOurFormat(await readText(name, size, content))
-    else if (!isFolder) yield await toEntry({ name: isFile ? name : '', size }, content)
+    else if (!isDirectory) yield await toEntry({ name: isFile ? name : '', size }, content)
   }
   if (!isWhole) throw invalidExport('it ends early, so it was not written or copied completely')
 }
 
-async function toEntry({ name, size }: { name: string; size: number }, content: Content): Promise<FolderEntry> {
+async function toEntry({ name, size }: { name: string; size: number }, content: Content): Promise<DirectoryEntry> {
   const digest = BLOB.exec(name)?.groups?.digest
   if (digest !== undefined) {
     return { kind: 'blob', digest, size, bytes: { [Symbol.asyncIterator]: () => content } }

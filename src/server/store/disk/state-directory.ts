@@ -7,11 +7,11 @@ import { ignoreFixedMode } from '../../../base/runtime/file-mode.ts'
 import type { StateStore } from '../state-store.ts'
 import { DiskJournals } from './disk-journals.ts'
 import { DiskRecordStore } from './disk-record-store.ts'
-import { DurableFolders, PRIVATE_MODES } from './durable-folders.ts'
-import { makeRootFolder, rootFolderError } from './root-folder.ts'
+import { DurableDirectories, PRIVATE_MODES } from './durable-directories.ts'
+import { makeRootDirectory, rootDirectoryError } from './root-directory.ts'
 import { StartReserve } from './start-reserve.ts'
 
-export interface StateFolderOptions {
+export interface StateDirectoryOptions {
   /** Created if it does not exist, with its parents. Only one process may use it. */
   readonly stateDir: string
   readonly log: Log
@@ -35,14 +35,14 @@ export interface StateFolderOptions {
  * The caller disposes of it after all use, which closes every journal and releases the lock.
  * @throws MirrorError `CONFIGURATION` if it cannot be written or is in use; `STORAGE_FULL`, `STORAGE_FAILED`
  */
-export async function openStateFolder(options: StateFolderOptions): Promise<StateStore & AsyncDisposable> {
+export async function openStateDirectory(options: StateDirectoryOptions): Promise<StateStore & AsyncDisposable> {
   const stateDir = resolve(options.stateDir)
-  const folders = new DurableFolders(stateDir, PRIVATE_MODES)
-  const root = { name: 'state directory', key: 'stateDir', path: stateDir, mode: PRIVATE_MODES.folder } as const
-  const journalFolder = join(stateDir, 'journals')
+  const directories = new DurableDirectories(stateDir, PRIVATE_MODES)
+  const root = { name: 'state directory', key: 'stateDir', path: stateDir, mode: PRIVATE_MODES.directory } as const
+  const journalDirectory = join(stateDir, 'journals')
   await using opened = new AsyncDisposableStack()
   try {
-    await makeRootFolder(root)
+    await makeRootDirectory(root)
     const { log, lockDir = stateDir, onLost } = options
     if (lockDir !== false) {
       const reserve = new StartReserve(lockDir)
@@ -51,23 +51,23 @@ export async function openStateFolder(options: StateFolderOptions): Promise<Stat
       opened.defer(() => withStorageErrors('release', stateDir, () => lock[Symbol.asyncDispose]()))
     }
     let isPrivate = true
-    for (const folder of [folders.tmp, join(stateDir, 'records'), journalFolder]) {
-      await folders.ensure(folder)
-      if (!(await closeToOthers(folder))) isPrivate = false
+    for (const directory of [directories.tmp, join(stateDir, 'records'), journalDirectory]) {
+      await directories.ensure(directory)
+      if (!(await closeToOthers(directory))) isPrivate = false
     }
     if (!isPrivate) {
       const remedy = 'mount it with uid=, dir_mode=0700 and file_mode=0600, or put stateDir on another volume'
       log.warn({ stateDir }, `chmod has no effect on this volume, so other users may read keys and tokens; ${remedy}`)
     }
-    await removeLeftovers(folders.tmp)
+    await removeLeftovers(directories.tmp)
   } catch (error) {
-    throw await rootFolderError(root, error)
+    throw await rootDirectoryError(root, error)
   }
-  const journals = new DiskJournals(folders, journalFolder, options.log)
+  const journals = new DiskJournals(directories, journalDirectory, options.log)
   opened.defer(() => journals.close())
   const resources = opened.move()
   return {
-    records: new DiskRecordStore(folders, options.log),
+    records: new DiskRecordStore(directories, options.log),
     journal: (name) => journals.open(name),
     journals: () => journals.list(),
     deleteJournal: (name) => journals.delete(name),
@@ -76,12 +76,12 @@ export async function openStateFolder(options: StateFolderOptions): Promise<Stat
 }
 
 /** A copied directory may have other permissions. False if the volume does not let them be changed. */
-async function closeToOthers(folder: string): Promise<boolean> {
+async function closeToOthers(directory: string): Promise<boolean> {
   // Windows has no modes. A directory inherits the access rules of its parent.
   if (process.platform === 'win32') return true
-  const isClosed = async () => ((await stat(folder)).mode & 0o077) === 0
+  const isClosed = async () => ((await stat(directory)).mode & 0o077) === 0
   if (await isClosed()) return true
-  await chmod(folder, PRIVATE_MODES.folder).catch(ignoreFixedMode)
+  await chmod(directory, PRIVATE_MODES.directory).catch(ignoreFixedMode)
   return await isClosed()
 }
 

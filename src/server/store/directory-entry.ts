@@ -2,7 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { RecordKey } from './record-store.ts'
 
 /** A record or a blob in an export. */
-export type FolderEntry =
+export type DirectoryEntry =
   | { readonly kind: 'record'; readonly key: RecordKey; readonly document: unknown }
   | {
       readonly kind: 'blob'

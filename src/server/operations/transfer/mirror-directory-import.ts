@@ -21,7 +21,7 @@ import type { ImportParts } from './import.ts'
 const LOCK_FILE = '.terraform.lock.hcl'
 const MAX_LOCK_FILE_BYTES = 1_000_000
 
-export interface MirrorFolderImportParts {
+export interface MirrorDirectoryImportParts {
   readonly releases: Releases
   readonly archives: Archives
   readonly hashes: Pick<PackageHashes, 'get'>
@@ -37,10 +37,10 @@ export interface MirrorFolderImportParts {
  * Imports directories that `terraform providers mirror` wrote. They prove nothing, so each archive must be the one that its origin
  * published, as the origin or an earlier import says. Where neither can tell, a lock file decides.
  */
-export class MirrorFolderImport {
-  readonly #parts: MirrorFolderImportParts
+export class MirrorDirectoryImport {
+  readonly #parts: MirrorDirectoryImportParts
 
-  constructor(parts: MirrorFolderImportParts) {
+  constructor(parts: MirrorDirectoryImportParts) {
     this.#parts = parts
   }
 
