@@ -1,9 +1,18 @@
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
-import type { Workspace, Workspaces } from '../../store/workspaces.ts'
 import type { SpaceLedger } from './space-ledger.ts'
 import type { SpaceReservation } from './space-reservation.ts'
 
 const MEASURE_EVERY_MS = 500
+
+/** A temporary directory. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
+interface Workspace extends AsyncDisposable {
+  readonly path: string
+  run<T>(work: () => Promise<T>): Promise<T>
+}
+
+interface Workspaces {
+  create(): Promise<Workspace>
+}
 
 /**
  * Workspaces that count as reserved space. `git` and unpacking threads cannot wait for space while they run. So they wait

@@ -2,7 +2,6 @@ import { randomUUID } from 'node:crypto'
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { storageError, withStorageErrors } from '../../../base/files/storage-error.ts'
-import type { Workspace, Workspaces } from '../workspaces.ts'
 
 const PREFIX = 'work-'
 
@@ -12,27 +11,30 @@ export function isWorkspaceName(name: string): boolean {
 }
 
 /** Temporary directories in `tmp/` of the data directory. */
-export class DiskWorkspaces implements Workspaces {
+export class DiskWorkspaces {
   readonly #tmp: string
 
   constructor(tmp: string) {
     this.#tmp = tmp
   }
 
-  async create(): Promise<Workspace> {
+  /** Creates an empty directory. The caller disposes of it, which deletes it. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  async create(): Promise<DiskWorkspace> {
     const path = join(this.#tmp, PREFIX + randomUUID())
     await withStorageErrors('create', path, () => mkdir(path, { mode: 0o700 }))
     return new DiskWorkspace(path)
   }
 }
 
-class DiskWorkspace implements Workspace {
+/** A temporary directory. */
+export class DiskWorkspace implements AsyncDisposable {
   readonly path: string
 
   constructor(path: string) {
     this.path = path
   }
 
+  /** Runs work in this directory, and converts system errors. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   async run<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()

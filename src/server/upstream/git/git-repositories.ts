@@ -3,7 +3,7 @@ import type { ModuleFile, ModuleLimits, ModuleTree } from '../../../terraform/mo
 import { layOutTree, type TreeLayout } from '../../../terraform/module-archive/tree-layout.ts'
 import { type GitSource, refusedSource } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
-import type { Workspaces } from '../../store/workspaces.ts'
+import type { Workspaces } from '../module-source/workspace.ts'
 import type { UpstreamObserver } from '../observer.ts'
 import { RateLimits } from '../rate-limits.ts'
 import { Retries } from '../retry.ts'

@@ -6,11 +6,11 @@ import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terrafor
 import { writeAll } from '../../../terraform/module-archive/spool.ts'
 import { type ArchiveDigest, findListedDigest } from '../../../terraform/protocol/module-checksum.ts'
 import type { HttpArchiveSource } from '../../../terraform/protocol/module-source.ts'
-import type { Workspaces } from '../../store/workspaces.ts'
 import { invalid, placeOf } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
 import { unpackTree } from './unpacked-tree.ts'
+import type { Workspaces } from './workspace.ts'
 
 export interface HttpArchiveParts {
   readonly client: OriginClient

@@ -1,12 +1,12 @@
 import type { ModuleLimits, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
 import type { ModuleLocation } from '../../../terraform/protocol/module-location.ts'
 import type { RemoteModuleSource } from '../../../terraform/protocol/module-source.ts'
-import type { Workspaces } from '../../store/workspaces.ts'
 import type { GitRepositories } from '../git/git-repositories.ts'
 import type { OriginClient } from '../http-client.ts'
 import type { UpstreamRequest } from '../provider-upstream.ts'
 import { openHttpArchive } from './http-archive.ts'
 import { followLocation } from './location-pages.ts'
+import type { Workspaces } from './workspace.ts'
 
 /** The caller closes all of these. */
 export interface ModuleSourcesParts {

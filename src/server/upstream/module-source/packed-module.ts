@@ -2,8 +2,8 @@ import { open } from 'node:fs/promises'
 import type { ModuleLimits, ModuleRevision, ModuleTree } from '../../../terraform/module-archive/module-tree.ts'
 import { writeAll } from '../../../terraform/module-archive/spool.ts'
 import { invalidModule } from '../../../terraform/module-archive/tree-layout.ts'
-import type { Workspaces } from '../../store/workspaces.ts'
 import { unpackTree } from './unpacked-tree.ts'
+import type { Workspaces } from './workspace.ts'
 
 /** A module archive that a mirror made, and the revision that its record names. */
 export interface PackedModule {

@@ -11,7 +11,7 @@ import type { SpoolPlace } from '../../../terraform/module-archive/spool.ts'
 import { type LaidOutFile, layOutTree, type TreeLayout } from '../../../terraform/module-archive/tree-layout.ts'
 import { unpackInThread } from '../../../terraform/module-archive/unpack-thread.ts'
 import type { ArchiveFormat } from '../../../terraform/protocol/module-source.ts'
-import type { Workspace, Workspaces } from '../../store/workspaces.ts'
+import type { Workspace, Workspaces } from './workspace.ts'
 
 const READ_BYTES = 256 * 1024
 

@@ -5,10 +5,10 @@ import { MirrorError } from '../../../base/errors.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Workspaces } from '../../store/workspaces.ts'
 import { placeOf } from '../failure.ts'
 import { GitFailed } from '../git/git-command.ts'
 import type { GitRepositories } from '../git/git-repositories.ts'
+import type { Workspaces } from '../module-source/workspace.ts'
 import type {
   CheckOptions,
   CommitTree,

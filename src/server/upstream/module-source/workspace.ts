@@ -1,4 +1,4 @@
-/** A temporary directory. Disposing deletes it and everything in it. */
+/** A temporary directory for the work on one module. Disposing deletes it and everything in it. */
 export interface Workspace extends AsyncDisposable {
   /** Absolute. Nothing else uses this directory. */
   readonly path: string
