@@ -5,14 +5,16 @@ import { Authentication } from './common.ts'
 export const ExplainQuery = z.strictObject({
   address: z.string().max(512),
   version: z.string().max(128).optional(),
-  /** A named policy; without it, only the common one is applied. */
+  /** A named policy; without it, only the global policy is applied. */
   policy: z.string().max(64).optional(),
 })
 
 /** One fact that an explanation rests on. */
 export const Fact = z.object({
-  /** What was looked at: `policy`, `list`, `release`, `platform linux_amd64`, `archive linux_amd64`, `pin`, `origin`. */
+  /** What was looked at, such as `policy`, `list`, `release` or `origin`. With a `part`, it is only a label for people. */
   about: z.string(),
+  /** Set if the fact is about one `platform`, `archive`, `tag` or `ref` of several. Older servers do not send it. */
+  part: z.object({ kind: z.string(), name: z.string() }).optional(),
   verdict: z.enum(['ok', 'missing', 'stale', 'hidden', 'refused', 'changed', 'damaged']),
   /** In words for people: what, why, what to do. */
   text: z.string(),
@@ -23,7 +25,7 @@ export const Fact = z.object({
 })
 export type Fact = z.infer<typeof Fact>
 
-/** Why a client sees what it sees, without asking any origin. */
+/** Why a client sees what it sees, without querying any origin. */
 export const Explanation = z.object({
   address: z.string(),
   version: z.string().nullable(),

@@ -5,13 +5,14 @@ import type { Log } from '../../base/log.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import { logRequest, secondsOf } from '../http/request-account.ts'
 import { createRequestListener, findHostileTarget, type RequestListenerParts } from '../http/request-listener.ts'
-import type { AdminObserver } from '../metrics/admin-observer.ts'
+import type { AdminObserver } from '../metrics/admin-metrics.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { AuditLog } from './audit-log.ts'
 import { clientOf } from './audited.ts'
 import type { Operators, TokenRefusal } from './operators.ts'
 
-/** What the listener needs besides the app. */
+export const ADMIN_BASE = '/admin/api/v1'
+
 export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'proxies'> {
   readonly operators: Operators
   readonly audit: AuditLog
@@ -21,7 +22,7 @@ export interface AdminRequestListenerParts extends Pick<RequestListenerParts, 'p
 
 /**
  * The request listener of the admin API. A request without a valid token gets 401, whatever the method, the path and the
- * rest of the request: it is asked for here, where no route can forget it, and before anything is looked at.
+ * rest of the request: it is checked here, where no route can forget it, and before anything is looked at.
  */
 export function createAdminRequestListener(
   app: Pick<Hono<AdminEnv>, 'fetch'>,

@@ -3,7 +3,7 @@ import type { MiddlewareHandler } from 'hono'
 import { isMirrorError } from '../../base/errors.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import { unmapIpv4 } from '../http/trusted-proxies.ts'
-import type { AdminObserver } from '../metrics/admin-observer.ts'
+import type { AdminObserver } from '../metrics/admin-metrics.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { AuditLog } from './audit-log.ts'
 import { operatorOf } from './operators.ts'
@@ -11,7 +11,6 @@ import { operatorOf } from './operators.ts'
 /** The client of a Unix socket has no address. */
 const SOCKET = 'socket'
 
-/** What the audit needs to know. */
 export interface AuditParts {
   readonly audit: AuditLog
   readonly observer: AdminObserver
@@ -46,7 +45,7 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
     } catch (failure) {
       observer.auditFailed()
       if (!change.isChange) return
-      // Else Hono would put the headers of the answer that is not given on the one that is.
+      // Else Hono would put the headers of the response that is not sent on the one that is.
       context.res = undefined
       throw failure
     }

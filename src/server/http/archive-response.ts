@@ -1,6 +1,6 @@
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import type { Context } from 'hono'
-import type { Answer } from '../mirror/call.ts'
+import type { CacheResult } from '../mirror/call.ts'
 import type { ArrivingArchive } from '../mirror/providers/archive-progress.ts'
 import type { ArchiveFacts } from '../mirror/providers/archives.ts'
 import type { OpenBlob } from '../store/blob-store.ts'
@@ -12,12 +12,12 @@ import { exchangeOf, type HttpEnv } from './exchange.ts'
 const ZIP = 'application/zip'
 
 /**
- * Answers HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
+ * Responds to HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
  * Terraform 1.11.0 to 1.12.0 takes that header without a length for a complete empty file.
  */
 export function headArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<ArchiveFacts>,
+  { value, outcome }: CacheResult<ArchiveFacts>,
   { mediaType, trustsBareRanges }: ArchiveRequestRules,
 ): Response {
   exchangeOf(context.env.incoming).outcome = outcome
@@ -49,7 +49,7 @@ export function wantsWhole({ req }: Context<HttpEnv>): boolean {
 /** Sends an archive, or the requested range of it, past Hono to the socket. Disposes of the blob. */
 export async function sendArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<OpenBlob>,
+  { value, outcome }: CacheResult<OpenBlob>,
   rules: ArchiveRequestRules,
 ): Promise<Response> {
   await using blob = value
@@ -80,7 +80,7 @@ export async function sendArchive(
  */
 export async function sendArrivingArchive(
   context: Context<HttpEnv>,
-  { value, outcome }: Answer<ArrivingArchive>,
+  { value, outcome }: CacheResult<ArrivingArchive>,
 ): Promise<Response> {
   await using archive = value
   exchangeOf(context.env.incoming).outcome = outcome
@@ -105,7 +105,7 @@ async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: Byte
   try {
     await writeBlob(env.outgoing, blob, { ...range, onSent })
   } catch (error) {
-    // The headers are sent and the connection is closed: only the log can be told. Hono would try to answer.
+    // The headers are sent and the connection is closed: only the log can be told. Hono would try to respond.
     exchange.error = error instanceof Error ? error : new Error(String(error))
   }
   return RESPONSE_ALREADY_SENT

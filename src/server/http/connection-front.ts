@@ -31,10 +31,10 @@ const EXCLUDED_HEADERS = [
 const GRACE_MS = 1_000
 
 /**
- * Answers repeated requests on the bare connection, before Node's HTTP server, which takes more processor time than all of
+ * Serves repeated requests on the bare connection, before Node's HTTP server, which takes more CPU time than all of
  * nginx. It parses nothing: it compares whole requests, byte by byte, with those that Node has parsed before. If anything
  * else arrives, it hands the connection over to Node for good: a partial request, two at once, a document that is no
- * longer cached here, or a client that does not read its answers.
+ * longer cached here, or a client that does not read its responses.
  */
 export class ConnectionFront {
   readonly #documents: HotDocuments
@@ -58,14 +58,14 @@ export class ConnectionFront {
   accept(socket: Socket, handOver: () => void): void {
     const end = `Connection: keep-alive\r\nKeep-Alive: timeout=${Math.floor(this.#idleMs / 1_000)}${HEAD_END}`
     const peer = socket.remoteAddress
-    let lastAnswerBytes = 0
+    let lastResponseBytes = 0
     const onData = (bytes: Buffer): void => {
       const text = bytes.toString('latin1')
       const known = this.#known.get(text)
       // After a reload, anonymous callers have another view, or none.
       const isAllowed = known !== undefined && known.viewId === this.#gate().anonymous?.view.id
-      // TLS reports the end of a write only in the next turn, so the last answer may still count as unsent.
-      const isReading = socket.writableLength <= lastAnswerBytes && !this.#writes.has(socket)
+      // TLS reports the end of a write only in the next turn, so the last response may still count as unsent.
+      const isReading = socket.writableLength <= lastResponseBytes && !this.#writes.has(socket)
       const form = isAllowed && isReading ? this.#documents.find(known.key, known) : undefined
       if (known === undefined || form === undefined) {
         leave()
@@ -78,9 +78,9 @@ export class ConnectionFront {
       }
       idle.refresh()
       const id = nextRequestId()
-      const answer = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
-      lastAnswerBytes = answer.length
-      this.#writes.add(socket, answer)
+      const response = `${form.head}${id}\r\nDate: ${httpDate()}\r\n${end}${form.body}`
+      lastResponseBytes = response.length
+      this.#writes.add(socket, response)
       form.tally(id, this.#proxies().clientOf(peer, known.headers))
     }
     const onEnd = (): void => {

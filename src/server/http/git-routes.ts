@@ -1,5 +1,6 @@
 import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
+import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
@@ -9,17 +10,15 @@ import { parseRepositoryAddress, type RepositoryAddress } from '../../terraform/
 import type { Repositories } from '../mirror/repositories/repositories.ts'
 import { cacheControl, viewOf } from './caller.ts'
 import { waitInSilence } from './client-call.ts'
-import { errorAnswer } from './error-response.ts'
+import { errorResponse } from './error-response.ts'
 import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { GitRequestBodies } from './git-request-body.ts'
-import { nextTurn } from './next-turn.ts'
 
-/** Path of the repositories. */
 export const GIT_BASE = '/git/'
 
-/** How long one answer may take. */
-const MAX_ANSWER_MS = 60 * 60_000
-/** How long a client may take nothing of an answer; Node may wait up to twice as long. Git sends something every few seconds. */
+/** How long one response may take. */
+const MAX_RESPONSE_MS = 60 * 60_000
+/** How long a client may read nothing of a response; Node may wait up to twice as long. Git sends something every few seconds. */
 const MAX_STALL_MS = 60_000
 
 /**
@@ -30,7 +29,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   const routes = new Hono<HttpEnv>()
   const bodies = new GitRequestBodies()
 
-  // The jobs of a pipeline ask at the same moment. Taking all of them in one turn would delay documents.
+  // The jobs of a pipeline send their requests at the same moment. Taking all of them in one turn would delay documents.
   routes.use((_context, next) => nextTurn().then(next))
 
   routes.get('/:host/:path{.+}/info/refs', async (context) => {
@@ -62,7 +61,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   routes.onError((error, context) => {
     const exchange = exchangeOf(context.env.incoming)
     exchange.error = askForToken(error, exchange)
-    const { status, reasonPhrase, headers, body } = errorAnswer(exchange.error, exchange.id, {
+    const { status, reasonPhrase, headers, body } = errorResponse(exchange.error, exchange.id, {
       ...exchange,
       printsText: true,
     })
@@ -75,7 +74,7 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
   return routes
 }
 
-/** True for the only POST that the public listener answers. */
+/** True for the only POST that the public listener accepts. */
 export function isGitRequest({ method, url = '' }: IncomingMessage): boolean {
   return method === 'POST' && url.startsWith(GIT_BASE) && url.endsWith('/git-upload-pack')
 }
@@ -97,7 +96,7 @@ async function answer(
   const stop = new AbortController()
   const { signal } = stop
   // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
-  const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_ANSWER_MS).unref()
+  const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_RESPONSE_MS).unref()
   const onClose = (): void => stop.abort(new Error('the client disconnected'))
   // It may have left while it waited for a fetch.
   if (outgoing.destroyed) onClose()
@@ -133,7 +132,7 @@ async function answer(
   return RESPONSE_ALREADY_SENT
 }
 
-/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful answer. */
+/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful response. */
 function errorPacket(text: string): Response {
   const packet = `ERR ${text.trimEnd()}`
   const length = (Buffer.byteLength(packet) + 4).toString(16).padStart(4, '0')
@@ -146,4 +145,12 @@ function askForToken(error: Error, { auth, caller }: Exchange): Error {
   const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
   if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
   return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
+}
+
+let lastTurn: Promise<void> = Promise.resolve()
+
+/** Lets one caller continue in each turn of the event loop, so that other requests run between steps that block it. */
+function nextTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => setImmediate())
+  return lastTurn
 }

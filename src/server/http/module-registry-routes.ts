@@ -31,12 +31,12 @@ export function createModuleRegistryRoutes(parts: {
 
   routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
     accountForRoute(context)
-    const answer = await modules.describeVersions(
+    const result = await modules.describeVersions(
       viewOf(context),
       moduleAddressOf(context),
       callOf(context, instanceId),
     )
-    return sendDocument(context, { ...answer, value: moduleVersionsDocument(answer.value) })
+    return sendDocument(context, { ...result, value: moduleVersionsDocument(result.value) })
   })
 
   routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
@@ -97,7 +97,7 @@ function moduleAddressOf(context: Context<HttpEnv>): ModuleAddress {
   return address
 }
 
-/** In whatever spelling the version is asked for. @throws MirrorError as `moduleAddressOf` */
+/** In whatever spelling the version is requested. @throws MirrorError as `moduleAddressOf` */
 function moduleIdOf(context: Context<HttpEnv>): ModuleId {
   const address = moduleAddressOf(context)
   const version = assertItemVersion('module', context.req.param('version') ?? '')

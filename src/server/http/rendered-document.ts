@@ -1,18 +1,16 @@
 import { createHash } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
 import { gzipSync } from 'node:zlib'
-import type { Answer } from '../mirror/call.ts'
+import type { CacheResult } from '../mirror/call.ts'
 
 /** Smaller documents fit into one packet uncompressed. */
 const MIN_COMPRESSED_BYTES = 1_024
 
-/** What a request accepts. */
 export interface Accepted {
   readonly ifNoneMatch: string | undefined
   readonly gzip: boolean
 }
 
-/** Reads what a request accepts. */
 export function acceptedBy({ headers }: IncomingMessage): Accepted {
   const accepted = String(headers['accept-encoding'] ?? '')
   const gzip = accepted === 'gzip' || /\bgzip\b(?!\s*;\s*q=0(\.0*)?\s*(,|$))/i.test(accepted)
@@ -28,7 +26,7 @@ export class RenderedDocument {
   readonly #tag: string
   #compressed: Buffer<ArrayBuffer> | undefined
 
-  constructor({ value, outcome }: Answer<unknown>, cacheControl: string) {
+  constructor({ value, outcome }: CacheResult<unknown>, cacheControl: string) {
     this.bytes = Buffer.from(JSON.stringify(value))
     this.#tag = `"${createHash('sha256').update(this.bytes).digest('base64url').slice(0, 22)}"`
     this.headers = {
@@ -47,7 +45,7 @@ export class RenderedDocument {
 
   /**
    * The body compressed with gzip; undefined if that is not worth it. Compressed at the first call, in less time than a
-   * document takes to render, so that every answer to the same request has the same length.
+   * document takes to render, so that every response to the same request has the same length.
    */
   get compressed(): Buffer<ArrayBuffer> | undefined {
     if (this.bytes.length < MIN_COMPRESSED_BYTES) return undefined

@@ -5,17 +5,16 @@ import type { Metrics } from '../metrics/metrics.ts'
 import type { CacheOutcome } from '../mirror/call.ts'
 import type { Exchange } from './exchange.ts'
 
-/** How a request ended. */
 export interface Ending {
   readonly incoming: IncomingMessage
   /** 0 if no status was sent. */
   readonly status: number
-  /** Whether the whole answer was sent. */
+  /** Whether the whole response was sent. */
   readonly complete: boolean
 }
 
-/** An answer that is sent repeatedly. */
-export interface RepeatedAnswer {
+/** A response that is sent repeatedly. */
+export interface RepeatedResponse {
   readonly route: string
   readonly fields: Readonly<Record<string, string>>
   readonly status: 200 | 304
@@ -23,14 +22,14 @@ export interface RepeatedAnswer {
   readonly bytes: number
 }
 
-/** Accounts for one GET that was answered at once. */
+/** Accounts for one GET that was served at once. */
 export type Tally = (requestId: string, client: string | undefined) => void
 
 /** Is told about requests, for the history that operators see. Methods never throw. */
 export interface RequestHistory {
   ended(exchange: Exchange, ending: Ending): void
-  /** An answer was repeated at least once since the metrics were last read. */
-  repeated(answer: RepeatedAnswer): void
+  /** A response was repeated at least once since the metrics were last read. */
+  repeated(response: RepeatedResponse): void
 }
 
 /** The most requests that are counted here before the metrics get them. */
@@ -55,7 +54,6 @@ export class RequestAccount {
     })
   }
 
-  /** A request has ended. */
   end(exchange: Exchange, { incoming, status, complete }: Ending): void {
     const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
     const { provider } = fields
@@ -67,11 +65,11 @@ export class RequestAccount {
   }
 
   /**
-   * Accounts for an answer that will be sent many times, with the same log line as `end`, but in a tenth of the processor
+   * Accounts for a response that will be sent many times, with the same log line as `end`, but in a tenth of the CPU
    * time: everything that does not change is prepared here.
    */
-  repeated(answer: RepeatedAnswer): Tally {
-    const { route, fields, status, outcome, bytes } = answer
+  repeated(response: RepeatedResponse): Tally {
+    const { route, fields, status, outcome, bytes } = response
     const known = JSON.stringify({ method: 'GET', route, ...fields, status, outcome, bytes, ms: 0, msg: 'request' })
     const logged = this.#log.isLevelEnabled('info')
     let count = 0
@@ -80,7 +78,7 @@ export class RequestAccount {
       // They take microseconds, so all belong to the first bucket of the histogram.
       this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
       count = 0
-      this.#history?.repeated(answer)
+      this.#history?.repeated(response)
     }
     return (requestId, client) => {
       count += 1
@@ -123,7 +121,7 @@ export function logRequest(log: Log, exchange: Exchange, { incoming, status, com
   log[levelOf(status, error)](line, 'request')
 }
 
-/** Bugs are errors, failures and refusals are warnings, the rest is information. */
+/** Bugs are errors, failures and rejections are warnings, the rest is information. */
 function levelOf(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
   if (error !== undefined && !isMirrorError(error)) return 'error'
   return status >= 400 || error !== undefined ? 'warn' : 'info'

@@ -3,22 +3,21 @@ import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
 import { isGit } from './client-program.ts'
-import { errorAnswer } from './error-response.ts'
+import { errorResponse } from './error-response.ts'
 import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
 import { findHostility } from './hostile-target.ts'
 import type { RequestAccount } from './request-account.ts'
 import type { TrustedProxies } from './trusted-proxies.ts'
 
-/** What a request listener needs besides its app. */
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
-  /** Why a request is refused before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
+  /** Why a request is rejected before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
   readonly findRefusal?: (incoming: IncomingMessage) => MirrorError | undefined
   /** The proxies that may name the client. A reload changes them. Default: none. */
   readonly proxies?: (() => TrustedProxies) | undefined
 }
 
-/** A Node request listener around an app. It refuses hostile requests before their path is parsed, and accounts for all. */
+/** A Node request listener around an app. It rejects hostile requests before their path is parsed, and accounts for all. */
 export function createRequestListener<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   { account, proxies, findRefusal = (incoming) => findPublicRefusal(incoming) }: RequestListenerParts,
@@ -30,7 +29,7 @@ export function createRequestListener<Env extends HttpEnv>(
   }
 }
 
-/** Answers requests whose exchange has begun, with their refusal or else by the app, and accounts for them when they end. */
+/** Responds to requests whose exchange has begun, with their rejection or else by the app, and accounts for them when they end. */
 export function createDispatch<Env extends HttpEnv>(
   app: Pick<Hono<Env>, 'fetch'>,
   account: RequestListenerParts['account'],
@@ -39,7 +38,7 @@ export function createDispatch<Env extends HttpEnv>(
     overrideGlobalObjects: false,
     // HTTP/1.0 clients, such as the health checks of load balancers, send no Host.
     hostname: 'localhost',
-    // Called only for requests without a valid URL, which are answered below.
+    // Called only for requests without a valid URL, which are rejected below.
     errorHandler: () => undefined,
   })
   return (incoming, outgoing, refusal) => {
@@ -61,7 +60,7 @@ export function createDispatch<Env extends HttpEnv>(
   }
 }
 
-/** Refuses hostile targets, and every method but GET and HEAD, except for requests that `isGitPost` knows. */
+/** Rejects hostile targets, and every method but GET and HEAD, except for requests that `isGitPost` knows. */
 export function findPublicRefusal(
   incoming: IncomingMessage,
   isGitPost: (incoming: IncomingMessage) => boolean = () => false,
@@ -73,7 +72,7 @@ export function findPublicRefusal(
   return findHostileTarget(url)
 }
 
-/** The refusal of a hostile request target; undefined for all others. */
+/** The rejection of a hostile request target; undefined for all others. */
 export function findHostileTarget(target: string): MirrorError | undefined {
   const reason = findHostility(target)
   return reason === undefined ? undefined : hostile(reason)
@@ -88,7 +87,7 @@ function refuse(exchange: Exchange, outgoing: ServerResponse, error: Error): voi
   exchange.error = error
   exchange.route = 'refused'
   const printsText = isGit(outgoing.req.headers['user-agent'])
-  const { status, reasonPhrase, headers, body } = errorAnswer(error, exchange.id, { printsText })
+  const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, { printsText })
   outgoing.writeHead(status, reasonPhrase, headers)
   outgoing.end(outgoing.req.method === 'HEAD' ? undefined : body)
 }

@@ -10,7 +10,6 @@ import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { ModuleFile, ModuleLimits, ModuleTree } from '../upstream/module-upstream.ts'
 import { digestOf } from './directory.ts'
 
-/** What opening a module needs. */
 export interface ModuleParts {
   readonly workspaces: Workspaces
   readonly limits: ModuleLimits

@@ -21,7 +21,6 @@ const REQUEST_MS = 300_000
 /** Where to listen: a host and a port (0: any free one), or the absolute path of a Unix socket. */
 export type ListenAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
-/** How to listen. */
 export interface ListenerOptions extends HeaderLimitOptions {
   readonly address: ListenAddress
   /** The configuration key of the address, for messages. */
@@ -39,11 +38,10 @@ export interface ListenerOptions extends HeaderLimitOptions {
   readonly onHandshakeFailure: (error: Error) => void
 }
 
-/** An open port or socket. */
 export interface Listener {
   /** The port, chosen by the system if 0 was configured; 0 for a socket. */
   readonly port: number
-  /** Accepts nothing new, gives running answers up to `graceMs`, then closes all connections. */
+  /** Accepts nothing new, gives running responses up to `graceMs`, then closes all connections. */
   close(graceMs: number): Promise<void>
 }
 

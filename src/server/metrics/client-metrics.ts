@@ -3,19 +3,19 @@ import type { CacheOutcome } from '../mirror/call.ts'
 import { LimitedLabels } from './limited-labels.ts'
 import { sum } from './sum.ts'
 
-/** Equal answers, counted together. */
-export interface CountedAnswer {
+/** Equal responses, counted together. */
+export interface CountedResponse {
   /** Template of the route, never the path itself. */
   readonly route: string
   readonly status: number
   readonly outcome: CacheOutcome | undefined
-  /** The body size of one answer. */
+  /** The body size of one response. */
   readonly bytes: number
-  /** The duration of one answer, from the request to the last byte. */
+  /** The duration of one response, from the request to the last byte. */
   readonly seconds: number
   /** Address of the requested provider. */
   readonly provider?: string | undefined
-  /** For a stale answer: milliseconds since the origin last confirmed it, if known. */
+  /** For a stale response: milliseconds since the origin last confirmed it, if known. */
   readonly staleForMs?: number | undefined
   readonly times: number
 }
@@ -24,7 +24,6 @@ export interface CountedAnswer {
 const MAX_PROVIDERS = 200
 const PROVIDER_IDLE_MS = 3_600_000
 
-/** Metrics of the answers to clients. */
 export class ClientMetrics {
   readonly #requests: Counter<'route' | 'status' | 'outcome'>
   readonly #seconds: Histogram<'route' | 'outcome'>
@@ -63,7 +62,7 @@ export class ClientMetrics {
     this.#providers = perProvider ? new ProviderMetrics(registry) : undefined
   }
 
-  /** Totals since the start: answers that have a cache outcome, by outcome, and sent bytes. */
+  /** Totals since the start: responses that have a cache outcome, by outcome, and sent bytes. */
   async totals(): Promise<{ answers: Record<string, number>; sentBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
@@ -73,10 +72,9 @@ export class ClientMetrics {
     return { answers, sentBytes: sum(await this.#bytes.get()) }
   }
 
-  /** Counts answers. */
-  count(answer: CountedAnswer): void {
-    const { route, status, bytes, seconds, provider, staleForMs, times } = answer
-    const outcome = answer.outcome ?? 'none'
+  count(response: CountedResponse): void {
+    const { route, status, bytes, seconds, provider, staleForMs, times } = response
+    const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
     for (let answered = 0; answered < times; answered += 1) this.#seconds.observe({ route, outcome }, seconds)

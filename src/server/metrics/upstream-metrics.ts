@@ -1,13 +1,13 @@
 import { Counter, Gauge, Histogram, type Registry } from 'prom-client'
+import type { OriginState } from '../../admin-api/stock.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import type { RetryReason } from '../upstream/failure.ts'
 import type { UpstreamObserver } from '../upstream/observer.ts'
-import type { OriginState } from '../upstream/origin-states.ts'
 import { sum } from './sum.ts'
 
 const MAX_HOSTS = 100
 
-/** Metrics of requests to origins, and to hosts that their answers link to. */
+/** Metrics of requests to origins, and to hosts that their responses link to. */
 export class UpstreamMetrics implements UpstreamObserver {
   readonly #requests: Counter<'host' | 'status'>
   readonly #seconds: Histogram<'host'>

@@ -1,8 +1,6 @@
 import type { Explanation, Fact } from '../../admin-api/explain.ts'
 import type { HiddenItem } from '../../admin-api/policy.ts'
-import { createDeadline } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
-import { DOCUMENT_LIMIT_MS } from '../../terraform/protocol/document-limit.ts'
 import {
   assertItemVersion,
   forAddress,
@@ -12,7 +10,7 @@ import {
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions, type Version } from '../../terraform/protocol/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
-import type { Call } from '../mirror/call.ts'
+import { type Call, ownCall } from '../mirror/call.ts'
 import { listedVersions } from '../mirror/origin-lists.ts'
 import type { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
 import { formatObjection, type Objection } from '../policy/policy.ts'
@@ -20,15 +18,15 @@ import type { Kinds } from './kinds/kind.ts'
 import { nameVersions } from './maintenance/fact.ts'
 
 export interface PolicyReviewParts {
-  /** The current view of each named policy, and under `undefined` that of the common one. */
+  /** The current view of each named policy, and under `undefined` that of the global policy. */
   readonly views: () => ReadonlyMap<string | undefined, { readonly filter?: PolicyFilter }>
   readonly kinds: Kinds
-  /** The names of what clients asked for, each with the last time in milliseconds since 1970. */
+  /** The names of what clients requested, each with the last time in milliseconds since 1970. */
   readonly listRequested: () => Promise<Iterable<readonly [string, number]>>
   readonly now: () => number
 }
 
-/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may ask an origin. */
+/** Tells operators what policies hide and why, by what is known. Only `findHiding` and `reviewPublished` may query an origin. */
 export class PolicyReview {
   readonly #parts: PolicyReviewParts
 
@@ -64,7 +62,7 @@ export class PolicyReview {
   }
 
   /**
-   * What a policy hides, or would hide, of all that any client asked for in the last days. Sorted by name.
+   * What a policy hides, or would hide, of all that any client requested in the last days. Sorted by name.
    * @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED`
    */
   async listHidden(query: {
@@ -103,13 +101,10 @@ export class PolicyReview {
     return { items }
   }
 
-  /** Says why the common policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
+  /** Says why the global policy hides the item with this name; undefined if it does not. @throws MirrorError `STORAGE_FAILED` */
   async findHiding(name: string, { asksOrigin }: { asksOrigin: boolean }): Promise<string | undefined> {
     const filter = this.#filterOf(undefined)
-    const [objection] =
-      filter === undefined
-        ? []
-        : await judge(filter, name, asksOrigin ? { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] } : undefined)
+    const [objection] = filter === undefined ? [] : await judge(filter, name, asksOrigin ? ownCall() : undefined)
     return objection && `it ${verdictOf(objection)}`
   }
 
@@ -119,7 +114,7 @@ export class PolicyReview {
    */
   async reviewPublished(address: string, version: string): Promise<string[]> {
     const name = `${address} ${version}`
-    const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] }
+    const call = ownCall()
     const views = [...this.#parts.views()]
     const judged = await Promise.all(
       views.map(async ([policy, { filter }]) => {
@@ -184,7 +179,7 @@ export class PolicyReview {
   }
 }
 
-/** `name` is a full address, with or without a version. With `call`, the origin is asked for missing facts. */
+/** `name` is a full address, with or without a version. With `call`, the origin is queried for missing facts. */
 async function judge(filter: PolicyFilter, name: string, call?: Call): Promise<Objection[]> {
   const [address = '', version] = name.split(' ')
   if (isRepositoryName(address)) return filter.judgeRepository(parseRepositoryName(address))

@@ -1,10 +1,10 @@
-/** Stores bytes under the SHA-256 of their content. Independent of Terraform. One conformance suite tests every implementation. */
-
 import type { BlobClients } from './blob-clients.ts'
+
+/** Stores bytes under the SHA-256 of their content. Independent of Terraform. One conformance suite tests every implementation. */
 
 /** Facts about one stored blob. */
 export interface BlobStat {
-  /** Lower-case hexadecimal. */
+  /** Lowercase hexadecimal. */
   readonly digest: string
   readonly size: number
   /** Disk usage in whole blocks: usually more than `size`, but less if the file system compresses. */
@@ -26,7 +26,6 @@ export interface BlobReader extends AsyncDisposable {
   read(buffer: Uint8Array, position: number, length: number): Promise<number>
 }
 
-/** An open blob. */
 export interface OpenBlob extends BlobReader {
   readonly digest: string
   readonly size: number
@@ -42,7 +41,7 @@ export interface IncomingBlob extends AsyncDisposable {
   /** Bytes written so far. */
   readonly size: number
   /**
-   * Announces the final size, if it is known, so that a blob that cannot fit is refused at once.
+   * Announces the final size, if it is known, so that a blob that cannot fit is rejected at once.
    * @throws MirrorError `STORAGE_FULL`
    */
   expect(bytes: number): Promise<void>
@@ -57,7 +56,7 @@ export interface IncomingBlob extends AsyncDisposable {
    * @throws MirrorError `STORAGE_FAILED` after commit or disposal
    */
   follow(): BlobReader
-  /** The digest of all bytes so far, lower-case hexadecimal. No `append` may follow. */
+  /** The digest of all bytes so far, lowercase hexadecimal. No `append` may follow. */
   digest(): string
   /**
    * Stores the bytes durably under their digest. An existing copy stays, unless its size is wrong: then it is replaced.
@@ -89,4 +88,17 @@ export interface BlobStore {
   delete(digest: string): Promise<void>
   /** All blobs, or those whose digest starts with `prefix`, in any order. */
   list(prefix?: string): AsyncIterable<BlobStat>
+}
+
+const PIECE_BYTES = 256 * 1024
+
+/** Reads a whole blob in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */
+export async function* blobBytes(blob: BlobReader): AsyncGenerator<Uint8Array, void, undefined> {
+  for (let position = 0; ; ) {
+    const piece = Buffer.allocUnsafe(PIECE_BYTES)
+    const count = await blob.read(piece, position, piece.length)
+    if (count === 0) return
+    yield piece.subarray(0, count)
+    position += count
+  }
 }

@@ -10,7 +10,7 @@ interface System {
   readonly note: string
 }
 
-/** `bundle` is the URL of the file with the public roots and the authority. */
+/** `bundle` is the URL of the file with the public roots and the CA certificate. */
 const systemsFor = (bundle: string): readonly System[] => [
   {
     value: 'linux',
@@ -65,7 +65,6 @@ const systemsFor = (bundle: string): readonly System[] => [
   },
 ]
 
-/** The choice of the system. */
 export const SYSTEM_CHOICE: Choice = { name: 'system', legend: 'Your system', options: systemsFor('') }
 
 /** How to trust the mirror's own certificate authority, on every system. */

@@ -4,7 +4,6 @@ import { buildConnector } from 'undici'
 import { findRefusal } from './address-guard.ts'
 import { lookUpHost } from './name-lookup.ts'
 
-/** How connections to one server are made. */
 export interface ConnectorOptions {
   /** The server's name or IP address (IPv6 without brackets), which its certificate must cover. */
   readonly hostname: string
@@ -12,11 +11,11 @@ export interface ConnectorOptions {
   readonly allowPrivateAddresses: boolean
   /** Trusted roots; undefined for Node's own. */
   readonly secureContext: SecureContext | undefined
-  /** Connect here instead of asking DNS. Any IP address is permitted; a name may resolve to private addresses. */
+  /** Connect here instead of querying DNS. Any IP address is permitted; a name may resolve to private addresses. */
   readonly address: { readonly host: string; readonly port: number } | undefined
 }
 
-// Node's default of 250 ms gives up the first address of a distant host while it is still answering.
+// Node's default of 250 ms gives up the first address of a distant host while it is still responding.
 const addressAttemptMs = 500
 
 /**

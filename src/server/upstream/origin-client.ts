@@ -8,7 +8,7 @@ import { openArchive } from './archive.ts'
 import { createCredentials } from './credentials.ts'
 import type { DispatcherOptions, Dispatchers } from './dispatchers.ts'
 import { fetchDocument } from './document.ts'
-import type { ArchiveRequest, DocumentAnswer, DocumentRequest, OriginClient } from './http-client.ts'
+import type { ArchiveRequest, DocumentRequest, DocumentResponse, OriginClient } from './http-client.ts'
 import type { UpstreamObserver } from './observer.ts'
 import type { ArchiveStream } from './provider-upstream.ts'
 import { RateLimits } from './rate-limits.ts'
@@ -17,12 +17,11 @@ import type { StatusOptions } from './status.ts'
 import { createTrustedRoots } from './trusted-roots.ts'
 import { createUrlRules } from './url-rules.ts'
 
-/** The rules of one origin. */
 export interface OriginClientOptions {
   /** The origin's host as in provider addresses. */
   readonly hostname: Hostname
   /**
-   * Connect here instead of asking DNS for `hostname`; TLS and `Host` keep the name. The address is always permitted
+   * Connect here instead of querying DNS for `hostname`; TLS and `Host` keep the name. The address is always permitted
    * and bypasses the proxy. Applies to this host only.
    */
   readonly address?: { readonly host: string; readonly port: number }
@@ -37,7 +36,7 @@ export interface OriginClientOptions {
   readonly allowedHosts?: readonly string[]
   /** PEM texts. Trusted in addition to the public roots, for all hosts of this origin. */
   readonly ca: readonly string[]
-  /** Credentials (`basic` is `user:password`) and authorities by `host[:port]`; 443 if no port is given. */
+  /** Credentials (`basic` is `user:password`) and CAs by `host[:port]`; 443 if no port is given. */
   readonly hosts: ReadonlyMap<string, { readonly token?: string; readonly basic?: string; readonly ca?: string }>
   /** Accepts TLS servers without secure renegotiation (RFC 5746). */
   readonly allowLegacyTls?: boolean
@@ -97,7 +96,7 @@ class GuardedOriginClient implements OriginClient {
     }
   }
 
-  async fetchDocument(request: DocumentRequest): Promise<DocumentAnswer> {
+  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
     const { accept = 'application/json', maxBytes, maxRedirects = defaultMaxRedirects, trusted = false } = request
     const url = this.#parseUrl(request.url)
     using _pending = await this.#pending.acquire()

@@ -1,9 +1,10 @@
+import type { OriginState } from '../../admin-api/stock.ts'
 import { type ErrorCode, isMirrorError } from '../../base/errors.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
 
 /** Receives the result of each request to one origin. Methods never throw. */
 export interface OriginWatch {
-  /** The origin answered, possibly that something does not exist. */
+  /** The origin responded, possibly that something does not exist. */
   answered(): void
   /** The request failed. Errors that are not the origin's fault are ignored. */
   failed(error: unknown): void
@@ -17,26 +18,6 @@ export interface KeyState {
   readonly expiresAt: string | null
   /** Set if the key is unusable or expires soon. */
   readonly warning: string | null
-}
-
-/** The health of one configured origin, as the admin API shows it. Times are RFC 3339 texts. */
-export interface OriginState {
-  /** As configured; may be a pattern. */
-  readonly host: string
-  /**
-   * `unknown`: no request since the start. `well`, `failing`: the result of the last request. `backingOff`: a host
-   * limits our requests, and gets none until `retryAt`.
-   */
-  readonly health: 'unknown' | 'well' | 'failing' | 'backingOff'
-  readonly lastAnswerAt: string | null
-  readonly lastError: { readonly at: string; readonly error: string; readonly code: ErrorCode } | null
-  /** What failed last is not requested again before this time. */
-  readonly retryAt: string | null
-  readonly signatures: 'required' | 'whenListed'
-  readonly key?: KeyState | undefined
-  /** Number of cached provider archives and module versions of this origin. */
-  readonly packages: number
-  readonly modules: number
 }
 
 /** A cached item. Its name begins with the host of its origin. */
@@ -81,7 +62,7 @@ export class OriginStates {
     return this.#find(hostname) ?? new OriginRecord(this.#parts.now)
   }
 
-  /** A request failed; until `untilMs`, cached documents are served without asking the host. */
+  /** A request failed; until `untilMs`, cached documents are served without querying the host. */
   postpone(hostname: string, untilMs: number): void {
     this.#find(hostname)?.postpone(untilMs)
   }
@@ -153,7 +134,7 @@ class OriginRecord implements OriginWatch {
 
   read(): Pick<OriginState, 'health' | 'lastAnswerAt' | 'lastError' | 'retryAt'> {
     const now = this.#now()
-    // Another host of the same origin may answer meanwhile; the limit of this one still applies.
+    // Another host of the same origin may respond meanwhile; the limit of this one still applies.
     const limited = now < this.#limitedUntil
     const retryAt = limited ? this.#limitedUntil : this.#health === 'failing' ? this.#postponedUntil : 0
     return {

@@ -7,18 +7,16 @@ import { connectThroughSocks, type SocksProxy } from '../../base/net/socks.ts'
 import { withLenientResponses } from './lenient-responses.ts'
 import { lookUpHost } from './name-lookup.ts'
 
-/** How to reach one server through a proxy. */
 export interface ProxyDispatcherOptions<Proxy> {
   readonly proxy: Proxy
   readonly connections: number
-  /** In bytes, for all headers of an answer. */
+  /** In bytes, for all headers of a response. */
   readonly maxHeaderSize: number
   readonly timeoutMs: number
   /** Trusted roots for the server behind the proxy. */
   readonly secureContext: SecureContext
 }
 
-/** How to reach one server through an http or https proxy. */
 export interface HttpProxyDispatcherOptions extends ProxyDispatcherOptions<HttpProxy> {
   /** Trusted roots for the proxy itself, if its URL is https. */
   readonly proxySecureContext: SecureContext
@@ -39,7 +37,7 @@ export function createProxyDispatcher(options: HttpProxyDispatcherOptions): Disp
       lookup: lookUpHost,
       secureContext: proxySecureContext,
     },
-    // Limits the wait for a proxy that never answers a CONNECT.
+    // Limits the wait for a proxy that never responds to a CONNECT.
     clientFactory: (origin, poolOptions) => {
       const { connect } = poolOptions as { connect: buildConnector.connector }
       return new Pool(origin, { connect: namingProxy(proxy.url, connect), headersTimeout: timeoutMs })

@@ -4,7 +4,6 @@ import { backoffMs, wait } from './backoff.ts'
 import { AttemptFailed, abortOf } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'
 
-/** The limits of repeated attempts. */
 export interface RetryOptions {
   /** The requested URL, with which every attempt starts. */
   readonly url: URL
@@ -13,7 +12,7 @@ export interface RetryOptions {
   readonly retries: number
   /** Retries continue for this long after the first failure, even if there are more than `retries`. In ms; default 0. */
   readonly persistMs?: number
-  /** The longest sum of pauses that the upstream asks for, in ms, without progress. */
+  /** The longest sum of pauses that the upstream requests, in ms, without progress. */
   readonly patienceMs: number
   readonly observer: UpstreamObserver
   readonly log: Log

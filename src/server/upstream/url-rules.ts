@@ -3,7 +3,6 @@ import { MirrorError, redactUrl } from '../../base/errors.ts'
 import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
 import { findRefusal } from './address-guard.ts'
 
-/** Which URLs an origin's requests may use. */
 export interface UrlRuleOptions {
   /** The origin's `host[:port]`. */
   readonly hostname: string
@@ -38,7 +37,7 @@ export function createUrlRules(options: UrlRuleOptions): UrlRules {
   }
 }
 
-/** The error for a request that the connection guard refused. */
+/** The error for a request that the connection guard rejected. */
 export function refused(url: URL, reason: string, cause?: unknown): MirrorError<'UPSTREAM_REFUSED'> {
   const upstreamUrl = redactUrl(url)
   const message = `Refused to connect to ${upstreamUrl}: ${reason}`

@@ -5,15 +5,14 @@ import { join } from 'node:path'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import { createLog } from '../../../src/base/log.ts'
 import { createAdminApp } from '../../../src/server/admin/admin-app.ts'
-import { ADMIN_BASE } from '../../../src/server/admin/admin-base.ts'
 import type { AdminEnv } from '../../../src/server/admin/admin-env.ts'
-import { createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
+import { ADMIN_BASE, createAdminRequestListener } from '../../../src/server/admin/admin-request-listener.ts'
 import { AuditLog } from '../../../src/server/admin/audit-log.ts'
 import type { Operations } from '../../../src/server/admin/operations.ts'
 import { Operators } from '../../../src/server/admin/operators.ts'
 import { openListener } from '../../../src/server/listener/listener.ts'
 import { Metrics } from '../../../src/server/metrics/metrics.ts'
-import { openStateFolder } from '../../../src/server/store/disk/state-folder.ts'
+import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
 import { standIns } from './stand-ins.ts'
 
 export const TOKEN = 'a-token-that-nobody-guesses'
@@ -54,7 +53,7 @@ export async function openAdminStage(operations: Partial<Operations> = {}, given
   const folder = await mkdtemp(join(tmpdir(), 'test-admin-'))
   const lines: string[] = []
   const log = createLog({ level: 'trace', format: 'json' }, { write: (line) => lines.push(line) })
-  const state = await openStateFolder({ stateDir: folder, log })
+  const state = await openStateDirectory({ stateDir: folder, log })
   const journal = await state.journal('audit')
   const own = await AuditLog.open({ journal, now: Date.now })
   const audit = given ?? own

@@ -5,13 +5,12 @@ import type { SpaceReservation } from './space-reservation.ts'
 const MEASURE_EVERY_MS = 500
 
 /** A temporary directory. Disposing deletes it. `run` turns errors of the disk into a `MirrorError`. */
-export interface Workspace extends AsyncDisposable {
+interface Workspace extends AsyncDisposable {
   readonly path: string
   run<T>(work: () => Promise<T>): Promise<T>
 }
 
-/** Creates workspaces. */
-export interface Workspaces {
+interface Workspaces {
   create(): Promise<Workspace>
 }
 

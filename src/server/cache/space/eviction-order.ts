@@ -10,7 +10,6 @@ export interface EvictionCandidate {
   readonly usedAt: number
 }
 
-/** What may be evicted. */
 export interface Survey {
   /** The least recently used first. Not necessarily all. */
   readonly candidates: EvictionCandidate[]
@@ -20,7 +19,7 @@ export interface Survey {
   readonly pinned: number
 }
 
-/** What a survey asks about items. */
+/** What a survey needs to know about items. */
 export interface SurveyRules {
   /** All items that share the blob of this one. */
   ownersOf(item: CachedItem): readonly CachedItem[]

@@ -6,7 +6,7 @@ import type { ListedModuleVersion, ModuleVersions } from '../../../terraform/pro
 import { comparePrecedence, sortByVersion, type Version } from '../../../terraform/protocol/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { moduleVersion } from '../../cache/stored-record.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
@@ -53,13 +53,13 @@ export class ModuleLists {
    * versions. Sealed: only the cached versions.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
-  async list(address: ModuleAddress, call: Call): Promise<Answer<readonly Version[]>> {
-    const answer = await this.describe(address, call)
-    return { ...answer, value: answer.value.versions }
+  async list(address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
+    const result = await this.describe(address, call)
+    return { ...result, value: result.value.versions }
   }
 
   /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
-  async describe(address: ModuleAddress, call: Call): Promise<Answer<DescribedModule>> {
+  async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     const cached = await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
@@ -72,11 +72,11 @@ export class ModuleLists {
       return failure === undefined ? { value, outcome: 'hit' } : { value, outcome: 'stale', reason: failure }
     }
     try {
-      const answer = await this.#lists.get(address, call)
-      const { versions, source } = answer.value
+      const result = await this.#lists.get(address, call)
+      const { versions, source } = result.value
       const unlisted = (await this.#fleet?.unlisted(address, versions, call)) ?? []
       const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])
-      return { ...answer, value: { versions: all, source } }
+      return { ...result, value: { versions: all, source } }
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { versions, failure } = await withoutOrigin()
@@ -86,14 +86,14 @@ export class ModuleLists {
   }
 
   /**
-   * The origin's entry for one version. If a fresh list does not have it, the origin is asked once more.
+   * The origin's entry for one version. If a fresh list does not have it, the origin is queried once more.
    * @throws MirrorError as `OriginLists.getVersion`
    */
   getVersion({ address, version }: ModuleId, call: Call): Promise<ListedModuleVersion> {
     return this.#lists.getVersion(address, version, call)
   }
 
-  /** See `ModuleRecord.tieOrder`. Does not ask the origin. */
+  /** See `ModuleRecord.tieOrder`. Does not query the origin. */
   async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
     const tied = (await this.#lastListed(address)).filter((other) => comparePrecedence(other, version) === 0)
     return tied.length > 1 ? tied : undefined
@@ -104,12 +104,12 @@ export class ModuleLists {
     return this.#lists.fetch(address, call)
   }
 
-  /** What is remembered about the origin's list, without asking the origin. */
+  /** What is remembered about the origin's list, without querying the origin. */
   remembered(address: ModuleAddress): Promise<RememberedList<ModuleVersions>> {
     return this.#lists.remembered(address)
   }
 
-  /** Waits until no origin is being asked for a list. */
+  /** Waits until no origin is being queried for a list. */
   idle(): Promise<void> {
     return this.#lists.idle()
   }

@@ -38,21 +38,20 @@ export const ModuleRecord = z.object({
   spelling: z.string(),
   /**
    * The origin's order of this version and all others with its precedence, at the time of the fetch. Clients install the
-   * first of them, so lists need this order when the origin cannot be asked. Missing if there were no others.
+   * first of them, so lists need this order when the origin cannot be queried. Missing if there were no others.
    */
   tieOrder: z.array(moduleVersion).optional(),
   state: moduleState,
-  /** Earlier states of a branch, the newest first: clients may still ask for them. */
+  /** Earlier states of a branch, the newest first: clients may still request them. */
   earlier: z.array(moduleState),
 })
 export type ModuleRecord = z.infer<typeof ModuleRecord>
 
-/** Every state that clients may still ask for, the newest first. */
+/** Every state that clients may still request, the newest first. */
 export function statesOf(record: ModuleRecord | undefined): readonly ModuleState[] {
   return record === undefined ? [] : [record.state, ...record.earlier]
 }
 
-/** The item for the record of a module version. */
 export function moduleItem(name: string, { state: { digest, size, cachedAt }, earlier }: ModuleRecord): CachedItem {
   const item = { name, kind: 'module', digest, size, cachedAt: Date.parse(cachedAt) } as const
   return earlier.length === 0 ? item : { ...item, earlier: earlier.map((state) => state.digest) }

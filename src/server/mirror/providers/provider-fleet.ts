@@ -1,7 +1,7 @@
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { PackageId, ReleaseId } from '../../cache/item-name.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 
 /*
  * What the use cases of providers need from the other replicas. A mirror without a bucket has none of it; `../fleet` implements
@@ -10,11 +10,11 @@ import type { Answer, Call } from '../call.ts'
 
 /** The releases that any replica has frozen. */
 export interface FleetReleases {
-  /** Runs `answer` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
-  consult<T>(id: ReleaseId, call: Call, answer: () => Promise<Answer<T>>): Promise<Answer<T>>
+  /** Runs `lookUp` after taking the fleet's release, if there is one. If the bucket fails, a result that may lack something is stale. */
+  consult<T>(id: ReleaseId, call: Call, lookUp: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   /** Makes the next `consult` read the bucket, however fresh the release is. */
   doubt(id: ReleaseId): void
-  /** The origin was just asked. Compares a frozen release with the bucket, in the background. */
+  /** The origin was just queried. Compares a frozen release with the bucket, in the background. */
   checked(id: ReleaseId): void
   /** True if the bucket had the archive of a platform (`OS_ARCH`) when the release was last read, or may have it and cannot be read. */
   hasArchive(id: ReleaseId, platform: string): boolean
@@ -22,7 +22,7 @@ export interface FleetReleases {
 
 /** The archives that any replica has fetched. Every method waits for a bucket that is down. */
 export interface FleetArchives {
-  /** Takes the fleet's release, if there is one, so that this replica asks for the same bytes as the others. */
+  /** Takes the fleet's release, if there is one, so that this replica requests the same bytes as the others. */
   prepare(id: PackageId, signal: AbortSignal): Promise<void>
   /**
    * Copies an archive from the bucket, after waiting for a replica that fetches it. If this one has to fetch it, the result is a

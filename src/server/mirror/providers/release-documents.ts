@@ -34,7 +34,7 @@ export interface DocumentsRequest {
 
 /**
  * Fetches one document that is enough to know all platforms with their digests; undefined if none is. If the origin does not
- * answer soon, other documents are requested too, because a single one may hang.
+ * respond soon, other documents are requested too, because a single one may hang.
  */
 export async function fetchAnyDocument(
   request: DocumentsRequest,
@@ -42,20 +42,20 @@ export async function fetchAnyDocument(
 ): Promise<AuthenticatedRelease | undefined> {
   const finished = new AbortController()
   const signal = AbortSignal.any([request.signal, finished.signal])
-  const answers: Promise<AuthenticatedRelease | undefined>[] = []
+  const responses: Promise<AuthenticatedRelease | undefined>[] = []
   try {
     for (const platform of byPopularity(platforms).slice(0, MAX_HEDGES)) {
       const deferred = platforms.filter((other) => !isSamePlatform(other, platform))
-      answers.push(fetchDocuments({ ...request, signal }, [platform], { deferred }))
+      responses.push(fetchDocuments({ ...request, signal }, [platform], { deferred }))
       const late = sleep(HEDGE_MS, 'late' as const, { signal, ref: false })
-      const first = await Promise.race([...answers, late.catch(() => undefined)])
+      const first = await Promise.race([...responses, late.catch(() => undefined)])
       if (first !== 'late') return first && knowsAll(first, platforms) ? first : undefined
     }
-    const first = await Promise.race(answers)
+    const first = await Promise.race(responses)
     return first && knowsAll(first, platforms) ? first : undefined
   } finally {
     finished.abort()
-    for (const answer of answers) answer.catch(() => undefined)
+    for (const response of responses) response.catch(() => undefined)
   }
 }
 
@@ -76,7 +76,7 @@ function knowsAll({ packages, unanswered, filenames }: AuthenticatedRelease, pla
 const ARCHIVE_NAME = /_([a-z0-9]+_[a-z0-9]+)\.zip$/
 
 /**
- * Fetches the documents of `platforms`. The release is authenticated as if the origin had not answered for `deferred`.
+ * Fetches the documents of `platforms`. The release is authenticated as if the origin had not responded for `deferred`.
  * Documents, SHA256SUMS and signature belong together: if they seem to come from two releases, all are fetched again.
  */
 export async function fetchDocuments(

@@ -20,9 +20,9 @@ import { type DocumentsRequest, fetchAnyDocument, fetchDocuments, isSamePlatform
 import { isSameEvidence } from './release-growth.ts'
 import type { Release } from './release-record.ts'
 
-/** After that, clients get the platforms that have answered, and those that their checksums name. */
+/** After that, clients get the platforms whose documents have arrived, and those that their checksums name. */
 export const PATIENCE_MS = 6_500
-/** The documents of more platforms than this are not all fetched before the first answer. */
+/** The documents of more platforms than this are not all fetched before the first response. */
 const MAX_PLATFORMS_AT_ONCE = 4
 
 export interface ReleaseFetchParts {
@@ -35,7 +35,6 @@ export interface ReleaseFetchParts {
   readonly now: () => number
 }
 
-/** How to ask the origin. */
 export interface ReleaseQuestion {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
@@ -44,7 +43,7 @@ export interface ReleaseQuestion {
    * `later`: all, and no client is waiting.
    */
   readonly documents: 'needed' | 'all' | 'later'
-  /** Fires when nobody is interested in the answer any more. */
+  /** Fires when no one is interested in the response any more. */
   readonly abandoned: AbortSignal
 }
 
@@ -71,8 +70,8 @@ export async function fetchRelease(
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
-    const answer = await fetchDocuments(request, [probe.platform])
-    if (confirms(answer, probe.release)) return { unchanged: probe.release }
+    const response = await fetchDocuments(request, [probe.platform])
+    if (confirms(response, probe.release)) return { unchanged: probe.release }
   } else if (documents === 'needed' && platforms.length > MAX_PLATFORMS_AT_ONCE) {
     const offered = await fetchAnyDocument(request, platforms)
     if (offered !== undefined) return { listed, offered }

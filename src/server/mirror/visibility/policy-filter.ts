@@ -9,6 +9,7 @@ import {
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
 import {
+  isEnforced,
   judgeAddress,
   judgeRepository,
   judgeVersion,
@@ -18,7 +19,7 @@ import {
   signerRules,
   type VersionFacts,
 } from '../../policy/policy.ts'
-import type { Answer, Call } from '../call.ts'
+import type { CacheResult, Call } from '../call.ts'
 import type { Sources } from '../upstreams.ts'
 import type { Filter, Listing } from '../view.ts'
 import { absent, HiddenByPolicy, nameOf, notFound, waitingNotice } from './absence.ts'
@@ -26,7 +27,6 @@ import { researchLikelyChoices } from './likely-choices.ts'
 import type { ObjectionReport } from './objection-report.ts'
 import type { Needs, VersionResearch } from './version-research.ts'
 
-/** What all filters share. */
 export interface PolicyFilterParts {
   readonly research: VersionResearch
   readonly report: ObjectionReport
@@ -34,7 +34,7 @@ export interface PolicyFilterParts {
   readonly now: () => number
 }
 
-/** Lets pass what all of its policies let pass. Rules about names apply before anything is looked up. */
+/** Allows what all of its policies allow. Rules about names apply before anything is looked up. */
 export class PolicyFilter implements Filter {
   readonly isEnforced: boolean
   readonly #policies: readonly Policy[]
@@ -48,14 +48,14 @@ export class PolicyFilter implements Filter {
     this.#parts = parts
   }
 
-  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<Answer<Document>> {
+  async list<Document>(item: ItemAddress, call: Call, listing: Listing<Document>): Promise<CacheResult<Document>> {
     const { research, report, now } = this.#parts
     const ofAddress = this.judgeAddress(item)
     this.#enforce(item, ofAddress)
     report.requested(nameOf(item), ofAddress)
-    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, listing.get())
-    const versions = listing.versionsOf(answer.value)
-    const isResearched = answer.outcome !== 'stale' && (await this.#research(item, versions, call))
+    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, listing.get())
+    const versions = listing.versionsOf(result.value)
+    const isResearched = result.outcome !== 'stale' && (await this.#research(item, versions, call))
     const isUnchanged = research.whileUnchanged()
     const judged = await this.judgeVersions(item, versions)
     for (const [version, objections] of judged) report.listed(nameOf({ ...item, version }), objections.filter(isNews))
@@ -71,13 +71,17 @@ export class PolicyFilter implements Filter {
       throw notFound(item, waitingNotice(denied, next.until), objection && new HiddenByPolicy(objection))
     }
     if (visible.length === 0) this.#enforce(item, [...judged.values()].at(-1) ?? [])
-    const value = listing.keep(answer.value, new Set(visible), notices)
-    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...answer, value }
+    const value = listing.keep(result.value, new Set(visible), notices)
+    if (isCurrent === undefined || !isResearched || ofAddress.length > 0) return { ...result, value }
     const endsAt = Math.min(...waiting.map(({ until }) => until))
-    return { ...answer, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
+    return { ...result, value, isCurrent: allUntil([isCurrent, isUnchanged], endsAt, now) }
   }
 
-  async version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<Answer<T>>): Promise<Answer<T>> {
+  async version<T>(
+    item: ItemVersion,
+    call: Call | undefined,
+    work: () => Promise<CacheResult<T>>,
+  ): Promise<CacheResult<T>> {
     const { research, report, now } = this.#parts
     const ofAddress = this.judgeAddress(item)
     this.#enforce(item, [...ofAddress, ...this.#judge(item, { version: item.version })])
@@ -86,7 +90,7 @@ export class PolicyFilter implements Filter {
       const facts = await this.#alikeIfAbsent(item, research.get(item, { ...needs, current: true }, call))
       this.#enforce(item, this.#judge(item, facts))
     }
-    const { isCurrent, ...answer } = await this.#alikeIfAbsent(item, work())
+    const { isCurrent, ...result } = await this.#alikeIfAbsent(item, work())
     // No request waits or fails for facts that are only reported. The next one finds them.
     if (call !== undefined && this.#enforced.length < this.#policies.length) void this.learn(item, call)
     const isUnchanged = research.whileUnchanged()
@@ -96,11 +100,11 @@ export class PolicyFilter implements Filter {
       const objections = [...ofAddress, ...ofVersion]
       this.#enforce(item, objections)
       report.requested(nameOf(item), objections)
-      // A document that is answered from memory would not be reported again.
-      if (isCurrent === undefined || objections.length > 0) return answer
-      return { ...answer, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
+      // A document that is served from memory would not be reported again.
+      if (isCurrent === undefined || objections.length > 0) return result
+      return { ...result, isCurrent: allUntil([isCurrent, isUnchanged], Number.POSITIVE_INFINITY, now) }
     } catch (error) {
-      await (answer.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
+      await (result.value as Partial<AsyncDisposable> | undefined)?.[Symbol.asyncDispose]?.()
       throw error
     }
   }
@@ -111,7 +115,7 @@ export class PolicyFilter implements Filter {
     return !objections.some(isEnforced)
   }
 
-  /** Asks the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
+  /** Queries the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
   async learn(item: ItemVersion, call: Call): Promise<void> {
     const needs = needsOf(this.#policies, item)
     if (needs !== undefined)
@@ -129,7 +133,7 @@ export class PolicyFilter implements Filter {
   }
 
   /**
-   * The objections to each version, besides those to the address, by what is known. Asks no origin and reports nothing.
+   * The objections to each version, besides those to the address, by what is known. Contacts no origin and reports nothing.
    * @throws MirrorError `STORAGE_FAILED`
    */
   async judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>> {
@@ -183,7 +187,7 @@ export class PolicyFilter implements Filter {
   }
 }
 
-/** Undefined if the number of a version is enough to judge it. */
+/** Undefined if the number of a version is enough to decide. */
 function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefined {
   const address = formatItemAddress(item)
   const age = policies.some((policy) => minimumAgeOf(policy, address, item.version) > 0)
@@ -191,13 +195,9 @@ function needsOf(policies: readonly Policy[], item: ItemScope): Needs | undefine
   return age || signers ? { age, signers } : undefined
 }
 
-/** Callers may pass an item with a version, and ask about other versions. */
+/** Callers may pass an item with a version, and check other versions. */
 function wholeOf(item: ItemAddress): ItemScope {
   return { ...item, version: undefined }
-}
-
-function isEnforced({ enforced }: Objection): boolean {
-  return enforced
 }
 
 /** What the other rules take out of a list follows from the configuration, and may be hundreds of versions. */
@@ -213,7 +213,7 @@ function findWaiting(judged: ReadonlyMap<Version, readonly Objection[]>): { vers
   })
 }
 
-/** A top-level function, so that the result does not keep the answer in memory. */
+/** A top-level function, so that the result does not keep the result in memory. */
 function allUntil(conditions: readonly (() => boolean)[], endsAt: number, now: () => number): () => boolean {
   return () => conditions.every((holds) => holds()) && now() < endsAt
 }

@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/version.ts'
+import { ownCall } from '../../mirror/call.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { type CachedAddress, isCached, versionOf } from './cached-address.ts'
 
@@ -20,7 +20,7 @@ interface Verdict {
   readonly validUntil: number
 }
 
-/** Remembers which versions a policy hides, because judging them reads a record for each version. */
+/** Remembers which versions a policy hides, because checking them reads a record for each version. */
 export class Verdicts {
   readonly #now: () => number
   /** A reload creates new filters. */
@@ -39,9 +39,9 @@ export class Verdicts {
   /** The hidden versions of a provider or module. Contacts only in-house origins. @throws MirrorError `STORAGE_FAILED` */
   async judge(filter: PolicyFilter, group: CachedAddress): Promise<ReadonlySet<Version>> {
     const item = parseFullAddress(group.address)
-    const call = { deadline: createDeadline(LEARN_MS), hops: [] }
+    const call = ownCall(LEARN_MS)
     const hidden = new Set<Version>()
-    // No client has requested these, so nothing is known about them yet, and a policy would let them pass.
+    // No client has requested these, so nothing is known about them yet, and a policy would allow them.
     const unknown = [...new Set(group.items.filter((each) => !isCached(each)).map(versionOf))]
     // The version list has all dates. Only signers must be looked up for each version.
     for (const version of item.kind === 'provider' ? unknown : unknown.slice(-1)) {

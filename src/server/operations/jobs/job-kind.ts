@@ -6,7 +6,7 @@ export interface JobKind<Request> {
   readonly kind: JobKindName
   /** Parses a stored request after a restart. */
   readonly request: z.ZodType<Request>
-  /** Refuses a request that can only fail, before the job is created. @throws MirrorError with the reason */
+  /** Rejects a request that can only fail, before the job is created. @throws MirrorError with the reason */
   check?(request: Request): Promise<void>
   /**
    * Does the work. A problem with one item becomes its outcome. An exception fails the whole job, unless `job.signal` has
@@ -15,7 +15,6 @@ export interface JobKind<Request> {
   run(request: Request, job: JobContext): Promise<void>
 }
 
-/** What a running job is given. */
 export interface JobContext {
   /** Aborts when the job is cancelled or the process stops. All work must end soon then. */
   readonly signal: AbortSignal

@@ -20,7 +20,6 @@ export interface JobQueueParts {
   readonly log: Log
 }
 
-/** A running job. */
 interface Running {
   readonly live: LiveJob
   /** Why the job has to stop early. */
@@ -44,12 +43,10 @@ export class JobQueue {
     this.#parts = parts
   }
 
-  /** The number of queued jobs. */
   get waiting(): number {
     return this.#waiting.size
   }
 
-  /** Queues a job. */
   add(live: LiveJob): void {
     this.#waiting.set(live.id, live)
     this.#beginNext()

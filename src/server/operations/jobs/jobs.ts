@@ -17,7 +17,6 @@ const MAX_WAITING = 100
 const TIME_DIGITS = 9
 
 export interface JobsParts {
-  /** Where the journals are. */
   readonly store: Pick<StateStore, 'journal' | 'journals' | 'deleteJournal'>
   readonly clientWork: ClientWork
   readonly observer?: JobObserver
@@ -109,7 +108,7 @@ export class Jobs {
     this.#queue.add(live)
   }
 
-  /** Stops a job and forgets it, without writing to its journal: somebody else continues it. */
+  /** Stops a job and forgets it, without writing to its journal: someone else continues it. */
   async abandon(id: string): Promise<void> {
     const live = this.#live.get(id)
     if (live === undefined) return
@@ -220,7 +219,6 @@ function timeOfId(id: string): number {
   return /^[0-9a-z]{9}-/.test(id) ? Number.parseInt(id.slice(0, TIME_DIGITS), 36) : 0
 }
 
-/** The error for an id that no job has. */
 export function unknownJob(id: string): MirrorError<'ITEM_NOT_FOUND'> {
   return new MirrorError('ITEM_NOT_FOUND', `there is no job ${JSON.stringify(id.slice(0, 80))}`, {
     item: id.slice(0, 80),

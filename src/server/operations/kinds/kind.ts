@@ -63,9 +63,8 @@ export interface Kind<K extends ItemKind> {
   at(address: Addresses[K]): AddressOperations
   /** The rows of these items, in their order, without items that were removed meanwhile. */
   describe(items: readonly CachedItem[], usageOf: UsageOf): Promise<Rows[K][]>
-  /** Creates the reader for one import. */
   startImport(view: View, signal: AbortSignal): RecordReader
 }
 
-/** The table of kinds; `server/startup/kinds.ts` fills it. */
+/** The table of kinds; `server/startup/use-cases.ts` fills it. */
 export type Kinds = { readonly [K in ItemKind]: Kind<K> }

@@ -1,7 +1,5 @@
 import type { RefreshRequest, RefreshResult } from '../../../admin-api/changes.ts'
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
@@ -10,6 +8,7 @@ import {
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { ownCall } from '../../mirror/call.ts'
 import { listedVersions } from '../../mirror/origin-lists.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import { assertOriginAllowed, type View } from '../../mirror/view.ts'
@@ -22,7 +21,7 @@ export interface RefreshParts {
   readonly defaultHost: Hostname
 }
 
-/** Asks origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
+/** Queries origins again, however fresh the cache is. The only way to replace files that were released again with other bytes. */
 export class Refresh {
   readonly #parts: RefreshParts
 
@@ -31,7 +30,7 @@ export class Refresh {
   }
 
   /**
-   * Fetches a list, or every document of one version. Refused archives of the provider, or of that version, may then be
+   * Fetches a list, or every document of one version. Rejected archives of the provider, or of that version, may then be
    * downloaded again. Files that changed since they were first installed are replaced only with `accept`, and only if the new
    * ones are authentic.
    * @throws MirrorError `ACCEPT_REQUIRED` with both digests of every changed file: then nothing was replaced;
@@ -46,7 +45,7 @@ export class Refresh {
     if (sources.isSealed(item.address.hostname)) throw sealed()
     const address = formatItemAddress(item)
     const operations = forAddress(kinds, item)
-    const fetchList = () => operations.fetchList({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops: [] })
+    const fetchList = () => operations.fetchList(ownCall())
     operations.forgetRefusals?.(version)
     if (version !== undefined) {
       await fetchList()

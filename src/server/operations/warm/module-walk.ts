@@ -29,7 +29,6 @@ const MAX_DEPTH = 10
 /** How many modules and commits keep their parsed files in memory for further calls. */
 const MAX_OPEN = 250
 
-/** What `ModuleWalk` works with. */
 export interface ModuleWalkParts {
   readonly choice: VersionChoice
   readonly calls: Pick<ModuleCallsReader, 'open'>
@@ -209,7 +208,7 @@ export class ModuleWalk {
     return [{ ...caller, target: { ...target, subfolder: undefined }, origin, follow: readModule }]
   }
 
-  /** The repository that git gets from this mirror for a source. Reports a source for which git does not ask it. */
+  /** The repository that git gets from this mirror for a source. Reports a source for which git does not use the mirror. */
   #route(repository: WantedRepository, source: string, { file, line }: Origin): WantedRepository {
     const hosts = this.#parts.repositories?.hosts() ?? {}
     const address = routeGitSource(hosts, source)

@@ -1,3 +1,4 @@
+import type { PlannedItem } from '../../../admin-api/warm.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
@@ -10,7 +11,7 @@ import type { JobContext, JobKind } from '../jobs/job-kind.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { Coverage } from './coverage.ts'
 import { Fetching } from './fetching.ts'
-import { type PlannedItem, Planning, type WarmPlan } from './planning.ts'
+import { Planning, type WarmPlan } from './planning.ts'
 import { SyntaxBudget } from './syntax-budget.ts'
 import { VersionChoice } from './version-choice.ts'
 import type { WantedItems } from './wanted-items.ts'
@@ -22,7 +23,7 @@ import type { WarmWork } from './warm-work.ts'
 /** Time limit for parsing one request. */
 const CHECK_MS = 5 * 60_000
 
-/** A dry run answers within one request, for which clients wait. */
+/** A dry run ends within one request, for which clients wait. */
 const PLAN_MS = 60_000
 
 export interface WarmParts {
@@ -49,7 +50,7 @@ export interface WarmParts {
 }
 
 /**
- * Caches providers and modules before anybody asks for them: single ones, or everything that lock files and a
+ * Caches providers and modules before anyone requests them: single ones, or everything that lock files and a
  * configuration need. It fetches them as clients do, so the same checks apply.
  */
 export class Warm {

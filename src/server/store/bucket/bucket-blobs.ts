@@ -1,8 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
-import { blobBytes } from '../blob-bytes.ts'
-import type { BlobStore, IncomingBlob } from '../blob-store.ts'
+import { type BlobStore, blobBytes, type IncomingBlob } from '../blob-store.ts'
 import type { AnnouncedDeletions } from './announced-deletions.ts'
 import type { Bucket, BucketObserver, ObjectBody, ObjectStat, UploadSource } from './bucket.ts'
 import type { BucketWaits } from './bucket-waits.ts'
@@ -21,7 +20,6 @@ export interface BlobObject extends Pick<ObjectStat, 'name' | 'size' | 'modified
   readonly digest: string
 }
 
-/** How a blob is uploaded. */
 export interface UploadOptions {
   /** By default, the blob of this replica. */
   readonly source?: UploadSource
@@ -206,7 +204,6 @@ export class BucketBlobs {
   }
 }
 
-/** The name of a blob in the bucket. */
 export function blobName(digest: string): string {
   return `blobs/sha256/${digest.slice(0, 2)}/${digest}`
 }

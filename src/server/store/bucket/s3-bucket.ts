@@ -24,7 +24,7 @@ import { explainS3Error, ifAbsent, ifOvertaken, type Operation, type SdkError, u
 
 /** The longest silence in a request. SeaweedFS takes up to 18 seconds to decide between writers of one object. */
 const SILENCE_MS: Readonly<Record<Operation, number>> = { read: 10_000, list: 10_000, delete: 10_000, write: 30_000 }
-/** Leaves time for a pause that the server asks for. */
+/** Leaves time for a pause that the server requests. */
 const MIN_SILENCE_MS = 2_000
 const MAX_TEXT_BYTES = 32_000_000
 /** A page has 1,000 objects. */
@@ -66,21 +66,21 @@ class S3Bucket implements Bucket {
   constructor(location: S3Location, { observer, maxSilenceMs = Infinity }: S3Options) {
     const { bucket, endpoint, kmsKeyId, encryption = kmsKeyId === undefined ? undefined : 'aws:kms' } = location
     const client = createS3Client(location)
-    const [name = '', ...folders] = bucket.split('/').filter((part) => part !== '')
+    const [name = '', ...directories] = bucket.split('/').filter((part) => part !== '')
     this.name = endpoint === undefined ? bucket : `${bucket} at ${endpoint}`
     this.#client = client
     this.#bucket = name
-    this.#prefix = folders.map((folder) => `${folder}/`).join('')
+    this.#prefix = directories.map((directory) => `${directory}/`).join('')
     this.#encryption = { ServerSideEncryption: encryption, SSEKMSKeyId: kmsKeyId }
     this.#observer = observer
     this.#maxSilenceMs = Math.max(maxSilenceMs, MIN_SILENCE_MS)
     client.middlewareStack.add(
       (next) => async (request) => {
-        const answer = await next(request)
+        const output = await next(request)
         this.#silentSince = undefined
-        const date = Date.parse((answer.response as { headers: Record<string, string> }).headers.date ?? '')
+        const date = Date.parse((output.response as { headers: Record<string, string> }).headers.date ?? '')
         if (!Number.isNaN(date)) this.#setClock(date - performance.now())
-        return answer
+        return output
       },
       { step: 'deserialize', priority: 'low' },
     )

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { z } from 'zod'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
-import { findRecordKey, recordFile, recordFolder } from '../disk/record-path.ts'
+import { findRecordKey, recordDirectory, recordFile } from '../disk/record-path.ts'
 import type { RecordKey } from '../record-store.ts'
 import type { Bucket, BucketObserver } from './bucket.ts'
 import type { FleetKeys } from './fleet-keys.ts'
@@ -21,7 +21,7 @@ export interface SignedRecordsParts {
   readonly log: Log
 }
 
-/** A name in the bucket. Anybody who can write to the bucket can add one: only `read` shows that it is a record. */
+/** A name in the bucket. Anyone who can write to the bucket can add one: only `read` shows that it is a record. */
 export interface ListedRecord {
   readonly key: RecordKey
   /** Changes with every write. */
@@ -108,7 +108,7 @@ export class SignedRecords {
     throw new MirrorError('BUCKET_UNAVAILABLE', message, { operation: 'write' })
   }
 
-  /** Writes a record that never changes, under a name that nobody else uses. */
+  /** Writes a record that never changes, under a name that no one else uses. */
   async add(key: RecordKey, content: unknown): Promise<void> {
     const { bucket, keys, assertUsable } = this.#parts
     const name = recordFile(key)
@@ -128,7 +128,9 @@ export class SignedRecords {
 
   /** As `list`, with one page in memory at a time. */
   async *scan(prefix: RecordKey): AsyncIterable<ListedRecord> {
-    for await (const { name, etag } of this.#parts.bucket.list(prefix.length === 0 ? '' : `${recordFolder(prefix)}/`)) {
+    for await (const { name, etag } of this.#parts.bucket.list(
+      prefix.length === 0 ? '' : `${recordDirectory(prefix)}/`,
+    )) {
       const key = findRecordKey(name)
       if (key !== undefined) yield { key, etag }
     }
@@ -153,7 +155,7 @@ export class SignedRecords {
   async #find<T>(key: RecordKey, schema: z.ZodType<T>, { remember = true } = {}): Promise<Found<T>> {
     const { bucket, keys, known } = this.#parts
     const name = recordFile(key)
-    // Before the request: a write that ends while it runs must not make its answer look outdated.
+    // Before the request: a write that ends while it runs must not make its response look outdated.
     const generation = await known.get(key)
     const found = await bucket.read(name)
     if (found === undefined) return { generation }

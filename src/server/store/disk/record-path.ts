@@ -10,11 +10,11 @@ const PLAIN_WITHOUT_DOT = /^[a-z0-9_~+=@-]$/
 const ENCODED = /^(?:[a-z0-9._~+=@-]|%[0-9a-f]{2})+$/
 
 /**
- * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Upper-case letters are
+ * Encodes a name for the file system: bytes other than `a-z0-9._~+=@-` become `%` and two digits. Uppercase letters are
  * encoded too, because some file systems ignore case. So are a leading dot, and the dot of a final `.json`, because a directory
  * with such a name would collide with the file of another record.
  */
-export function encodeName(name: string): string {
+function encodeName(name: string): string {
   assertRecordName(name)
   const encoded = ALL_PLAIN.test(name) ? name : encode(name, PLAIN)
   if (encoded.length > MAX_PIECE) return encode(name, PLAIN_WITHOUT_DOT)
@@ -35,7 +35,7 @@ export function decodeName(encoded: string): string | undefined {
 /** The file of a record, e.g. `a/b.json`, relative to the directory of all records. */
 export function recordFile(key: readonly string[]): string {
   assertRecordKey(key)
-  return `${recordFolder(key)}.json`
+  return `${recordDirectory(key)}.json`
 }
 
 /** The inverse of `recordFile`; undefined for anything that it never returns. */
@@ -50,7 +50,7 @@ export function findRecordKey(file: string): string[] | undefined {
 }
 
 /** The directory for records below another one. A name that is too long for one directory continues in the next: `aaa%/bbb`. */
-export function recordFolder(prefix: readonly string[]): string {
+export function recordDirectory(prefix: readonly string[]): string {
   return join(...prefix.flatMap((name) => pieces(encodeName(name))))
 }
 

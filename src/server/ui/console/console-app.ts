@@ -14,7 +14,7 @@ import { requestInvalid } from '../../admin/request-problems.ts'
 import { isSame, mayUseConsole, SESSION_MS, Sessions } from '../../admin/sessions.ts'
 import { accountForRoute, exchangeOf } from '../../http/exchange.ts'
 import { type HtmlPage, reportError, sendHtml } from '../../http/page-routes.ts'
-import type { AdminObserver } from '../../metrics/admin-observer.ts'
+import type { AdminObserver } from '../../metrics/admin-metrics.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { errorNotice, heading } from '../elements.ts'
 import type { Action } from './action.ts'
@@ -47,7 +47,7 @@ const ACTIONS: Readonly<Record<string, Action>> = { ...ITEM_ACTIONS, warm: warmA
 
 export interface ConsoleParts {
   readonly operations: Operations
-  readonly catalog: () => Promise<Catalog>
+  readonly catalog: Catalog
   readonly operators: Operators
   /** Signs sessions; the same for all replicas of a fleet. Undefined for a single mirror. */
   readonly sessionKey: string | undefined
@@ -83,7 +83,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     attributeTo(incoming, session.operator)
     exchangeOf(incoming).fields.operator = session.operator.name
     const request = { url, signal: context.req.raw.signal, report: (error: unknown) => reportError(incoming, error) }
-    context.set('visit', { ...parts, ...session, ...request, catalog: await parts.catalog(), now: parts.now() })
+    context.set('visit', { ...parts, ...session, ...request, now: parts.now() })
     return await next()
   })
   const limit = limitBodies()

@@ -8,10 +8,9 @@ import type { GitCredentials } from './git-credentials.ts'
 import { findLogin } from './git-login.ts'
 import type { TunnelProxy } from './tunnel-proxy.ts'
 
-/** What the environment of one fetch depends on. */
 export interface GitEnvironmentParts {
   /** A directory for this fetch only. The caller deletes it. */
-  readonly folder: string
+  readonly directory: string
   readonly proxy: TunnelProxy
   /** By `host[:port]`, as configured. */
   readonly credentials: ReadonlyMap<string, GitCredentials>
@@ -24,7 +23,7 @@ export interface GitEnvironmentParts {
 
 /**
  * Harmless faults in old histories: authors and dates in forms that git no longer writes. A plain clone ignores them too.
- * A repository with any other fault is refused.
+ * A repository with any other fault is rejected.
  */
 const HARMLESS_FAULTS = [
   'missingTaggerEntry',
@@ -63,16 +62,16 @@ export const OBJECT_SETTINGS: readonly (readonly [key: string, value: string])[]
 ]
 
 /**
- * Makes all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
+ * Creates all environment variables of `git` for one fetch. Git reads no configuration of the system or of a user, runs no
  * hook, filter, helper or prompt, speaks only https and ssh, and connects only through our proxy. Secrets are in files of
  * the directory (mode 0600) and in the environment, never in arguments.
  */
 export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<Environment> {
-  const { folder, proxy } = parts
+  const { directory, proxy } = parts
   const files = {
-    ca: join(folder, 'ca.pem'),
-    credentials: join(folder, 'credentials'),
-    ssh: join(folder, 'ssh_config'),
+    ca: join(directory, 'ca.pem'),
+    credentials: join(directory, 'credentials'),
+    ssh: join(directory, 'ssh_config'),
   }
   const hostCas = [...parts.credentials.values()].flatMap(({ ca }) => ca ?? [])
   await writeFile(files.ca, [...listPublicRoots(), ...parts.ca, ...hostCas].join('\n'), { mode: 0o600 })
@@ -81,9 +80,9 @@ export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<En
   const settings = gitSettings({ ...parts, files })
   return {
     PATH: process.env.PATH ?? '/usr/local/bin:/usr/bin:/bin',
-    HOME: folder,
-    XDG_CONFIG_HOME: folder,
-    TMPDIR: folder,
+    HOME: directory,
+    XDG_CONFIG_HOME: directory,
+    TMPDIR: directory,
     LC_ALL: 'C',
     GIT_CONFIG_NOSYSTEM: '1',
     GIT_CONFIG_GLOBAL: '/dev/null',
@@ -121,7 +120,7 @@ function gitSettings(
     // Follows redirects of the first request only. This also rules out alternates (objects in other repositories).
     ['http.followRedirects', 'initial'],
     ['http.sslCAInfo', files.ca],
-    // Some hosts recognize git by this prefix, and answer everybody else with a web page.
+    // Some hosts recognize git by this prefix, and send everyone else a web page.
     ['http.userAgent', `git/2.0 (${userAgent})`],
     ['http.lowSpeedLimit', '1000'],
     ['http.lowSpeedTime', '60'],
@@ -150,7 +149,7 @@ export function sshHost({ hostname, port }: URL): string {
 }
 
 /** The ssh configuration, with key and known hosts of each host. Hosts without them cannot be reached by ssh. */
-async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<string> {
+async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promise<string> {
   const connect = fileURLToPath(
     new URL(import.meta.url.endsWith('.ts') ? './ssh-connect.ts' : './ssh-connect.js', import.meta.url),
   )
@@ -158,8 +157,8 @@ async function sshConfig({ folder, credentials }: GitEnvironmentParts): Promise<
   let count = 0
   for (const [host, { sshKeyFile, knownHostsFile }] of credentials) {
     if (sshKeyFile === undefined || knownHostsFile === undefined) continue
-    // ssh refuses keys that other users can read, which mounted secrets often are.
-    const key = join(folder, `key-${count++}`)
+    // ssh rejects keys that other users can read, which mounted secrets often are.
+    const key = join(directory, `key-${count++}`)
     await copyKey(host, sshKeyFile, key)
     const [, name = host, port = '22'] = /^(.*?)(?::(\d+))?$/.exec(host) ?? []
     lines.push(`Match originalhost ${name.replace(/^\[|\]$/g, '')} exec "test %p = ${port}"`)

@@ -15,7 +15,6 @@ import type { GitPlace } from './git-objects.ts'
 import { type ConnectedGit, GitSession } from './git-session.ts'
 import { TunnelProxy } from './tunnel-proxy.ts'
 
-/** How repositories are fetched, under the rules of one origin. */
 export interface GitRepositoriesOptions {
   readonly urlRules: UrlRules
   readonly dial: Dial
@@ -35,7 +34,7 @@ export interface GitRepositoriesOptions {
   readonly allowFile?: boolean
 }
 
-/** How long the pauses that a host asks for may be in all. As for archives. */
+/** How long the pauses that a host requests may be in all. As for archives. */
 const PATIENCE_MS = 180_000
 
 /** Fetches modules from git repositories with the system's `git`, in an isolated environment. */
@@ -102,8 +101,10 @@ export class GitRepositories {
     const received = (host: string, bytes: number): void => observer.received(host, bytes)
     const maxBytes = limits.downloadBytes
     const proxy = opened.use(await TunnelProxy.start({ urlRules, dial, maxBytes, idleTimeoutMs, received }))
-    const folder = workspace.path
-    const env = await workspace.run(() => makeGitEnvironment({ credentials, ca, userAgent, folder, proxy, allowFile }))
+    const directory = workspace.path
+    const env = await workspace.run(() =>
+      makeGitEnvironment({ credentials, ca, userAgent, directory, proxy, allowFile }),
+    )
     return new GitSession({
       workspace,
       proxy,

@@ -9,7 +9,6 @@ import { failureOf } from '../failure.ts'
 import { refused, type UrlRules } from '../url-rules.ts'
 import type { Dial } from './dial.ts'
 
-/** What a tunnel proxy allows. */
 export interface TunnelProxyOptions {
   /** Checks every host before a connection is made. */
   readonly urlRules: UrlRules
@@ -64,7 +63,7 @@ export class TunnelProxy implements AsyncDisposable {
     return this.#addLogin(authorityOf(url))
   }
 
-  /** Why the first failed connection was refused or closed. The programs know less about it. */
+  /** Why the first failed connection was rejected or closed. The programs know less about it. */
   get failure(): MirrorError | undefined {
     return this.#failure
   }

@@ -2,11 +2,11 @@ import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
 import { type DownloadDocument, parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ChecksumsClaim, PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
-import type { DocumentAnswer, OriginClient } from '../http-client.ts'
+import type { DocumentResponse, OriginClient } from '../http-client.ts'
 import { findOriginText } from '../origin-text.ts'
 import type { ReleaseQuery, UpstreamRequest } from '../provider-upstream.ts'
 import type { ChecksumsForecast, ChecksumsUrls } from './checksums-forecast.ts'
-import { parseJsonAnswer, statusError } from './origin-answer.ts'
+import { parseJsonResponse, statusError } from './origin-response.ts'
 
 const MAX_DOCUMENT_BYTES = 4_000_000
 const MAX_SUMS_BYTES = 4_000_000
@@ -37,7 +37,7 @@ interface ReleaseOrigin {
 /**
  * Requests the platforms of a version, a few at a time. SHA256SUMS and signature are fetched as soon as a document names them.
  * With `query.extend`, platforms that only SHA256SUMS names are requested too, because clients can use them; they come
- * last, and those that answer 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
+ * last, and those that return 404 are omitted. When `query.patience` has ended, one platform with its checksums is enough;
  * what is missing then, or when the request's signal fires, is reported as `UPSTREAM_TIMEOUT`.
  */
 export async function fetchRelease(query: ReleaseQuery, origin: ReleaseOrigin): Promise<ReleaseClaim> {
@@ -53,14 +53,14 @@ interface ChecksumsRequests extends ChecksumsUrls {
   readonly signed: Promise<Buffer | MirrorError> | undefined
 }
 
-/** The state of one release while its answers arrive. */
+/** The state of one release while its responses arrive. */
 class ReleaseFetch implements Disposable {
   readonly #query: ReleaseQuery
   readonly #origin: ReleaseOrigin
   readonly #signal: AbortSignal
   /** Ends the requests that are still running. */
   readonly #enough = new AbortController()
-  /** By `OS_ARCH`, in the order of requests; undefined before the answer, and for a 404 that needs no report. */
+  /** By `OS_ARCH`, in the order of requests; undefined before the response, and for a 404 that needs no report. */
   readonly #claims = new Map<string, PlatformClaim | undefined>()
   readonly #pairs: ChecksumsUrls[] = []
   /** Index as in `#pairs`. */
@@ -76,7 +76,7 @@ class ReleaseFetch implements Disposable {
     origin.forecast.watch({ provider: origin.base.href, spelling: query.spelling }, this.#enough.signal, (urls) => {
       if (this.#pairs.length > 0) return
       this.#early = this.#requestChecksums(urls)
-      // Nobody awaits a wrong forecast.
+      // No one awaits a wrong forecast.
       void Promise.allSettled([this.#early.whole, this.#early.signed])
     })
   }
@@ -112,13 +112,13 @@ class ReleaseFetch implements Disposable {
 
   async #ask(platform: Platform, guessed: boolean): Promise<void> {
     const name = formatPlatform(platform)
-    const answer = await this.#fetchPlatform(platform)
-    if (answer.kind === 'absent' && guessed) return
-    if (answer.kind !== 'published') {
-      this.#claims.set(name, answer)
+    const response = await this.#fetchPlatform(platform)
+    if (response.kind === 'absent' && guessed) return
+    if (response.kind !== 'published') {
+      this.#claims.set(name, response)
       return
     }
-    const { sumsUrl, signatureUrl, ...published } = answer
+    const { sumsUrl, signatureUrl, ...published } = response
     if (sumsUrl === undefined) {
       this.#claims.set(name, { ...published, checksums: undefined })
       this.#endIfEnough()
@@ -135,17 +135,17 @@ class ReleaseFetch implements Disposable {
     const { client, base, request } = this.#origin
     const url = new URL(`${encodeVersion(this.#query.spelling)}/download/${platform.os}/${platform.arch}`, base)
     try {
-      const answer = await client.fetchDocument({
+      const response = await client.fetchDocument({
         url,
         signal: this.#signal,
         hops: request.hops,
         maxBytes: MAX_DOCUMENT_BYTES,
         trusted: true,
       })
-      if (answer.status === 404) return absent(platform, answer)
-      if (answer.status !== 200)
-        throw statusError(answer, `the download metadata of ${formatPlatform(platform)} returned status`)
-      return parseDownloadDocument(parseJsonAnswer(answer), { documentUrl: answer.url.href, platform })
+      if (response.status === 404) return absent(platform, response)
+      if (response.status !== 200)
+        throw statusError(response, `the download metadata of ${formatPlatform(platform)} returned status`)
+      return parseDownloadDocument(parseJsonResponse(response), { documentUrl: response.url.href, platform })
     } catch (error) {
       return { kind: 'failed', platform, error: this.#toMirrorError(error, url) }
     }
@@ -193,14 +193,14 @@ class ReleaseFetch implements Disposable {
   async #fetchFile(url: string, what: string, maxBytes: number): Promise<Buffer | MirrorError> {
     const { client, request } = this.#origin
     try {
-      const answer = await client.fetchDocument({
+      const response = await client.fetchDocument({
         url,
         signal: this.#signal,
         hops: request.hops,
         accept: '*/*',
         maxBytes,
       })
-      return answer.status === 200 ? answer.body : statusError(answer, what)
+      return response.status === 200 ? response.body : statusError(response, what)
     } catch (error) {
       return this.#toMirrorError(error, url)
     }
@@ -234,9 +234,9 @@ function isSamePair(a: ChecksumsUrls, b: ChecksumsUrls): boolean {
   return a.sumsUrl === b.sumsUrl && a.signatureUrl === b.signatureUrl
 }
 
-function absent(platform: Platform, answer: DocumentAnswer): PlatformClaim & { kind: 'absent' } {
-  const detail = findOriginText(answer.body, 'json')
-  return { kind: 'absent', platform, upstreamUrl: redactUrl(answer.url), ...(detail === undefined ? {} : { detail }) }
+function absent(platform: Platform, response: DocumentResponse): PlatformClaim & { kind: 'absent' } {
+  const detail = findOriginText(response.body, 'json')
+  return { kind: 'absent', platform, upstreamUrl: redactUrl(response.url), ...(detail === undefined ? {} : { detail }) }
 }
 
 /** `+` is sent unescaped, as Terraform does: static file hosts do not decode it. */

@@ -7,7 +7,6 @@ import type { GitContext, GitExit, LauncherReport, LauncherRequest, Numbered } f
 
 const PROGRAM = new URL(import.meta.url.endsWith('.ts') ? './git-launcher.ts' : './git-launcher.js', import.meta.url)
 
-/** The time limits of a launcher. */
 export interface LauncherLimits {
   /** A launcher without work exits after this time, and the next git starts another one. */
   readonly idleMs: number
@@ -129,7 +128,7 @@ export class Launcher {
     const run = this.#runs.get(id)
     if (run === undefined) return
     const error = gitUnavailable(reason)
-    // Nobody has the socket before git has started.
+    // No one has the socket before git has started.
     if (run.pid === undefined) run.output?.destroy()
     killGroup(run.pid)
     run.started.reject(error)
@@ -164,7 +163,7 @@ function forkLauncher(): ChildProcess {
       execArgv: ['--max-semi-space-size=1', '--no-warnings'],
       stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
       serialization: 'advanced',
-      // Ctrl-C must not reach it: the server finishes running answers before it stops.
+      // Ctrl-C must not reach it: the server finishes running responses before it stops.
       detached: true,
     })
   } catch (error) {

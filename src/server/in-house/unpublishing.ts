@@ -1,0 +1,86 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
+import { settledWithin } from '../../base/concurrency/deadline.ts'
+import { withStorageErrors } from '../../base/files/storage-error.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { formatItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { Activity } from '../operations/activity/activity.ts'
+import type { SharedStore } from '../store/bucket/shared-store.ts'
+import type { InHouseOrigins } from './origins.ts'
+import { type FleetCopies, Unpublisher, type UnpublisherParts } from './unpublisher.ts'
+
+const TOPIC = 'unpublished'
+const PAUSE_MS = 5_000
+/** How long a mirror that starts waits for the tombstones, before it serves what it has cached. */
+const START_WAIT_MS = 3_000
+
+export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet'> {
+  readonly inHouse: InHouseOrigins
+  readonly activity: Activity
+  /** Undefined without other replicas. */
+  readonly fleet:
+    | { readonly replica: string; readonly store: SharedStore; readonly copies: Omit<FleetCopies, 'announce'> }
+    | undefined
+  readonly shutdown: AbortSignal
+}
+
+/** `unpublish`, and the work that finishes it after a crash and on other mirrors. */
+export function createUnpublishing(parts: UnpublishingParts) {
+  const { inHouse, activity, fleet, shutdown, log } = parts
+  const unpublisher = new Unpublisher({
+    ...parts,
+    origins: () => inHouse.all(),
+    fleet: fleet && {
+      findDigests: (item) => fleet.copies.findDigests(item),
+      remove: (...removal) => fleet.copies.remove(...removal),
+      announce: (name) => fleet.store.changes.announce(TOPIC, [name]),
+    },
+  })
+  /** When the tombstones of each origin must be read again. */
+  const dueAt = new Map<Hostname, number>()
+  const failing = new Set<Hostname>()
+  const follow = async (host: Hostname): Promise<void> => {
+    dueAt.delete(host)
+    await unpublisher.follow(host)
+    // In a fleet, the change feed says when there is something new.
+    dueAt.set(host, performance.now() + (fleet?.store.scanEveryMs ?? 0))
+  }
+  const forEachOrigin = async (work: (host: Hostname) => Promise<void>): Promise<void> => {
+    const attempt = async (origin: Hostname): Promise<void> => {
+      try {
+        await work(origin)
+        failing.delete(origin)
+      } catch (err) {
+        if (!failing.has(origin) && !shutdown.aborted)
+          log.warn({ origin, err }, 'could not remove unpublished versions')
+        failing.add(origin)
+      }
+    }
+    await Promise.all([...inHouse.all().keys()].map(attempt))
+  }
+  const followAll = () => forEachOrigin(follow)
+  fleet?.store.changes.follow(TOPIC, { changed: followAll, changedAll: followAll })
+  return {
+    async preview(item: ItemVersion): Promise<UnpublishPreview> {
+      const preview = await withStorageErrors('read', item.address.hostname, () => unpublisher.preview(item))
+      const { items } = await activity.listFetches({ address: formatItemAddress(item), limit: Infinity })
+      const fetches = items.filter((each) => each.item.split(' ')[1] === item.version)
+      return { ...preview, fetches, recording: activity.recordsCallers }
+    },
+    run: (item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult> =>
+      withStorageErrors('unpublish from', item.address.hostname, () => unpublisher.unpublish(item, options)).then(
+        (result) => ({ ...result, ...(fleet && { replica: fleet.replica }) }),
+      ),
+    /** Call it before anything is served. Never rejects. */
+    recover: () => settledWithin(followAll(), START_WAIT_MS),
+    /** Runs until the process stops. Never rejects. */
+    async keepFollowing(): Promise<void> {
+      do {
+        await forEachOrigin(async (host) => {
+          if (performance.now() >= (dueAt.get(host) ?? 0)) await follow(host)
+          await unpublisher.finish(host)
+        })
+      } while (await sleep(PAUSE_MS, true, { signal: shutdown }).catch(() => false))
+    },
+  }
+}

@@ -1,0 +1,90 @@
+import { type DirectoryEntry, invalidExport } from '../directory-entry.ts'
+import { packTar, type TarEntry, type TarFile, unpackTar } from '../tar-file.ts'
+import { FORMAT } from './data-directory.ts'
+import { findRecordKey, recordFile } from './record-path.ts'
+
+/*
+ * An export is a tar with the layout of a data directory. Unpacked into an empty directory, it is a valid one. The file `format`
+ * comes last, so an archive without it is incomplete.
+ */
+
+const FORMAT_FILE = 'format'
+const RECORD = /^records\/(.+)$/
+const BLOB = /^blobs\/sha256\/(?<prefix>[0-9a-f]{2})\/(?<digest>\k<prefix>[0-9a-f]{62})$/
+/** Blobs are read-only. */
+const BLOB_MODE = 0o444
+const RECORD_MODE = 0o644
+/** Ten times the size of a release with a thousand files. */
+const MAX_RECORD_BYTES = 4_000_000
+
+type Content = TarEntry['content']
+
+/** Packs entries as fast as the result is read. @throws what `entries` throws */
+export function packDirectory(entries: AsyncIterable<DirectoryEntry>): AsyncGenerator<Uint8Array, void, undefined> {
+  return packTar(toFiles(entries))
+}
+
+async function* toFiles(entries: AsyncIterable<DirectoryEntry>): AsyncGenerator<TarFile, void, undefined> {
+  for await (const entry of entries) {
+    if (entry.kind === 'record') {
+      yield textFile(`records/${recordFile(entry.key)}`, JSON.stringify(entry.document, null, 2))
+    } else {
+      const { digest, size, bytes: content } = entry
+      yield { name: `blobs/sha256/${digest.slice(0, 2)}/${digest}`, size, mode: BLOB_MODE, content }
+    }
+  }
+  yield textFile(FORMAT_FILE, String(FORMAT))
+}
+
+function textFile(name: string, line: string): TarFile {
+  const bytes = Buffer.from(`${line}\n`)
+  return { name, size: bytes.length, mode: RECORD_MODE, content: [bytes] }
+}
+
+/**
+ * Reads the entries of an export, in order.
+ * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early, after the last complete
+ *   entry; what `archive` throws
+ */
+export async function* unpackDirectory(
+  archive: AsyncIterable<Uint8Array>,
+): AsyncGenerator<DirectoryEntry, void, undefined> {
+  const damaged = (cause: unknown): Error => invalidExport('it is damaged, incomplete, or not a tar file', cause)
+  let isWhole = false
+  for await (const { name, isFile, isDirectory, size, content } of unpackTar(archive, damaged)) {
+    isWhole = isFile && name === FORMAT_FILE
+    if (isWhole) assertOurFormat(await readText(name, size, content))
+    else if (!isDirectory) yield await toEntry({ name: isFile ? name : '', size }, content)
+  }
+  if (!isWhole) throw invalidExport('it ends early, so it was not written or copied completely')
+}
+
+async function toEntry({ name, size }: { name: string; size: number }, content: Content): Promise<DirectoryEntry> {
+  const digest = BLOB.exec(name)?.groups?.digest
+  if (digest !== undefined) {
+    return { kind: 'blob', digest, size, bytes: { [Symbol.asyncIterator]: () => content } }
+  }
+  const key = findRecordKey(RECORD.exec(name)?.[1] ?? '')
+  if (key === undefined)
+    throw invalidExport(`it contains ${JSON.stringify(name.slice(0, 200))}, which does not belong in a data directory`)
+  const text = await readText(name, size, content)
+  try {
+    return { kind: 'record', key, document: JSON.parse(text) }
+  } catch (error) {
+    throw invalidExport(`${name} is not JSON`, error)
+  }
+}
+
+async function readText(name: string, size: number, content: Content): Promise<string> {
+  if (size > MAX_RECORD_BYTES) throw invalidExport(`${name} is too large for a record`)
+  const pieces: Uint8Array[] = []
+  for (let next = await content.next(); next.done !== true; next = await content.next()) pieces.push(next.value)
+  return Buffer.concat(pieces).toString('utf8')
+}
+
+function assertOurFormat(text: string): void {
+  if (text.trim() === String(FORMAT)) return
+  throw invalidExport(
+    `it has format ${JSON.stringify(text.trim().slice(0, 20))}, and this version reads format ${FORMAT}`,
+  )
+}

@@ -1,0 +1,56 @@
+import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import type { JsonValue } from '../../../base/json.ts'
+import { measureJson } from '../../../terraform/protocol/json-size.ts'
+import type { DocumentResponse } from '../http-client.ts'
+import { findOriginText } from '../origin-text.ts'
+
+/** Real documents have at most six levels. Much deeper ones can be parsed, but writing them again overflows the stack. */
+const MAX_NESTING = 100
+/** Twice what a real version list of the largest allowed size would have. */
+const MAX_VALUES = 1_000_000
+
+/**
+ * The JSON of a registry's response. Like the clients, it accepts any media type, and reads only the first object or list.
+ * @throws MirrorError `UPSTREAM_INVALID`, which names the URL and the media type
+ */
+export function parseJsonResponse(response: DocumentResponse): JsonValue {
+  const text = response.body.toString('utf8')
+  const { end, depth, values } = measureJson(text)
+  if (depth > MAX_NESTING) throw invalidResponse(response, `JSON that nests deeper than ${MAX_NESTING} levels`)
+  if (values > MAX_VALUES) throw invalidResponse(response, `JSON with more than ${MAX_VALUES} values`)
+  try {
+    return JSON.parse(text.slice(0, end))
+  } catch (error) {
+    throw invalidResponse(
+      response,
+      response.mediaType === 'text/html' ? 'a web page' : 'something that is not JSON',
+      error,
+    )
+  }
+}
+
+/** The error for a response that is not what the protocol says. `found` names what it is instead. */
+export function invalidResponse(response: DocumentResponse, found: string, cause?: unknown): MirrorError {
+  const upstreamUrl = redactUrl(response.url)
+  const reason = `expected JSON, found ${found} (${response.mediaType === '' ? 'no media type' : response.mediaType})`
+  const message = `${upstreamUrl} is not a valid provider registry response: ${reason}`
+  return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
+}
+
+/** The error for a response that means neither success nor absence. `what` names what was requested. */
+export function statusError(response: DocumentResponse, what: string): MirrorError<'UPSTREAM_STATUS'> {
+  const upstreamUrl = redactUrl(response.url)
+  const detail = findOriginText(response.body, 'json')
+  const said = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
+  const message = `${what} ${response.status} from ${upstreamUrl}${said}${hint(response.status)}`
+  return new MirrorError('UPSTREAM_STATUS', message, {
+    host: response.url.host,
+    upstreamUrl,
+    upstreamStatus: response.status,
+    ...(detail === undefined ? {} : { detail }),
+  })
+}
+
+function hint(status: number): string {
+  return status === 401 || status === 403 ? '; set or check the token of this origin' : ''
+}

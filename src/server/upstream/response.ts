@@ -1,0 +1,35 @@
+import type { Dispatcher } from 'undici'
+
+/** A response whose headers have arrived and whose body has not been read. The receiver reads or discards the body. */
+export interface OriginResponse {
+  /** The URL that responded. May carry a secret query. */
+  readonly url: URL
+  readonly status: number
+  readonly headers: Dispatcher.ResponseData['headers']
+  readonly body: Dispatcher.ResponseData['body']
+}
+
+/** One header of a response. Repeated headers are joined by commas (RFC 9110, 5.3). `name` is lowercase. */
+export function findHeader(response: OriginResponse, name: string): string | undefined {
+  const value = response.headers[name]
+  return Array.isArray(value) ? value.join(', ') : value
+}
+
+/** `Content-Length`, if the response states one. */
+export function findContentLength(response: OriginResponse): number | undefined {
+  const value = findHeader(response, 'content-length')
+  return value !== undefined && /^\d+$/.test(value) ? Number(value) : undefined
+}
+
+const drainableBytes = 16_384
+const drainMs = 1_000
+
+/** Drops a body. A short one is read to its end, so that the connection can be reused; a longer one is cut off. */
+export function discard({ body }: OriginResponse): void {
+  body.dump({ limit: drainableBytes, signal: AbortSignal.timeout(drainMs) }).catch(() => undefined)
+}
+
+/** Lowercase media type without parameters; empty if none was sent. */
+export function mediaTypeOf(response: OriginResponse): string {
+  return (findHeader(response, 'content-type') ?? '').split(';')[0]?.trim().toLowerCase() ?? ''
+}
