@@ -175,6 +175,15 @@ export function isMirrorError(error: unknown): error is MirrorError {
   return error instanceof MirrorError
 }
 
+/** The result of `work`, or undefined if it throws. */
+export function attempt<T>(work: () => T): T | undefined {
+  try {
+    return work()
+  } catch {
+    return undefined
+  }
+}
+
 const NOT_FOUND = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',

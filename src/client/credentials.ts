@@ -1,7 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { decodeText } from '../base/files/text-file.ts'
+import { loadText } from '../base/files/text-file.ts'
 import { isBearerToken, TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
@@ -51,11 +49,9 @@ export function findCredentials(
 }
 
 async function readTokenFile(file: string): Promise<string> {
-  const bytes = await readFile(file).catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `cannot read the token file ${file} (${errnoOf(error)})`, {}, error)
-  })
-  const decoded = decodeText(bytes)
-  return checkToken('text' in decoded ? decoded.text.trim() : '', file)
+  const read = await loadText(file)
+  if ('problem' in read) throw new MirrorError('CONFIGURATION', `the token file ${file} ${read.problem}`, {})
+  return checkToken(read.text.trim(), file)
 }
 
 function checkToken(token: string, source: string): string {

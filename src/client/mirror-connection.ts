@@ -2,8 +2,9 @@ import type { Agent, IncomingMessage } from 'node:http'
 import { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
+import { createAgent } from '../base/net/http-transport.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../terraform/protocol/client-profile.ts'
-import { createAgent, type HttpRequest, readBody, sendRequest } from './http-request.ts'
+import { type HttpRequest, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 
 const FETCH_LIMIT_MS = 30_000

@@ -2,7 +2,8 @@ import type { X509Certificate } from 'node:crypto'
 import type { TLSSocket } from 'node:tls'
 import { MirrorError } from '../base/errors.ts'
 import { parseCertificates, readCaFile } from '../base/net/ca-certificates.ts'
-import { createAgent, readBody, sendRequest } from './http-request.ts'
+import { createAgent } from '../base/net/http-transport.ts'
+import { readBody, sendRequest } from './http-request.ts'
 
 const FETCH_LIMIT_MS = 15_000
 

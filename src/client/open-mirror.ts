@@ -1,10 +1,10 @@
 import { isMirrorError, MirrorError } from '../base/errors.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
+import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
 import { type CredentialOptions, findCredentials } from './credentials.ts'
-import { isOnThisMachine } from './http-request.ts'
 import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
@@ -42,7 +42,7 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
 export function assertEncrypted(url: URL): void {
-  if (url.protocol !== 'http:' || isOnThisMachine(url)) return
+  if (url.protocol !== 'http:' || isLoopbackUrl(url)) return
   throw new MirrorError('CONFIGURATION', `the token would be sent to ${url.host} unencrypted; use an https URL`, {})
 }
 

@@ -1,5 +1,7 @@
 import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
+import { errnoOf } from '../base/files/storage-error.ts'
 import type { Config, OriginConfig } from './schema.ts'
 import { formatKeyPath, type KeyPath } from './schema-path.ts'
 
@@ -24,13 +26,16 @@ function listCaFiles({ upstream, origins, hosts }: Config): { path: KeyPath; caF
 
 /** Reads certificates. `key` is the configuration key that names the file. @throws MirrorError `CONFIGURATION` */
 export async function readPem(file: string, key: string): Promise<string> {
-  let text: string
-  try {
-    text = await readFile(file, 'utf8')
-  } catch (error) {
-    const code = error instanceof Error && 'code' in error ? ` (${String(error.code)})` : ''
-    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read${code}`, { key }, error)
-  }
+  const text = await readFile(file, 'utf8').catch((error: unknown) => {
+    throw new MirrorError('CONFIGURATION', `${key}: ${file} cannot be read (${errnoOf(error)})`, { key }, error)
+  })
   if (text.includes('-----BEGIN CERTIFICATE-----')) return text
   throw new MirrorError('CONFIGURATION', `${key}: ${file} contains no PEM certificate`, { key })
+}
+
+/** The CA that the mirror has created. Other users cannot open `stateDir`, so they read the copy. Throws plain system errors. */
+export function readOwnCa({ stateDir, dataDir }: Pick<Config, 'stateDir' | 'dataDir'>): Promise<string> {
+  return readFile(join(stateDir, 'tls', 'ca.pem'), 'utf8').catch((error: unknown) =>
+    errnoOf(error) === 'EACCES' ? readFile(join(dataDir, 'trust', 'ca.pem'), 'utf8') : Promise.reject(error),
+  )
 }

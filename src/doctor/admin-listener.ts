@@ -1,13 +1,11 @@
 import { lstat, readFile, stat } from 'node:fs/promises'
-import { request as httpRequest } from 'node:http'
-import { request as httpsRequest, type RequestOptions } from 'node:https'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { errnoOf } from '../base/files/storage-error.ts'
-import { localAddress } from '../config/address-kinds.ts'
+import { sendHttp } from '../base/net/http-transport.ts'
 import type { AdminAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { trustOurs } from '../server/startup/health-check.ts'
+import { locateOwnListener } from '../server/startup/health-check.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeLastReload } from './last-reload.ts'
@@ -49,12 +47,13 @@ async function judgeRunning(
     )
   }
   try {
-    const isPlain = config.listen.tls === 'off' || 'socket' in listen
-    const send = isPlain ? httpRequest : httpsRequest
-    const target = { ...targetOf(listen), signal }
-    const options = isPlain ? target : await trustOurs(config, target)
-    const withoutToken = await ask(send, options)
-    const withToken = await ask(send, { ...options, headers: { authorization: `Bearer ${token}` } })
+    const target = { ...(await locateOwnListener(config, listen)), path: '/admin/api/v1/stats' }
+    const request = async (headers = {}) => {
+      const response = await sendHttp(target, { headers, signal })
+      return { status: response.statusCode, body: await json(response).catch(() => undefined) }
+    }
+    const withoutToken = await request()
+    const withToken = await request({ authorization: `Bearer ${token}` })
     if (withoutToken.status !== 401) {
       return about.problem(
         `${place} returns ${withoutToken.status} for a request without a token: it is not the admin API of a mirror`,
@@ -82,13 +81,6 @@ async function judgeRunning(
   }
 }
 
-function targetOf(listen: AdminAddress): RequestOptions {
-  const common = { path: '/admin/api/v1/stats', agent: false }
-  if ('socket' in listen) return { ...common, socketPath: listen.socket }
-  const { host, port } = listen
-  return { ...common, host: localAddress(host), port }
-}
-
 /** The mirror itself demands the same. */
 async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Finding | undefined> {
   const folder = dirname(path)
@@ -102,14 +94,4 @@ async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Fi
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined || found.isSocket()) return undefined
   return about.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
-}
-
-function ask(send: typeof httpsRequest, options: RequestOptions): Promise<{ status: number; body: unknown }> {
-  return new Promise((resolve, reject) => {
-    const request = send(options, async (response) => {
-      resolve({ status: response.statusCode ?? 0, body: await json(response).catch(() => undefined) })
-    })
-    request.on('error', reject)
-    request.end()
-  })
 }

@@ -2,13 +2,14 @@ import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
+import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { readPermittedNames } from '../base/tls/certificate-extensions.ts'
 import { CertificateFiles } from '../base/tls/certificate-files.ts'
 import { canonicalName, isPermitted, listConfiguredNames } from '../base/tls/certificate-names.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeChain } from './go-certificate.ts'
-import { parseCertificates, readGoRoots } from './go-roots.ts'
+import { readGoRoots } from './go-roots.ts'
 
 const NEVER_MS = 2 ** 31 - 1
 
@@ -40,7 +41,7 @@ interface Files {
 async function judgeFiles(files: Files, context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
   const { certFile } = files
   const refused = await judgeReading(files, context, about)
-  const chain = parseCertificates(await readFile(certFile, 'utf8').catch(() => ''))
+  const chain = await readCertificates(certFile)
   if (chain.length === 0) return refused
   const { certificates: roots } = await readGoRoots(context.env)
   const demands = {

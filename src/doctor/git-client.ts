@@ -3,12 +3,12 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { errnoOf } from '../base/files/storage-error.ts'
+import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { trustFolderOf } from '../base/tls/tls-identity.ts'
 import { listGitPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { parseCertificates } from './go-roots.ts'
 import { askMirror } from './mirror-question.ts'
 
 /** A repository that stands for all of a host. */
@@ -91,7 +91,7 @@ async function findTrustFault(
   if (file === '') return hasOwnAuthority ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
   if (pem instanceof Error) return `names ${file}, which cannot be read (${errnoOf(pem)})`
-  const [own] = parseCertificates(await readFile(join(trustFolderOf(config), 'ca.pem'), 'utf8').catch(() => ''))
+  const [own] = await readCertificates(join(trustFolderOf(config), 'ca.pem'))
   if (!hasOwnAuthority || own === undefined) return undefined
   if (parseCertificates(pem).some(({ raw }) => raw.equals(own.raw))) return undefined
   // A proxy in front of the mirror may show a certificate of another authority.

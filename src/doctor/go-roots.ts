@@ -1,6 +1,7 @@
-import { X509Certificate } from 'node:crypto'
+import type { X509Certificate } from 'node:crypto'
 import { readdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { parseCertificates } from '../base/net/ca-certificates.ts'
 
 /** Where Go looks on Linux: the first of the files that is there, and all certificates in the directories. */
 const FILES = [
@@ -13,7 +14,6 @@ const FILES = [
 ]
 const FOLDERS = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 const MAX_FILES = 2_000
-const PEM = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
 
 /** What a Go program trusts here, and what is wrong with `SSL_CERT_FILE`, if anything is. */
 export interface GoRoots {
@@ -42,17 +42,6 @@ export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
     texts.push(...(await readFolder(folder)))
   const all = texts.flatMap(parseCertificates)
   return { certificates: [...new Map(all.map((each) => [each.fingerprint256, each])).values()], problem }
-}
-
-/** All certificates of a PEM text, in order; what is none is left out. */
-export function parseCertificates(text: string): X509Certificate[] {
-  return (text.match(PEM) ?? []).flatMap((pem) => {
-    try {
-      return [new X509Certificate(pem)]
-    } catch {
-      return []
-    }
-  })
 }
 
 async function readFolder(folder: string): Promise<string[]> {

@@ -1,12 +1,15 @@
 import { X509Certificate } from 'node:crypto'
-import { request as httpRequest, type IncomingHttpHeaders } from 'node:http'
-import { request as httpsRequest } from 'node:https'
+import type { IncomingHttpHeaders } from 'node:http'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
+import { urlToHttpOptions } from 'node:url'
+import { createAgent, readWhole, selectProxy, sendHttp } from '../base/net/http-transport.ts'
 import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
 
 const MAX_BYTES = 8_000_000
 /** A client waits ten seconds for a document. */
 const LIMIT_MS = 10_000
+/** Leaves time for a direct connection. */
+const PROXY_LIMIT_MS = 3_000
 
 /** Credentials, which are sent only over TLS to a server that one of the roots vouches for. */
 export interface Login {
@@ -35,47 +38,34 @@ export interface MirrorAnswer {
 }
 
 /** Asks as Terraform does: gzip, no cookies, no redirects. Without a login, it accepts any certificate: the caller judges the chain. */
-export function askMirror(url: URL, question: Question, signal: AbortSignal): Promise<MirrorAnswer> {
-  const { method = 'GET', headers = {}, headersOnly, login } = question
-  const { promise, resolve, reject } = Promise.withResolvers<MirrorAnswer>()
-  const options = {
-    method,
-    agent: false,
-    signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]),
-    headers: { 'user-agent': 'Terraform/1.11.4', 'accept-encoding': 'gzip', [PROBE_HEADER]: '1', ...headers },
+export async function askMirror(url: URL, question: Question, signal: AbortSignal): Promise<MirrorAnswer> {
+  const { method = 'GET', headersOnly } = question
+  const isSecure = url.protocol === 'https:'
+  const login = isSecure ? question.login : undefined
+  const headers = {
+    'user-agent': 'Terraform/1.11.4',
+    'accept-encoding': 'gzip',
+    [PROBE_HEADER]: '1',
+    ...question.headers,
+    ...(login && { authorization: login.authorization }),
   }
-  const trust = login
-    ? {
-        ca: login.roots,
-        allowPartialTrustChain: true,
-        headers: { ...options.headers, authorization: login.authorization },
-      }
-    : {}
-  const send =
-    url.protocol === 'http:'
-      ? httpRequest(url, options)
-      : httpsRequest(url, { ...options, ...trust, rejectUnauthorized: login !== undefined })
-  send.once('error', reject)
-  send.once('response', (response) => {
-    const chain = url.protocol === 'http:' ? [] : readChain(response.socket as TLSSocket)
-    const chunks: Buffer[] = []
-    let length = 0
-    const end = () => {
-      const { statusCode: status = 0, headers: received } = response
-      resolve({ status, headers: received, body: Buffer.concat(chunks), chain })
-      send.destroy()
-    }
-    response.once('error', reject)
-    if (headersOnly) return end()
-    response.on('data', (chunk: Buffer) => {
-      chunks.push(chunk)
-      length += chunk.length
-      if (length > MAX_BYTES) send.destroy(new Error(`the response is larger than ${MAX_BYTES} bytes`))
-    })
-    response.once('end', end)
-  })
-  send.end()
-  return promise
+  const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]) }
+  const tls = { ca: login?.roots, allowPartialTrustChain: true, rejectUnauthorized: login !== undefined }
+  const sendThroughProxy = async () =>
+    isSecure && selectProxy(url)
+      ? await sendHttp(url, {
+          ...request,
+          agent: createAgent(url, { ...tls, keepAlive: false }),
+          connectMs: PROXY_LIMIT_MS,
+        })
+      : undefined
+  // On the mirror's machine, the proxy is meant for origins, and may not lead back to the mirror.
+  const response =
+    (await sendThroughProxy().catch(() => undefined)) ?? (await sendHttp({ ...urlToHttpOptions(url), ...tls }, request))
+  const chain = isSecure ? readChain(response.socket as TLSSocket) : []
+  const body = headersOnly ? Buffer.alloc(0) : await readWhole(response, MAX_BYTES)
+  response.destroy()
+  return { status: response.statusCode ?? 0, headers: response.headers, body, chain }
 }
 
 function readChain(socket: TLSSocket): X509Certificate[] {

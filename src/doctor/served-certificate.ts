@@ -1,11 +1,10 @@
 import { X509Certificate } from 'node:crypto'
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { connect } from 'node:tls'
+import { readCertificates } from '../base/net/ca-certificates.ts'
 import { localAddress } from '../config/address-kinds.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { parseCertificates } from './go-roots.ts'
 
 /** Whether the running mirror uses the certificate of the file. */
 export async function checkServedCertificate(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
@@ -16,7 +15,7 @@ export async function checkServedCertificate(context: CheckContext, signal: Abor
   if (context.otherUser !== undefined) return [about.closed(stateDir, context.otherUser)]
   if (!context.isRunning || port === 0) return [about.skipped('the mirror is not running, or its port is not known')]
   const file = 'certFile' in tls ? tls.certFile : join(stateDir, 'tls', 'server.pem')
-  const [own] = parseCertificates(await readFile(file, 'utf8').catch(() => ''))
+  const [own] = await readCertificates(file)
   const served = await readServed(localAddress(host), port, signal)
   if (typeof served === 'string') {
     return [

@@ -2,7 +2,8 @@ import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { afterEach, describe, expect, test, vi } from 'vitest'
-import { createAgent, sendRequest } from '../../src/client/http-request.ts'
+import { createAgent } from '../../src/base/net/http-transport.ts'
+import { sendRequest } from '../../src/client/http-request.ts'
 
 const MIRROR = new URL('https://mirror.corp.test/')
 

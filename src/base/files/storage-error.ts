@@ -9,6 +9,11 @@ export function errnoOf(error: unknown): string | undefined {
   return error.code
 }
 
+/** As `errnoOf`, for a message. */
+export function describeErrno(error: unknown): string {
+  return errnoOf(error) ?? 'unknown error'
+}
+
 /**
  * Converts a system error to a `MirrorError`: `STORAGE_FULL` for a full disk or quota, else `STORAGE_FAILED`. A `MirrorError`
  * passes through.

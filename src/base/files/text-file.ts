@@ -1,3 +1,6 @@
+import { readFile } from 'node:fs/promises'
+import { describeErrno } from './storage-error.ts'
+
 /** The text of a file that people wrote, or why it has none: words that follow its name in a message. */
 export type DecodedText = { readonly text: string; readonly hasByteOrderMark: boolean } | { readonly problem: string }
 
@@ -24,6 +27,14 @@ export function decodeText(bytes: Uint8Array): DecodedText {
   }
   if (/\r[^\r]/.test(text) && !text.includes('\n')) return { problem: 'has CR line endings; save it with LF or CRLF' }
   return { text, hasByteOrderMark }
+}
+
+/** Reads and decodes a text file. `errno` is set if it cannot be read. */
+export function loadText(path: string): Promise<DecodedText & { readonly errno?: string }> {
+  return readFile(path).then(decodeText, (error: unknown) => {
+    const errno = describeErrno(error)
+    return { problem: `cannot be read (${errno})`, errno }
+  })
 }
 
 /** By its byte order mark, or because every other of the first bytes is zero, as in plain English text. */

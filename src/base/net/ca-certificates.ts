@@ -1,7 +1,7 @@
 import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { getCACertificates } from 'node:tls'
-import { MirrorError } from '../errors.ts'
+import { attempt, MirrorError } from '../errors.ts'
 import { errnoOf } from '../files/storage-error.ts'
 
 const PEM_CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g
@@ -24,13 +24,13 @@ export async function readCaFile(file: string): Promise<X509Certificate[]> {
   throw new MirrorError('CONFIGURATION', `the CA file ${file} contains no certificate in PEM or DER format`, {})
 }
 
-/** All valid certificates in PEM format, or one in DER format. */
-export function parseCertificates(bytes: Buffer): X509Certificate[] {
-  return (bytes.toString().match(PEM_CERTIFICATE) ?? [bytes]).flatMap((each) => {
-    try {
-      return [new X509Certificate(each)]
-    } catch {
-      return []
-    }
-  })
+/** All valid certificates in PEM format. Bytes may also be one certificate in DER format. */
+export function parseCertificates(content: Buffer | string): X509Certificate[] {
+  const encoded = content.toString().match(PEM_CERTIFICATE) ?? (typeof content === 'string' ? [] : [content])
+  return encoded.flatMap((each) => attempt(() => new X509Certificate(each)) ?? [])
+}
+
+/** The certificates in a PEM file. None if it cannot be read. */
+export async function readCertificates(file: string): Promise<X509Certificate[]> {
+  return parseCertificates(await readFile(file, 'utf8').catch(() => ''))
 }

@@ -3,7 +3,7 @@ import * as oidc from 'openid-client'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { type LoginSettings, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
-import { createAgent, readBody, sendRequest } from '../http-request.ts'
+import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import type { Redirect } from './redirect-listener.ts'
 import type { StoredLogin, Tokens } from './stored-login.ts'
@@ -97,25 +97,16 @@ export class OidcProvider {
 function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
   const ca = [...listPublicRoots(), ...privateCa]
   return async (target, { method, headers, body, signal }) => {
-    const url = new URL(target)
     const form = body ? Buffer.from(String(body)) : undefined
-    const agent = createAgent(url, { ca })
-    try {
-      const response = await sendRequest(url, agent, {
-        method,
-        signal,
-        headers: form ? { ...headers, 'content-length': form.length } : headers,
-        body: form && Readable.from([form]),
-      })
-      const bytes = await readBody(response, url)
-      const init = {
-        status: response.statusCode ?? 0,
-        headers: { 'content-type': response.headers['content-type'] ?? '' },
-      }
-      return new Response(bytes.length === 0 ? null : new Uint8Array(bytes), init)
-    } finally {
-      agent.destroy()
+    const request = {
+      method,
+      signal,
+      headers: form ? { ...headers, 'content-length': form.length } : headers,
+      body: form && Readable.from([form]),
     }
+    const { status, headers: received, body: bytes } = await fetchWhole(new URL(target), request, ca)
+    const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
+    return new Response(bytes.length === 0 ? null : new Uint8Array(bytes), init)
   }
 }
 

@@ -1,7 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { errnoOf } from '../../base/files/storage-error.ts'
-import { decodeText } from '../../base/files/text-file.ts'
+import { loadText } from '../../base/files/text-file.ts'
 import { isBearerToken, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
 
@@ -24,7 +22,7 @@ export async function readGivenToken(
   env: NodeJS.ProcessEnv,
 ): Promise<ClientToken | Finding | undefined> {
   const source = file ?? TOKEN_VARIABLE
-  const read = file === undefined ? { text: env[TOKEN_VARIABLE] ?? '' } : await readText(resolve(cwd, file))
+  const read = file === undefined ? { text: env[TOKEN_VARIABLE] ?? '' } : await loadText(resolve(cwd, file))
   const about = findingsAbout('token')
   // The name stays out of the text, because people give the token itself by mistake.
   if ('problem' in read)
@@ -36,8 +34,4 @@ export async function readGivenToken(
     `${source} does not contain just one token`,
     'Store the token alone, without quotes or "Bearer".',
   )
-}
-
-function readText(path: string): Promise<{ text: string } | { problem: string }> {
-  return readFile(path).then(decodeText, (error) => ({ problem: `cannot be read (${errnoOf(error)})` }))
 }

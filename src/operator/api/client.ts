@@ -1,9 +1,10 @@
-import { Agent as HttpAgent, request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
-import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
-import { pipeline, type Readable } from 'node:stream'
+import { Agent as HttpAgent, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import { Agent as HttpsAgent } from 'node:https'
+import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
+import { readWhole, sendHttp, type TransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
@@ -17,8 +18,6 @@ const SILENCE_LIMIT_MS = 60_000
 /** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
 const TRANSFER_SILENCE_MS = 300_000
 const MAX_BODY_BYTES = 64_000_000
-/** No reverse proxy has a size limit below this. */
-const SMALL_REQUEST_BYTES = 8_000
 
 /** Values of a query; undefined ones are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>
@@ -150,8 +149,7 @@ export class AdminClient {
     const seen = new Set<string>()
     let cursor: string | undefined
     do {
-      const query = cursor === undefined ? request.query : { ...request.query, cursor }
-      const page = await this.ask({ ...request, ...(query === undefined ? {} : { query }) })
+      const page = await this.ask({ ...request, query: { ...request.query, ...(cursor !== undefined && { cursor }) } })
       yield page
       cursor = page.next ?? undefined
       // A list that leads back to itself would never end.
@@ -186,60 +184,36 @@ export class AdminClient {
   ): Promise<IncomingMessage> {
     const { endpoint, token, trust, version } = this.#parts
     const content = body === undefined ? undefined : JSON.stringify(body)
-    const options: RequestOptions = {
+    const target = {
       ...endpoint.target,
-      method,
+      ...(endpoint.isSecure && { protocol: 'https:', ...trust.options, servername: endpoint.serverName }),
       path: `${endpoint.basePath}${API_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
-      agent: this.#agent,
-      signal,
-      headers: {
-        host: hostHeader(endpoint),
-        accept,
-        authorization: `Bearer ${token.token}`,
-        'user-agent': `terramirror/${version}`,
-        ...(content === undefined
-          ? {}
-          : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(content) }),
-        ...(upload && { 'content-type': 'application/x-tar' }),
-        ...(upload?.size !== undefined && { 'content-length': upload.size }),
-      },
-      ...(endpoint.isSecure ? { ...trust.options, servername: endpoint.serverName } : {}),
     }
-    return new Promise((resolve, reject) => {
-      const send = endpoint.isSecure ? httpsRequest : httpRequest
-      const request = send(options, resolve)
-      request.on('error', (error) =>
-        reject(this.#explain(error, (request.socket?.bytesWritten ?? 0) > SMALL_REQUEST_BYTES)),
-      )
-      if (silenceMs !== undefined) {
-        request.setTimeout(silenceMs, () => request.destroy(new Error(`silent for ${silenceMs} ms`)))
-      }
-      // Whatever ends the one ends the other, with its reason.
-      if (upload !== undefined) pipeline(upload.source, request, () => undefined)
-      else request.end(content)
+    const headers = {
+      host: hostHeader(endpoint),
+      accept,
+      authorization: `Bearer ${token.token}`,
+      'user-agent': `terramirror/${version}`,
+      ...(content === undefined
+        ? {}
+        : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(content) }),
+      ...(upload && { 'content-type': 'application/x-tar' }),
+      ...(upload?.size !== undefined && { 'content-length': upload.size }),
+    }
+    const request = { method, headers, body: upload?.source ?? content, agent: this.#agent, signal, silenceMs }
+    return sendHttp(target, request).catch((error: TransportError) => {
+      throw explainFailure(error, endpoint, trust)
     })
-  }
-
-  #explain(error: unknown, wasSending = false): CommandError {
-    const { endpoint, trust } = this.#parts
-    return explainFailure(error, { endpoint, trusted: trust.trusted, wasSending })
   }
 
   /** The body as JSON, or as text if it is none. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
-    const chunks: Buffer[] = []
-    let size = 0
-    try {
-      for await (const chunk of response as AsyncIterable<Buffer>) {
-        size += chunk.length
-        if (size > MAX_BODY_BYTES) throw new CommandError(`the response from ${this.name} is too large`)
-        chunks.push(chunk)
-      }
-    } catch (error) {
-      throw error instanceof CommandError ? error : this.#explain(error)
-    }
-    const text = Buffer.concat(chunks).toString()
-    return parseJson(text) ?? text
+    const { endpoint, trust } = this.#parts
+    const bytes = await readWhole(response, MAX_BODY_BYTES).catch((error: Error) => {
+      if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
+      throw explainFailure(error, endpoint, trust)
+    })
+    return parseJson(bytes) ?? bytes.toString()
   }
 
   #refusal(status: number, body: unknown): CommandError {
@@ -269,12 +243,8 @@ export class AdminClient {
       theirs === undefined || theirs === version
         ? ''
         : `: the mirror is version ${theirs}, and this command is version ${version}`
-    return new CommandError(
-      `a response from ${this.name} cannot be read (${place})${reason}; use the same version of terramirror as the mirror`,
-      {
-        cause,
-      },
-    )
+    const advice = 'use the same version of terramirror as the mirror'
+    return new CommandError(`a response from ${this.name} cannot be read (${place})${reason}; ${advice}`, { cause })
   }
 }
 

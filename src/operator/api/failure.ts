@@ -1,6 +1,8 @@
 import type { Problem } from '../../admin-api/common.ts'
+import type { TransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
+import type { Trust } from './trust.ts'
 
 /** Where the API is below its endpoint. */
 export const API_PATH = 'admin/api/v1/'
@@ -54,40 +56,33 @@ export function explainProblem({ name }: Endpoint, status: number, problem: Prob
   return unknown.length > 0 ? new TooOld(name, unknown) : new Refusal(status, problem)
 }
 
-/** What the words of a failure are made from. */
-export interface FailureContext {
-  readonly endpoint: Endpoint
-  /** What is trusted, where the endpoint is secure. */
-  readonly trusted: string
-  /** True if so much was sent that a size limit may be the cause. */
-  readonly wasSending?: boolean
-}
-
 const NOT_LISTENING =
   'is the mirror running? Its address is admin.listen in its configuration: pass --config FILE or --server URL'
+
+/** No reverse proxy has a size limit below this. */
+const SMALL_REQUEST_BYTES = 8_000
 
 const RAISE_LIMIT =
   'raise its size limit for request bodies (nginx: client_max_body_size; ingress-nginx: the annotation proxy-body-size)'
 
 /** The words for a connection that failed: what, where, and what to do. */
-export function explainFailure(error: unknown, { endpoint, trusted, wasSending }: FailureContext): CommandError {
-  const { code = '', message = String(error) } = error instanceof Error ? (error as NodeJS.ErrnoException) : {}
+export function explainFailure(error: TransportError, endpoint: Endpoint, { trusted }: Trust): CommandError {
+  const { code = '', message, sentBytes = 0 } = error
   const { name } = endpoint
   // A proxy that closes the connection right after its 413 often keeps that response from arriving.
-  if (wasSending && (code === 'ECONNRESET' || code === 'EPIPE')) {
+  if (sentBytes > SMALL_REQUEST_BYTES && (code === 'ECONNRESET' || code === 'EPIPE')) {
     const advice = `check the mirror's log. If there is a reverse proxy, ${RAISE_LIMIT}`
     return new Unreachable(`${name} closed the connection during the upload (${code}); ${advice}`, { cause: error })
   }
-  const reason = findReason(code, { endpoint, trusted })
+  const reason = findReason(code, endpoint)
   if (reason !== undefined) return new Unreachable(reason, { cause: error })
-  if (isCertificateProblem(code)) {
-    return new CommandError(explainCertificate(code, message, { endpoint, trusted }), { cause: error })
+  if (/CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)) {
+    return new CommandError(explainCertificate(code, message, name, trusted), { cause: error })
   }
   return new Unreachable(`${name} cannot be reached: ${code || message}`, { cause: error })
 }
 
-function findReason(code: string, { endpoint }: FailureContext): string | undefined {
-  const { name, isSecure, target } = endpoint
+function findReason(code: string, { name, isSecure, target }: Endpoint): string | undefined {
   const isSocket = 'socketPath' in target
   if (code === 'ECONNREFUSED') return `nothing listens at ${name}; ${NOT_LISTENING}`
   if (code === 'ENOENT' && isSocket) return `there is no socket at ${name}; ${NOT_LISTENING}`
@@ -108,12 +103,7 @@ function findReason(code: string, { endpoint }: FailureContext): string | undefi
   return undefined
 }
 
-function isCertificateProblem(code: string): boolean {
-  return /CERT|SIGNATURE|ISSUER|HOSTNAME_MISMATCH|CRL/.test(code)
-}
-
-function explainCertificate(code: string, message: string, { endpoint, trusted }: FailureContext): string {
-  const { name } = endpoint
+function explainCertificate(code: string, message: string, name: string, trusted: string): string {
   if (code === 'CERT_HAS_EXPIRED' || code === 'CERT_NOT_YET_VALID') {
     return `the certificate of ${name} is not valid now (${code}); check the clocks of both machines`
   }
@@ -125,8 +115,7 @@ function explainCertificate(code: string, message: string, { endpoint, trusted }
 }
 
 /** Explains an answer that did not come from the admin API; `status` and `body` as they came. */
-export function explainForeignAnswer(endpoint: Endpoint, status: number, body: unknown): CommandError {
-  const { name } = endpoint
+export function explainForeignAnswer({ name }: Endpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
   }

@@ -1,19 +1,24 @@
+import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
+import { createAgent, selectProxy, sendHttp } from '../../base/net/http-transport.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import { withWaitNotice } from '../../command-line/wait-notice.ts'
 import { AdminClient } from './client.ts'
+import type { Endpoint } from './endpoint.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
-import { findProxyAgent } from './proxy-agent.ts'
-import { ADMIN_TOKEN_VARIABLE, findToken } from './token.ts'
+import { API_PATH } from './failure.ts'
+import { ADMIN_TOKEN_VARIABLE, findToken, type TokenOptions } from './token.ts'
+import type { Trust } from './trust.ts'
 import { findTrust } from './trust.ts'
 
+const PROBE_LIMIT_MS = 5_000
+
 /** What `addAdminOptions` gives a command's action. */
-export interface AdminOptions extends ConfigOptions {
+export interface AdminOptions extends ConfigOptions, TokenOptions {
   readonly server?: string
   readonly local?: boolean
-  readonly token?: string
-  readonly tokenFile?: string
   readonly caFile?: string
   /** For programs: JSON on standard output. */
   readonly json: boolean
@@ -69,16 +74,10 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     return loadConfigFor(options, { only, skipsFile: true })
   })
   const endpoint = given ?? configuredEndpoint(config)
-  const places = { ...(token === undefined ? {} : { token }), ...(tokenFile === undefined ? {} : { tokenFile }) }
-  const found = await findToken({ ...places, env: process.env, config }, endpoint)
+  const found = await findToken(options, config, endpoint)
   const trust = await findTrust(endpoint, config, caFile)
-  return new AdminClient({
-    endpoint,
-    token: found,
-    trust,
-    agent: await findProxyAgent(endpoint, trust),
-    version: versionOf(command),
-  })
+  const agent = await findProxyAgent(endpoint, trust)
+  return new AdminClient({ endpoint, token: found, trust, agent, version: versionOf(command) })
 }
 
 /** The version alone, without the commit that follows it. */
@@ -86,4 +85,30 @@ function versionOf(command: Command): string {
   if (command.parent !== null) return versionOf(command.parent)
   const [version = ''] = (command.version() ?? '').split(' ')
   return version
+}
+
+/**
+ * Connections through the proxy of the environment, as the client's commands make them. Undefined for a direct connection. The
+ * admin API is often on a port or network that the proxy cannot reach, so the proxy is tried first, without the token.
+ */
+async function findProxyAgent({ name, isOurs }: Endpoint, { options }: Trust): Promise<Agent | undefined> {
+  if (isOurs) return undefined
+  const url = new URL(API_PATH, name)
+  try {
+    if (selectProxy(url) === undefined) return undefined
+    const agent = createAgent(url, options)
+    const response = await sendHttp(url, {
+      agent,
+      connectMs: PROBE_LIMIT_MS,
+      signal: AbortSignal.timeout(PROBE_LIMIT_MS),
+    })
+    response.destroy()
+    if (response.statusCode === 401) return agent
+    throw new Error(`HTTP ${response.statusCode}`)
+  } catch (error) {
+    note(
+      `connecting directly, because HTTPS_PROXY does not lead to the admin API (${(error as Error).message}); add ${url.hostname} to NO_PROXY`,
+    )
+    return undefined
+  }
 }

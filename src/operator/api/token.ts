@@ -1,7 +1,6 @@
-import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { textOf } from '../../command-line/text-files.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
 
@@ -14,14 +13,9 @@ export interface FoundToken {
   readonly source: string
 }
 
-/** Where a token may be. */
-export interface TokenPlaces {
-  /** `--token` */
+export interface TokenOptions {
   readonly token?: string
-  /** `--token-file` */
   readonly tokenFile?: string
-  readonly env: NodeJS.ProcessEnv
-  readonly config: Pick<Config, 'admin' | 'stateDir'>
 }
 
 /**
@@ -29,11 +23,14 @@ export interface TokenPlaces {
  * configuration and `admin-token` in `stateDir`. Those two go to no other machine.
  * @throws CommandError that says where it looked; never with a token
  */
-export async function findToken(places: TokenPlaces, endpoint: Endpoint): Promise<FoundToken> {
-  const { token, tokenFile, env, config } = places
+export async function findToken(
+  { token, tokenFile }: TokenOptions,
+  config: Pick<Config, 'admin' | 'stateDir'>,
+  endpoint: Endpoint,
+): Promise<FoundToken> {
   if (token !== undefined) return check(token, '--token')
   if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isOurs: false })
-  const fromEnvironment = env[ADMIN_TOKEN_VARIABLE]
+  const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
   if (fromEnvironment !== undefined && fromEnvironment !== '') return check(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
   if (!endpoint.isOurs) {
@@ -48,25 +45,20 @@ export async function findToken(places: TokenPlaces, endpoint: Endpoint): Promis
 
 /** `isOurs`: the file that the mirror makes itself. */
 async function readToken(file: string, { source, isOurs }: { source: string; isOurs: boolean }): Promise<FoundToken> {
-  let bytes: Buffer
-  try {
-    bytes = await readFile(file)
-  } catch (error) {
-    const { code } = error as NodeJS.ErrnoException
-    const message = isOurs ? explain(code, file) : `no token: ${source} cannot be read (${code ?? 'unknown error'})`
-    throw new CommandError(message, { cause: error })
-  }
-  return check(textOf(bytes, source).trim(), source)
+  const read = await loadText(file)
+  if ('text' in read) return check(read.text.trim(), source)
+  if (read.errno === undefined) throw wrongUse(`${source} ${read.problem}`)
+  throw new CommandError(isOurs ? explain(read.errno, file) : `no token: ${source} ${read.problem}`)
 }
 
-function explain(code: string | undefined, file: string): string {
+function explain(errno: string, file: string): string {
   const others = `${ADMIN_TOKEN_VARIABLE} or --token-file FILE`
-  if (code === 'ENOENT') {
+  if (errno === 'ENOENT') {
     return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others}`
   }
-  if (code === 'EACCES')
+  if (errno === 'EACCES')
     return `no token: permission denied for ${file}; run this as the user of the mirror, or give ${others}`
-  return `no token: ${file} cannot be read (${code ?? 'unknown error'}); give ${others}`
+  return `no token: ${file} cannot be read (${errno}); give ${others}`
 }
 
 function check(token: string, source: string): FoundToken {

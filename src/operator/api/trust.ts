@@ -5,6 +5,7 @@ import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } fro
 import { listPublicRoots, readCaFile } from '../../base/net/ca-certificates.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { note } from '../../command-line/terminal/output.ts'
+import { readOwnCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
 
@@ -40,12 +41,8 @@ export async function findTrust(
       ? []
       : await readCaFile(variable).catch((error: Error) => void note(`ignoring TERRAMIRROR_CA_FILE: ${error.message}`))
   const certFile = endpoint.isConfigured && typeof tls === 'object' && 'certFile' in tls ? tls.certFile : undefined
-  const [ownFile = '', copy] =
-    certFile === undefined ? [join(stateDir, 'tls', 'ca.pem'), join(dataDir, 'trust', 'ca.pem')] : [certFile]
-  const own = await readFile(ownFile, 'utf8').catch((error: NodeJS.ErrnoException) =>
-    // For other users than the mirror's there is a copy.
-    error.code === 'EACCES' && copy !== undefined ? readFile(copy, 'utf8').catch(() => undefined) : undefined,
-  )
+  const ownFile = certFile ?? join(stateDir, 'tls', 'ca.pem')
+  const own = await (certFile ? readFile(certFile, 'utf8') : readOwnCa({ stateDir, dataDir })).catch(() => undefined)
   const isKnown = caFile !== undefined || (endpoint.isConfigured && own !== undefined)
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),

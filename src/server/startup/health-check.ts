@@ -1,8 +1,9 @@
 import { readFile } from 'node:fs/promises'
-import { request as httpRequest } from 'node:http'
-import { request as httpsRequest, type RequestOptions } from 'node:https'
-import { join } from 'node:path'
+import type { RequestOptions } from 'node:https'
+import { sendHttp } from '../../base/net/http-transport.ts'
 import { localAddress } from '../../config/address-kinds.ts'
+import type { AdminAddress } from '../../config/admin-schema.ts'
+import { readOwnCa } from '../../config/ca-files.ts'
 import type { Config } from '../../config/schema.ts'
 
 const LIMIT_MS = 3000
@@ -12,12 +13,12 @@ const LIMIT_MS = 3000
  * Resolves to undefined if it is healthy and answers within three seconds, else to the problem.
  */
 export async function findHealthProblem(config: Config): Promise<string | undefined> {
-  const { host, port, tls } = config.listen
+  const { host, port } = config.listen
   const address = localAddress(host)
-  const target = { host: address, port, path: '/healthz', agent: false, signal: AbortSignal.timeout(LIMIT_MS) }
   try {
-    const status =
-      tls === 'off' ? await ask(httpRequest, target) : await ask(httpsRequest, await trustOurs(config, target))
+    const listener = await locateOwnListener(config, { host, port })
+    const response = await sendHttp({ ...listener, path: '/healthz' }, { signal: AbortSignal.timeout(LIMIT_MS) })
+    const { statusCode: status } = response.destroy()
     return status === 200 ? undefined : `${address} port ${port} returned status ${status}`
   } catch (error) {
     const { code, message, path } = error as NodeJS.ErrnoException
@@ -31,33 +32,15 @@ export async function findHealthProblem(config: Config): Promise<string | undefi
 }
 
 /**
- * Options for a request to a listener of this configuration. The server must have our own certificate, or one from our own
- * authority, for any name. Rejects if the certificate file cannot be read.
+ * How to reach a listener of this configuration. The server must have our own certificate, or one from our own CA, for any
+ * name. Rejects if the certificate file cannot be read.
  */
-export async function trustOurs(config: Config, target: RequestOptions): Promise<RequestOptions> {
+export async function locateOwnListener(config: Config, address: AdminAddress): Promise<RequestOptions> {
+  if ('socket' in address) return { socketPath: address.socket }
   const { tls } = config.listen
-  const ca = await (typeof tls === 'object' && 'certFile' in tls ? readFile(tls.certFile) : readAuthority(config))
+  const target = { host: localAddress(address.host), port: address.port }
+  if (tls === 'off') return target
+  const ca = await ('certFile' in tls ? readFile(tls.certFile) : readOwnCa(config))
   const isOurs = { ca, allowPartialTrustChain: true, checkServerIdentity: () => undefined }
-  return { ...target, ...isOurs, servername: 'localhost', minVersion: 'TLSv1.3' }
-}
-
-/** For other users than the mirror's, `stateDir` is closed: they have a copy. */
-async function readAuthority({ stateDir, dataDir }: Config): Promise<Buffer> {
-  try {
-    return await readFile(join(stateDir, 'tls', 'ca.pem'))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error
-    return readFile(join(dataDir, 'trust', 'ca.pem'))
-  }
-}
-
-function ask(send: typeof httpsRequest, target: RequestOptions): Promise<number | undefined> {
-  return new Promise((resolve, reject) => {
-    const request = send(target, (response) => {
-      resolve(response.statusCode)
-      response.destroy()
-    })
-    request.on('error', reject)
-    request.end()
-  })
+  return { ...target, ...isOurs, protocol: 'https:', servername: 'localhost', minVersion: 'TLSv1.3' }
 }

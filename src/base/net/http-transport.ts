@@ -1,0 +1,99 @@
+import { Agent as HttpAgent, request as httpRequest, type IncomingMessage, type OutgoingHttpHeaders } from 'node:http'
+import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
+import { finished, type Readable } from 'node:stream'
+import { urlToHttpOptions } from 'node:url'
+import { MirrorError } from '../errors.ts'
+import { isLoopbackUrl } from './loopback.ts'
+import { createProxySelector } from './proxy.ts'
+
+/*
+ * How every command reaches a mirror. Errors are those of the system, and each command explains them in its own words. It uses
+ * Node's own client because undici takes longer to load than all the rest of `exec`.
+ */
+
+export interface TransportRequest {
+  readonly method?: string | undefined
+  readonly headers?: OutgoingHttpHeaders
+  /** If the stream fails, so does the request. The caller destroys it. */
+  readonly body?: Readable | string | undefined
+  readonly signal?: AbortSignal | undefined
+  /** Default: a direct connection for this request alone. */
+  readonly agent?: HttpAgent | undefined
+  /** How long it may take until the request can be sent. */
+  readonly connectMs?: number
+  /** How long the connection may be idle, also during the response. */
+  readonly silenceMs?: number | undefined
+}
+
+/** Why a request got no response. */
+export interface TransportError extends NodeJS.ErrnoException {
+  readonly sentBytes?: number | undefined
+}
+
+/**
+ * Connections to the host of `url`, through the proxy of the environment unless the host is this machine.
+ * @throws MirrorError `CONFIGURATION` if that proxy cannot be used
+ */
+export function createAgent(url: URL, tls: AgentOptions = {}): HttpAgent {
+  const options = { keepAlive: true, proxyEnv: selectProxy(url) }
+  if (url.protocol === 'http:') return new HttpAgent(options)
+  return new HttpsAgent({ ...options, ...tls, allowPartialTrustChain: true })
+}
+
+/**
+ * Reads the variables as Terraform does. Node.js ignores a proxy without a scheme, and subdomains and networks in `NO_PROXY`.
+ * @throws MirrorError `CONFIGURATION` if the proxy cannot be used
+ */
+export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
+  if (isLoopbackUrl(url)) return undefined
+  const { env } = process
+  const name = url.protocol === 'http:' ? 'HTTP_PROXY' : 'HTTPS_PROXY'
+  const text = env[name] || env[name.toLowerCase()] || ''
+  const noProxy = env.NO_PROXY || env.no_proxy || ''
+  const proxy = createProxySelector({ httpProxy: text, httpsProxy: text, noProxy }).find(url)
+  if (proxy === undefined) return undefined
+  if (proxy.kind === 'http') return { [name]: text.includes('://') ? text : `http://${text}` }
+  const message = `${name} names a SOCKS proxy, which this command cannot use; name an HTTP proxy, or add ${url.hostname} to NO_PROXY`
+  throw new MirrorError('CONFIGURATION', message, {})
+}
+
+/**
+ * Sends a request and resolves at the response headers, whatever the status. The caller reads or destroys the response.
+ * @param target a URL, or a `protocol`, a `path`, and a host or socket with its TLS options
+ * @throws TransportError
+ */
+export function sendHttp(
+  target: URL | RequestOptions,
+  { body, connectMs, silenceMs, agent, ...options }: TransportRequest = {},
+): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    const place = target instanceof URL ? urlToHttpOptions(target) : target
+    const send = place.protocol === 'https:' ? httpsRequest : httpRequest
+    // Only `timeout` closes the connection to a silent proxy, which would keep the process alive.
+    const request = send({ ...place, ...options, agent: agent ?? false, timeout: connectMs }, resolve)
+    const fail = (error: Error): void => {
+      clearTimeout(connecting)
+      reject(Object.assign(error, { sentBytes: request.socket?.bytesWritten }))
+      request.destroy()
+    }
+    const connecting = connectMs && setTimeout(() => fail(new Error('the connection timed out')), connectMs).unref()
+    const onConnected = (): void => clearTimeout(connecting)
+    request.on('error', fail).on('finish', onConnected).on('response', onConnected)
+    if (silenceMs) request.setTimeout(silenceMs, () => request.destroy(new Error('it stopped responding')))
+    if (typeof body !== 'object') return void request.end(body)
+    finished(body, (error) => error && request.destroy(error))
+    body.once('data', onConnected).pipe(request)
+  })
+}
+
+/** Reads a whole response. @throws RangeError if it is larger than `maxBytes`; what the stream throws */
+export async function readWhole(response: Readable, maxBytes: number): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  let length = 0
+  for await (const chunk of response) {
+    length += chunk.length
+    if (length > maxBytes) throw new RangeError(`the response is larger than ${maxBytes} bytes`)
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks)
+}
