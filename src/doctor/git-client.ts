@@ -5,6 +5,7 @@ import { promisify } from 'node:util'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { trustFolderOf } from '../base/tls/tls-identity.ts'
+import { checksOutLfsFiles, LIST_LFS_FILTERS } from '../terraform/protocol/git-lfs.ts'
 import { listGitPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
 import type { CheckContext } from './check-context.ts'
@@ -34,7 +35,7 @@ export async function checkGitClient(context: CheckContext, signal: AbortSignal)
   const findings: Finding[] = []
   for (const host of Object.keys(config.git)) findings.push(await checkHost(git, host, { mirror, signal }, context))
   const asksMirror = findings.some(({ verdict }) => verdict !== 'skipped')
-  if (asksMirror && (await downloadsLfsFiles(git, env))) {
+  if (asksMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
     findings.push(about.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
@@ -111,12 +112,6 @@ async function findTargets(git: Git, forms: readonly string[]): Promise<{ target
   const overlaps = (form: string) =>
     prefixes.some((each) => each !== '' && (each.startsWith(form) || form.startsWith(each)))
   return { targets, bypassing: forms.filter((form) => !overlaps(form)) }
-}
-
-async function downloadsLfsFiles(git: Git, env: CheckContext['env']): Promise<boolean> {
-  if (/^(?:1|true|on|yes)$/i.test(env.GIT_LFS_SKIP_SMUDGE ?? '')) return false
-  const filters = await readSetting(git, '--get-regexp', '^filter\\.lfs\\.(smudge|process)$')
-  return filters !== '' && !filters.includes('--skip')
 }
 
 /** Git fails if there is no such setting. */

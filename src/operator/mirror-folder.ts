@@ -1,10 +1,10 @@
 import { createReadStream } from 'node:fs'
 import { mkdir, readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join, relative, sep } from 'node:path'
-import { Readable, type Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
+import { Readable } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { writeAtomically } from '../base/files/replace-file.ts'
+import { packTar, type TarFile, unpackTar } from '../base/files/tar.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { parseMirrorFolderPath } from '../terraform/protocol/mirror-folder.ts'
@@ -42,22 +42,19 @@ export async function readMirrorFolder(path: string): Promise<MirrorFolder> {
 
 /** Makes a tar of its archives, behind the lock files that may prove them: those named, and its own. */
 export function packMirrorFolder(folder: MirrorFolder, lockFiles: readonly string[]): Readable {
-  const tar = createPack()
-  feed(tar, folder, lockFiles).catch((error: Error) => tar.destroy(error))
-  return Readable.from(tar as AsyncIterable<Uint8Array>, { objectMode: false })
+  return Readable.from(packTar(listFiles(folder, lockFiles)), { objectMode: false })
 }
 
-async function feed(tar: Pack, { path, archives }: MirrorFolder, lockFiles: readonly string[]): Promise<void> {
+async function* listFiles({ path, archives }: MirrorFolder, lockFiles: readonly string[]): AsyncGenerator<TarFile> {
   const own = await readFile(join(path, LOCK_FILE), 'utf8').catch(() => undefined)
   for (const [index, text] of [...lockFiles, ...(own === undefined ? [] : [own])].entries()) {
-    tar.entry({ name: `${index}/${LOCK_FILE}` }, text)
+    const bytes = Buffer.from(text)
+    yield { name: `${index}/${LOCK_FILE}`, size: bytes.length, mode: 0o644, content: [bytes] }
   }
   for (const name of archives) {
     const file = join(path, name)
-    const { size } = await stat(file)
-    await pipeline(createReadStream(file), tar.entry({ name, size }) as unknown as Writable)
+    yield { name, size: (await stat(file)).size, mode: 0o644, content: createReadStream(file) }
   }
-  tar.finalize()
 }
 
 /**
@@ -65,11 +62,8 @@ async function feed(tar: Pack, { path, archives }: MirrorFolder, lockFiles: read
  * and the new archives. @throws CommandError for any other file; what `bytes` throws
  */
 export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
-  const extract = createExtract()
-  const reading = pipeline(bytes, extract as unknown as Writable)
-  reading.catch(() => undefined)
-  for await (const entry of extract) {
-    const { name } = entry.header
+  const damaged = (cause: unknown) => new CommandError('the mirror sent a damaged tar', { cause })
+  for await (const { name, content } of unpackTar(bytes, damaged)) {
     const target = join(path, name)
     const isDocument = DOCUMENT.test(name)
     if (!isDocument && parseMirrorFolderPath(name) === undefined) {
@@ -78,24 +72,14 @@ export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint
       )
     }
     await mkdir(dirname(target), { recursive: true })
-    const bytes = entry as AsyncIterable<Uint8Array>
-    await writeAtomically(target, isDocument ? await mergeDocuments(target, bytes) : bytes)
+    await writeAtomically(target, isDocument ? await mergeDocuments(target, content) : content)
   }
-  await reading
 }
 
 async function mergeDocuments(target: string, content: AsyncIterable<Uint8Array>): Promise<string> {
-  const added = parseJsonObject(Buffer.concat(await Array.fromAsync(content)).toString()) ?? {}
+  const added = parseJsonObject(await buffer(content)) ?? {}
   const before = parseJsonObject(await readFile(target, 'utf8').catch(() => '{}')) ?? {}
   // Both documents have one key, `versions` or `archives`, with an object.
-  const merged = Object.entries(added).map(([key, value]) => [
-    key,
-    { ...parseMember(before, key), ...(value as object) },
-  ])
+  const merged = Object.entries(added).map(([key, value]) => [key, { ...Object(before[key]), ...Object(value) }])
   return `${JSON.stringify(Object.fromEntries(merged), null, 2)}\n`
-}
-
-function parseMember(value: Readonly<Record<string, unknown>>, key: string): object {
-  const member = value[key]
-  return typeof member === 'object' && member !== null ? member : {}
 }

@@ -5,13 +5,17 @@ import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
 import { join, relative, sep } from 'node:path'
 import { promisify } from 'node:util'
 import { writeAtomically } from '../../base/files/replace-file.ts'
+import {
+  checksOutLfsFiles,
+  LIST_LFS_FILTERS,
+  MAX_POINTER_BYTES,
+  parseLfsPointer,
+} from '../../terraform/protocol/git-lfs.ts'
 import { queryGit } from '../exec/git-configuration.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledModules } from './installed-items.ts'
 import { createStaging, settleStaging } from './installed-providers.ts'
 
-const MAX_POINTER_BYTES = 1024
-const POINTER = /^version https:\/\/git-lfs\.github\.com\/spec\/.*^oid sha256:(\w{64})$/ms
 const FETCH_LIMIT_MS = 30 * 60_000
 
 /** One version of a registry module, and the directories in which it is installed. */
@@ -47,7 +51,8 @@ export async function restoreLfsFiles(
   const restored: string[] = []
   for (const each of await listPackages(init)) {
     const pointers = await listPointers(each, init)
-    if (pointers.length === 0 || !checksOutLfsFiles(fetching.env)) continue
+    if (pointers.length === 0) continue
+    if (!checksOutLfsFiles(queryGit(['config', ...LIST_LFS_FILTERS], fetching.env), fetching.env)) continue
     try {
       const download = await downloadPackage(each, init, fetching)
       for (const pointer of pointers) await replacePointer(pointer, download)
@@ -92,16 +97,10 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
   const pointers: Pointer[] = []
   for (const { directory, file } of files) {
     const text = (await stat(file)).size < MAX_POINTER_BYTES ? await readFile(file, 'latin1') : ''
-    const [, digest] = POINTER.exec(text) ?? []
+    const digest = parseLfsPointer(text)?.sha256
     if (digest !== undefined) pointers.push({ directory, path: relative(directory, file), digest })
   }
   return pointers
-}
-
-function checksOutLfsFiles(env: NodeJS.ProcessEnv): boolean {
-  if (/^(?:1|true|on|yes)$/i.test(env.GIT_LFS_SKIP_SMUDGE ?? '')) return false
-  const filters = queryGit(['config', '--get-regexp', '^filter\\.lfs\\.(process|smudge)$'], env)
-  return filters !== '' && !filters.includes('--skip')
 }
 
 /** Returns the directory that has the package if the download worked. */

@@ -5,6 +5,7 @@ import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { checkModule, isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { parentOf } from '../../terraform/hcl/source-tree.ts'
 import { layOutTree } from '../../terraform/module-archive/tree-layout.ts'
+import { MAX_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
 import { findEnclosingPath } from '../../terraform/protocol/release-files.ts'
 import { type Patterns, patternMatcher, REASONS, selectFiles, withDirectories } from './module-selection.ts'
 import { LIMITS, type ModuleEntry, openModuleSource } from './module-source.ts'
@@ -78,11 +79,11 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
   return { files, errors }
 }
 
-/** CI systems check out the pointers of Git LFS by default. A pointer has less than 1 KiB. */
+/** CI systems check out the pointers of Git LFS by default. */
 async function findLfsPointers(files: ReadonlyMap<string, ReleaseContent>): Promise<string[]> {
   const errors: string[] = []
   for (const [path, { size, read }] of files) {
-    const isPointer = size < 1024 && (await text(read())).startsWith('version https://git-lfs.github.com/spec/')
+    const isPointer = size < MAX_POINTER_BYTES && parseLfsPointer(await text(read())) !== undefined
     if (isPointer) errors.push(`${path} is only a Git LFS pointer. Run git lfs pull.`)
   }
   return errors

@@ -1,6 +1,5 @@
-import { Readable, type Writable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
-import { pack as createPack } from 'tar-stream'
+import { Readable } from 'node:stream'
+import { packTar, type TarFile } from '../../base/files/tar.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Findings } from '../../terraform/hcl/module-check.ts'
 
@@ -28,16 +27,11 @@ export interface Release extends Findings {
 
 /** A tar of the files. */
 export function packRelease({ files }: Release): Readable {
-  const tar = createPack()
-  const feed = async (): Promise<void> => {
-    for (const [name, { size, executable, read }] of files) {
-      const entry = tar.entry({ name, size, mode: executable ? 0o755 : 0o644 })
-      await pipeline(read(), entry as unknown as Writable)
-    }
-    tar.finalize()
+  function* list(): Generator<TarFile> {
+    for (const [name, { size, executable, read }] of files)
+      yield { name, size, mode: executable ? 0o755 : 0o644, content: read() }
   }
-  feed().catch((error: Error) => tar.destroy(error))
-  return Readable.from(tar as AsyncIterable<Uint8Array>, { objectMode: false })
+  return Readable.from(packTar(list()), { objectMode: false })
 }
 
 /** @throws CommandError if `work` fails */

@@ -1,10 +1,8 @@
-import { createHash } from 'node:crypto'
 import type { Dirent, Stats } from 'node:fs'
 import { readdir, realpath, stat } from 'node:fs/promises'
 import { join, posix, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { errnoOf } from '../../base/files/storage-error.ts'
-import { assertSha256, type Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { ReportProblem } from './releases.ts'
 
 /** A file or directory. For a link, `stats` describes its target. */
@@ -108,13 +106,6 @@ export function inspectOnce<T>(purpose: string, entry: Entry, inspect: () => Pro
   inspections.set(key, result, { size: INSPECTION_BYTES + bytes })
   result.catch(() => inspections.delete(key))
   return result
-}
-
-/** The SHA-256 of a stream. */
-export async function digestOf(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
-  const hash = createHash('sha256')
-  for await (const piece of bytes) hash.update(piece)
-  return assertSha256(hash.digest('hex'))
 }
 
 /** A name as addresses spell it. */

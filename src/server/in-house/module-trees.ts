@@ -4,11 +4,11 @@ import { lstat, readdir, readlink } from 'node:fs/promises'
 import { join, posix } from 'node:path'
 import { unlessMissing } from '../../base/files/storage-error.ts'
 import { invalidModule, layOutTree, type SourceEntry } from '../../terraform/module-archive/tree-layout.ts'
+import { digestOf } from '../../terraform/protocol/package-hash.ts'
 import { findEnclosingPath, isWorkingFile } from '../../terraform/protocol/release-files.ts'
 import { openPackedModule } from '../upstream/module-source/packed-module.ts'
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { ModuleFile, ModuleLimits, ModuleTree } from '../upstream/module-upstream.ts'
-import { digestOf } from './directory.ts'
 
 /** What opening a module needs. */
 export interface ModuleParts {

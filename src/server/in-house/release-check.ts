@@ -1,8 +1,8 @@
 import { isMirrorError } from '../../base/errors.ts'
+import { digestOf } from '../../terraform/protocol/package-hash.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { ModuleTree } from '../upstream/module-upstream.ts'
-import { digestOf } from './directory.ts'
 import type { FileProblem, ProviderRelease } from './releases.ts'
 
 /** What a provider release must meet. */

@@ -1,3 +1,4 @@
+import { unpackTar } from '../../base/files/tar.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Operations } from '../admin/operations.ts'
@@ -6,7 +7,6 @@ import { Export } from '../operations/transfer/export.ts'
 import { Import } from '../operations/transfer/import.ts'
 import { damagedTar, MirrorFolderImport } from '../operations/transfer/mirror-folder-import.ts'
 import { packFolder, unpackFolder } from '../store/disk/folder-archive.ts'
-import { unpackTar } from '../store/tar-file.ts'
 import type { OperationsParts } from './operations-parts.ts'
 
 /** An export is a tar file with the layout of a data directory. */

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
 
 declare const sha256Brand: unique symbol
@@ -25,6 +26,12 @@ export function assertSha256(text: string): Sha256 {
     input: text.slice(0, 80),
     reason: 'expected 64 hexadecimal digits',
   })
+}
+
+export async function digestOf(bytes: AsyncIterable<Uint8Array>): Promise<Sha256> {
+  const hash = createHash('sha256')
+  for await (const piece of bytes) hash.update(piece)
+  return assertSha256(hash.digest('hex'))
 }
 
 /** `zh:` and the digest of the zip. */

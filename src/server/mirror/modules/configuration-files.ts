@@ -1,7 +1,8 @@
 import { posix } from 'node:path'
-import { pipeline } from 'node:stream/promises'
+import { addAbortSignal, pipeline } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { createGunzip } from 'node:zlib'
-import { extract as createExtract } from 'tar-stream'
+import { unpackTar } from '../../../base/files/tar.ts'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { blobBytes } from '../../store/blob-bytes.ts'
 import type { BlobReader } from '../../store/blob-store.ts'
@@ -29,41 +30,33 @@ export async function readConfigurationFiles(
   isWanted = (path: string): boolean => kindOfFile(posix.basename(path)) !== undefined,
 ): Promise<Map<string, string | undefined>> {
   const files = new Map<string, string | undefined>()
-  const extract = createExtract()
-  const feeding = pipeline(blobBytes(blob), createGunzip(), extract, { signal })
-  feeding.catch(() => undefined)
+  const tar = pipeline(blobBytes(blob), addAbortSignal(signal, createGunzip()), () => undefined)
   let unpacked = 0
   let total = 0
   try {
-    for await (const entry of extract) {
-      const { name, type, size = 0 } = entry.header
+    for await (const { name, isFile, size, content } of unpackTar(tar, damaged)) {
       unpacked += size + HEADER_BYTES
       if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
-      const isConfiguration = type === 'file' && isWanted(name)
+      const isConfiguration = isFile && isWanted(name)
       if (!isConfiguration || size > MAX_FILE_BYTES) {
         if (isConfiguration) files.set(name, undefined)
-        entry.resume()
         continue
       }
       total += size
       if (files.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
-      files.set(name, await textOf(entry as unknown as AsyncIterable<Uint8Array>))
+      files.set(name, (await buffer(content)).toString())
     }
-    await feeding
     return files
   } catch (error) {
-    extract.destroy()
     signal.throwIfAborted()
     // Every error of a decoder means damage. A failing disk is something else.
     if (error instanceof UnreadableArchive || isStorageError(error)) throw error
-    throw new UnreadableArchive('its archive is damaged', { cause: error })
+    throw damaged(error)
   }
 }
 
-async function textOf(entry: AsyncIterable<Uint8Array>): Promise<string> {
-  const pieces: Uint8Array[] = []
-  for await (const piece of entry) pieces.push(piece)
-  return Buffer.concat(pieces).toString('utf8')
+function damaged(cause: unknown): UnreadableArchive {
+  return new UnreadableArchive('its archive is damaged', { cause })
 }
 
 function isStorageError(error: unknown): boolean {

@@ -2,8 +2,8 @@ import { createHash } from 'node:crypto'
 import { setImmediate } from 'node:timers/promises'
 import { Gzip } from 'fflate'
 import { pack as createPack, type Pack } from 'tar-stream'
+import { addTarFile } from '../../../base/files/tar.ts'
 import type { IncomingBlob } from '../../store/blob-store.ts'
-import { addTarFile } from '../../store/tar-file.ts'
 import type { ModuleTree } from '../../upstream/module-upstream.ts'
 
 /** The result of packing a module. */

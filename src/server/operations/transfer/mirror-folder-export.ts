@@ -1,3 +1,4 @@
+import type { TarFile } from '../../../base/files/tar.ts'
 import { mirrorFileName, mirrorFolderPath } from '../../../terraform/protocol/mirror-folder.ts'
 import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
 import { type PackageHash, zipHash } from '../../../terraform/protocol/package-hash.ts'
@@ -6,7 +7,6 @@ import { formatProviderAddress } from '../../../terraform/protocol/provider-addr
 import type { Version } from '../../../terraform/protocol/version.ts'
 import { asPackage, formatPackageName } from '../../cache/item-name.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
-import type { TarFile } from '../../store/tar-file.ts'
 import type { ExportedItem } from './exported-item.ts'
 
 const MODE = 0o644

@@ -1,5 +1,5 @@
+import { packTar, type TarEntry, type TarFile, unpackTar } from '../../../base/files/tar.ts'
 import { type FolderEntry, invalidExport } from '../folder-entry.ts'
-import { packTar, type TarEntry, type TarFile, unpackTar } from '../tar-file.ts'
 import { FORMAT } from './data-folder.ts'
 import { findRecordKey, recordFile } from './record-path.ts'
 

@@ -1,10 +1,9 @@
-import { createHash } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { rm, stat, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
-import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
+import { digestOf } from '../../../terraform/protocol/package-hash.ts'
 import { GitFailed } from '../git/git-command.ts'
 import { DISK_FULL, firstComplaint } from '../git/git-failure.ts'
 import { objectFormatOf } from '../git/git-refs.ts'
@@ -32,7 +31,12 @@ export async function createBundle(
   await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
   const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
   const head = branch === '' ? undefined : `refs/heads/${branch}`
-  return { digest: await hashFile(file), size: (await stat(file)).size, head, read: () => createReadStream(file) }
+  return {
+    digest: await digestOf(createReadStream(file)),
+    size: (await stat(file)).size,
+    head,
+    read: () => createReadStream(file),
+  }
 }
 
 /**
@@ -44,7 +48,7 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
   const { digest: expected, head } = bundle
   const file = join(git.folder, FILE)
   await bundle.receive((bytes) => writeFile(file, bytes))
-  const actual = await hashFile(file)
+  const actual = await digestOf(createReadStream(file))
   if (actual !== expected) {
     const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
     throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
@@ -106,10 +110,4 @@ export async function withBundleErrors<T>(
     if (operation === 'export') throw new MirrorError('STORAGE_FAILED', message, { operation })
     throw new MirrorError('MODULE_INVALID', message, { reason })
   }
-}
-
-async function hashFile(file: string): Promise<Sha256> {
-  const hash = createHash('sha256')
-  for await (const piece of createReadStream(file)) hash.update(piece)
-  return assertSha256(hash.digest('hex'))
 }

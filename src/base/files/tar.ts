@@ -1,7 +1,7 @@
 import type { Writable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { extract as createExtract, pack as createPack, type Pack } from 'tar-stream'
-import { isMirrorError } from '../../base/errors.ts'
+import { isMirrorError } from '../errors.ts'
 
 const NO_TIME = new Date(0)
 
@@ -30,7 +30,9 @@ export async function addTarFile(tar: Pack, { content, ...file }: TarFile): Prom
 }
 
 /** Packs files into a tar, as fast as the result is read. @throws what `files` throws */
-export async function* packTar(files: AsyncIterable<TarFile>): AsyncGenerator<Uint8Array, void, undefined> {
+export async function* packTar(
+  files: Iterable<TarFile> | AsyncIterable<TarFile>,
+): AsyncGenerator<Uint8Array, void, undefined> {
   const tar = createPack()
   const feeding = (async () => {
     for await (const file of files) await addTarFile(tar, file)
@@ -50,7 +52,7 @@ export interface TarEntry {
   readonly isFolder: boolean
   readonly size: number
   /** Can only be read before the next entry is requested. Unread bytes are skipped. */
-  readonly content: Pick<AsyncIterator<Uint8Array>, 'next'>
+  readonly content: AsyncIterableIterator<Uint8Array>
 }
 
 /** Reads a tar entry by entry. @throws what `archive` throws; `toError(cause)` if it is damaged, incomplete or not a tar */
@@ -89,11 +91,11 @@ export async function* unpackTar(
 }
 
 /** Hides `return` of the iterator: if the reader of one file stopped early, it would end the whole archive. */
-function explained(
-  content: AsyncIterator<Uint8Array>,
-  explain: (error: unknown) => unknown,
-): Pick<AsyncIterator<Uint8Array>, 'next'> {
+function explained(content: AsyncIterator<Uint8Array>, explain: (error: unknown) => unknown): TarEntry['content'] {
   return {
+    [Symbol.asyncIterator]() {
+      return this
+    },
     next: () =>
       content.next().catch((error: unknown) => {
         throw explain(error)

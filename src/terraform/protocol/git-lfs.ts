@@ -1,0 +1,16 @@
+/** A pointer is smaller than this. */
+export const MAX_POINTER_BYTES = 1024
+
+/** The arguments of `git config` that list the filters of Git LFS. */
+export const LIST_LFS_FILTERS = ['--get-regexp', '^filter\\.lfs\\.(process|smudge)$']
+
+/** Undefined unless the text is a Git LFS pointer. `sha256` is that of the real file, if the pointer has one. */
+export function parseLfsPointer(text: string): { readonly sha256: string | undefined } | undefined {
+  if (!text.startsWith('version https://git-lfs.github.com/spec/')) return undefined
+  return { sha256: /^oid sha256:(\w{64})$/m.exec(text)?.[1] }
+}
+
+/** Whether git replaces pointers with their files. `filters` is what it prints for `LIST_LFS_FILTERS`. */
+export function checksOutLfsFiles(filters: string, { GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
+  return filters !== '' && !filters.includes('--skip') && !/^(?:1|true|on|yes)$/i.test(GIT_LFS_SKIP_SMUDGE)
+}
