@@ -138,8 +138,11 @@ export interface ErrorFields {
   BUCKET_RECORD_INVALID: { record: string }
   /** An operator purged the item while a replica was still fetching it. */
   ITEM_PURGED: { item: string }
-  /** The configuration is wrong; the message names the key and the place. */
-  CONFIGURATION: { key?: string }
+  /**
+   * The configuration is wrong; the message names the key and the place. `problems` has its lines if it may have several.
+   * `isInUse`: another process has the lock of the directory that the key names.
+   */
+  CONFIGURATION: { key?: string; problems?: readonly string[]; isInUse?: true }
   /** A module is being fetched, and it takes longer than a client waits. */
   MODULE_PENDING: { address: string; version: string }
   /** Work waited too long for a share of a total (`Budget`); `limit` names the total. */

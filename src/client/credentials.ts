@@ -22,7 +22,7 @@ export interface CredentialOptions {
 export interface Credentials {
   /** Where the token comes from, for messages. */
   readonly source: string
-  /** @throws MirrorError `CONFIGURATION`, never with a token in it */
+  /** @throws MirrorError `CONFIGURATION`, `CREDENTIALS_MISSING` or `TOKEN_EXPIRED`, never with a token in it */
   readonly getToken: () => Promise<string>
 }
 
@@ -74,7 +74,11 @@ function fromGitHub(url: URL, requestToken: string, source: string): Credentials
       const token = request().catch(async (error: Error) => {
         const last = await previous?.catch(() => undefined)
         if (last !== undefined) return last
-        throw new MirrorError('CONFIGURATION', `cannot get an OIDC token from GitHub Actions: ${error.message}`, {})
+        throw new MirrorError(
+          'CREDENTIALS_MISSING',
+          `cannot get an OIDC token from GitHub Actions: ${error.message}`,
+          {},
+        )
       })
       const entry = { token, renewAt: Date.now() + RENEW_AFTER_MS }
       current = entry

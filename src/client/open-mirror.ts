@@ -9,6 +9,8 @@ import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
 
+const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
+
 export interface MirrorOptions extends CredentialOptions, TrustOptions {
   /** The base URL of a team's mirror. Undefined for the built-in one. */
   readonly url: URL | undefined
@@ -48,7 +50,7 @@ export function assertEncrypted(url: URL): void {
 
 /**
  * Makes the first request to a team's mirror. `source` says where the token came from, if there is one.
- * @throws MirrorError `CONFIGURATION` with what to do about it
+ * @throws what `request` throws; a failure of the mirror also says what to do about it
  */
 export async function reachMirror<T>(
   endpoint: MirrorEndpoint,
@@ -62,9 +64,9 @@ export async function reachMirror<T>(
       return request({ ...endpoint, ca: listPublicRoots() })
     })
   } catch (error) {
-    if (!isMirrorError(error) || error.is('CONFIGURATION')) throw error
+    if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
     const message = `cannot use the mirror ${endpoint.url}: ${explain(error, source)}`
-    throw new MirrorError('CONFIGURATION', message, {}, error)
+    throw new MirrorError(error.code, message, error.fields, error)
   }
 }
 

@@ -27,7 +27,8 @@ export function parseConfigDocument(pasted: string, name: string): ConfigDocumen
   if (problems.length > 0) {
     const lines = problems.map(({ code, pos: [at] }) => `${placeOf(at)}: not valid YAML: ${explain(code, text, at)}`)
     // The library may report one place twice.
-    throw new MirrorError('CONFIGURATION', [...new Set(lines)].join('\n'), {})
+    const distinct = [...new Set(lines)]
+    throw new MirrorError('CONFIGURATION', distinct.join('\n'), { problems: distinct })
   }
   const settings = toSettings(document, name)
   return { settings, place: (path) => placeOf(findOffset(document, path)) }

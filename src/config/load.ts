@@ -148,5 +148,6 @@ function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath)
     const key = formatKeyPath(path)
     return `${placeOf(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
-  throw new MirrorError('CONFIGURATION', [...new Set(lines)].join('\n'), { key: formatKeyPath(first.path) })
+  const distinct = [...new Set(lines)]
+  throw new MirrorError('CONFIGURATION', distinct.join('\n'), { key: formatKeyPath(first.path), problems: distinct })
 }

@@ -1,7 +1,9 @@
 import { access, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
+import { attempt } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
+import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
 import { trustFolderOf } from '../base/tls/tls-identity.ts'
 import { createLogin } from './access/login.ts'
@@ -122,12 +124,12 @@ async function judgeTrust(
 async function readAuthority(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
   const ask = () => askMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
   const answer = otherUser === undefined ? undefined : await ask().catch(() => undefined)
-  if (answer !== undefined) return decode(answer.headers, answer.body)
+  if (answer !== undefined) return decode(answer)
   return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
 }
 
 function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: FindingsAbout): Finding | undefined {
-  const { status, headers, body } = answer
+  const { status, headers } = answer
   if (isHealthy(answer)) return undefined
   if (status >= 300 && status < 400) {
     return about.problem(
@@ -135,8 +137,7 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  const text = decode(headers, body)
-  if (headers['x-request-id'] !== undefined && text.includes('"ROUTE_NOT_FOUND"')) {
+  if (headers['x-request-id'] !== undefined && errorOf(answer).code === 'ROUTE_NOT_FOUND') {
     return about.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
@@ -156,24 +157,27 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
 }
 
 /** Whether this is what a mirror answers at `/healthz`. */
-export function isHealthy({ status, headers, body }: MirrorAnswer): boolean {
-  return status === 200 && decode(headers, body).includes('"status":"ok"')
+export function isHealthy(answer: MirrorAnswer): boolean {
+  return answer.status === 200 && jsonOf(answer)?.status === 'ok'
 }
 
 /** Undoes gzip, as clients do. */
-export function decode(headers: MirrorAnswer['headers'], body: Buffer): string {
-  try {
-    return (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString('utf8')
-  } catch {
-    return ''
-  }
+function decode({ headers, body }: MirrorAnswer): string {
+  return attempt(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
+}
+
+/** Undefined if the body is not a JSON object. */
+export function jsonOf(answer: MirrorAnswer): JsonObject | undefined {
+  return parseJsonObject(decode(answer))
 }
 
 /** What an error answer says; it has a `code` only if it comes from the mirror. */
-export function errorOf({ headers, body }: MirrorAnswer): { code: string | undefined; text: string } {
-  const json = decode(headers, body)
-  const message = /"error":"((?:[^"\\]|\\.){1,300})/.exec(json)?.[1]?.replaceAll('\\"', '"')
-  return { code: /"code":"([A-Z_]+)"/.exec(json)?.[1], text: message ?? headers['content-type'] ?? 'no body' }
+export function errorOf(answer: MirrorAnswer): { code: string | undefined; text: string } {
+  const { code, error } = jsonOf(answer) ?? {}
+  return {
+    code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
+    text: typeof error === 'string' ? error.slice(0, 300) : (answer.headers['content-type'] ?? 'no body'),
+  }
 }
 
 function redacted(location: string | undefined): string {

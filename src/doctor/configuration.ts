@@ -35,9 +35,10 @@ export async function readConfigured(
     const config = await loadConfig({ ...place, onWarning: (text) => warnings.push(text) })
     return { config, findings: [about.ok(found), ...warnings.map((text) => about.warning(text, LEAVE_IT))] }
   } catch (error) {
-    if (!isMirrorError(error)) throw error
+    if (!isMirrorError(error) || !error.is('CONFIGURATION')) throw error
+    const { problems = [error.message] } = error.fields
     const remedy =
       "Correct it as docs/configuration.md says; the mirror does not start with it, and a running one keeps its previous configuration. If this is another program's file, name yours with --config."
-    return { config: undefined, findings: error.message.split('\n').map((line) => about.problem(line, remedy)) }
+    return { config: undefined, findings: problems.map((line) => about.problem(line, remedy)) }
   }
 }

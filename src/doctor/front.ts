@@ -1,11 +1,11 @@
-import { isJsonObject, type JsonObject, parseJsonObject } from '../base/json.ts'
+import { isJsonObject, type JsonObject } from '../base/json.ts'
 import { splitHostname } from '../terraform/protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
 import type { AccessSubject } from './access/access-checks.ts'
 import { findAuthMode, signIn } from './access/sign-in.ts'
 import { type CachedPackage, listCachedPackages } from './cached-package.ts'
 import type { CheckContext } from './check-context.ts'
-import { decode, errorOf, viewMirror } from './client-view.ts'
+import { errorOf, jsonOf, viewMirror } from './client-view.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { askMirror, type Login, type MirrorAnswer } from './mirror-question.ts'
 
@@ -101,7 +101,7 @@ async function findVisiblePackage(visit: Visit, context: CheckContext): Promise<
     if (!hasPolicies(context)) return cached
     const url = new URL('index.json', folderOf(cached.address, visit))
     const answer = await askMirror(url, { login: visit.login }, visit.signal)
-    const { versions } = parseJsonObject(decode(answer.headers, answer.body)) ?? {}
+    const { versions } = jsonOf(answer) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
       : answer.status === 404 && errorOf(answer).code !== undefined
@@ -137,7 +137,7 @@ type Asked = { readonly document: JsonObject } | { readonly finding: Finding }
 /** Clients accept only status 200 and the media type application/json. */
 async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Visit): Promise<Asked> {
   const answer = await askMirror(url, { login }, signal)
-  const { status, headers, body } = answer
+  const { status, headers } = answer
   const moved = describeRedirect(url, answer, about)
   if (moved !== undefined) return { finding: moved }
   if (status !== 200) {
@@ -158,7 +158,7 @@ async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Vi
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
     return { finding: about.problem(text, 'Turn off this compression in the proxy.') }
   }
-  const document = parseJsonObject(decode(headers, body))
+  const document = jsonOf(answer)
   if (document !== undefined) return { document }
   return {
     finding: about.problem(
@@ -221,8 +221,9 @@ async function judgeDiscovery(
   const first = await askMirror(url, {}, signal)
   // Clients follow, and resolve against where they end.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
-  const { status, headers, body } = final === url ? first : await askMirror(final, {}, signal)
-  const services = status === 200 ? parseJsonObject(decode(headers, body)) : undefined
+  const answer = final === url ? first : await askMirror(final, {}, signal)
+  const { status, headers } = answer
+  const services = status === 200 ? jsonOf(answer) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
     return [about.ok(`source addresses that begin with ${url.host} lead to the mirror`)]

@@ -80,7 +80,7 @@ export class FolderLock implements AsyncDisposable {
       else await delay(STEP_MS)
     }
     const message = `Cannot lock ${KINDS[options.key]} ${options.folder}: other processes are trying at the same time.`
-    throw new MirrorError('CONFIGURATION', message, { key: options.key })
+    throw new MirrorError('CONFIGURATION', message, { key: options.key, isInUse: true })
   }
 
   /** Deletes the lock if it is still ours. */
@@ -179,7 +179,7 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
       ? `Stop that process, or choose another ${key}`
       : `If that machine is gone, ${again}`
   const message = `Only one process may write to a ${KINDS[key]}, and ${who} (lock file ${join(folder, 'lock')}). ${advice}.`
-  throw new MirrorError('CONFIGURATION', message, { key })
+  throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
 }
 
 /**

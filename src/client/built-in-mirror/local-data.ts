@@ -58,7 +58,7 @@ async function lockData({ home, data }: Instance): Promise<AsyncDisposable | und
   try {
     return await FolderLock.acquire({ folder: data, key: 'dataDir', log: silentLog() })
   } catch (error) {
-    if (isMirrorError(error) && error.is('CONFIGURATION')) return undefined
+    if (isMirrorError(error) && error.is('CONFIGURATION') && error.fields.isInUse) return undefined
     throw error
   }
 }

@@ -31,7 +31,7 @@ const STOP_POLL_MS = 100
  * Connects to a process of the built-in mirror with the settings of this command, and to the next one if that ends. The caller
  * disposes of the result.
  * @param registryTokens as for `readLocalSettings`
- * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `STORAGE_FULL`
+ * @throws MirrorError `CONFIGURATION` with the reason if it does not start; `UPSTREAM_TIMEOUT`, `STORAGE_FULL`
  */
 export async function connectToLocalMirror(registryTokens?: NodeJS.ProcessEnv): Promise<MirrorConnection> {
   const find = async (): Promise<MirrorEndpoint> => endpointOf(await ensureLocalMirror(registryTokens))
@@ -139,7 +139,7 @@ async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promis
   } catch (error) {
     if (!signal.aborted) throw explainCacheError(error)
     const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
-    throw new MirrorError('CONFIGURATION', message, {}, error)
+    throw new MirrorError('UPSTREAM_TIMEOUT', message, {}, error)
   }
 }
 

@@ -72,7 +72,9 @@ export class MirrorHashes implements AsyncDisposable {
     this.#responses.set(path, response)
     const { data } = schema.safeParse(parseJsonObject(await response))
     if (data !== undefined) return data
-    throw new MirrorError('CONFIGURATION', 'the mirror sent an invalid response; check the proxy in front of it', {})
+    const reason = 'the mirror sent an invalid response'
+    const fields = { host: address.hostname, upstreamUrl: path, reason }
+    throw new MirrorError('UPSTREAM_INVALID', `${reason}; check the proxy in front of it`, fields)
   }
 }
 

@@ -1,5 +1,6 @@
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { CommandError } from '../../command-line/command-error.ts'
 import { LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
@@ -25,7 +26,7 @@ export interface Login extends Tokens {
 
 /**
  * Signs in at the OIDC provider that a mirror names. The login is stored only if the mirror accepts its token.
- * @throws MirrorError with what to do about it
+ * @throws CommandError or MirrorError, with what to do about it
  */
 export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   assertEncrypted(url)
@@ -40,11 +41,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
     using connection = new MirrorConnection(endpoint)
     // A mirror that also serves anonymous callers ignores a token that matches no identity.
     if ((await connection.fetchProfile()).identity !== undefined) return
-    throw new MirrorError(
-      'CONFIGURATION',
-      `${url} does not accept ${user}; its operator can find the reason in the log`,
-      {},
-    )
+    throw new CommandError(`${url} does not accept ${user}; its operator can find the reason in the log`)
   })
   await using _lock = await file.lock()
   await file.write({ ...client, ...tokens })
@@ -76,7 +73,7 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
   const { data } = LoginSettings.safeParse(parseJsonObject(body))
   if (data !== undefined) return data
   const message = `${endpoint.url} offers no login. Check the URL, or ask the mirror's operator for a token or to set auth.login`
-  throw new MirrorError('CONFIGURATION', message, {})
+  throw new CommandError(message)
 }
 
 async function signIn(

@@ -1,7 +1,8 @@
 import { Readable } from 'node:stream'
 import * as oidc from 'openid-client'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { isMirrorError } from '../../base/errors.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
+import { CommandError } from '../../command-line/command-error.ts'
 import { type LoginSettings, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
@@ -13,7 +14,7 @@ const REQUEST_LIMIT_SECONDS = 15
 type Client = Pick<StoredLogin, 'issuer' | 'clientId' | 'audience' | 'ca'>
 type Request = Pick<LoginSettings, 'scopes' | 'parameters'>
 
-/** The company's OIDC provider, as a public client uses it. All methods throw MirrorError `CONFIGURATION`, without tokens. */
+/** The company's OIDC provider, as a public client uses it. All methods throw CommandError, without tokens. */
 export class OidcProvider {
   readonly #client: Client
   readonly #config: oidc.Configuration
@@ -89,7 +90,7 @@ export class OidcProvider {
       return refresh_token === undefined ? tokens : { ...tokens, refreshToken: refresh_token }
     }
     const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
-    throw new MirrorError('CONFIGURATION', message, {})
+    throw new CommandError(message)
   }
 }
 
@@ -112,7 +113,7 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
 
 function explained<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
-    throw new MirrorError('CONFIGURATION', `${issuer}: ${describeFailure(error)}`, {})
+    throw new CommandError(`${issuer}: ${describeFailure(error)}`)
   })
 }
 

@@ -1,6 +1,6 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
-import { MirrorError } from '../../base/errors.ts'
+import { CommandError } from '../../command-line/command-error.ts'
 
 const WAIT_MINUTES = 10
 
@@ -12,7 +12,7 @@ export interface Redirect extends Disposable {
   receive(state: string): Promise<URL>
 }
 
-/** Listens on the first free port of a range. @throws MirrorError `CONFIGURATION` if there is none */
+/** Listens on the first free port of a range. @throws CommandError if there is none */
 export async function listenForRedirect([first, last]: readonly [number, number]): Promise<Redirect> {
   const server = createServer()
   for (let port = first; port <= last; port++) {
@@ -35,5 +35,5 @@ export async function listenForRedirect([first, last]: readonly [number, number]
     return { uri, receive, [Symbol.dispose]: () => server.close().closeAllConnections() }
   }
   const message = `the ports ${first} to ${last} of this machine are in use; close another running login, or use --no-browser`
-  throw new MirrorError('CONFIGURATION', message, {})
+  throw new CommandError(message)
 }

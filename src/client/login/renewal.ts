@@ -6,7 +6,7 @@ const RETRY_MS = 30_000
 
 /**
  * Returns a function that gives a valid token of a stored login. It renews the token when half of its life is over.
- * That function throws MirrorError `CONFIGURATION` if the token has expired and cannot be renewed.
+ * That function throws MirrorError `TOKEN_EXPIRED` if the token has expired and cannot be renewed.
  */
 export function keepRenewed(mirror: URL, stored: StoredLogin): () => Promise<string> {
   let login = stored
@@ -17,7 +17,7 @@ export function keepRenewed(mirror: URL, stored: StoredLogin): () => Promise<str
     } catch (error) {
       if (Date.now() >= login.expiresAt) {
         const message = `your login has expired, and cannot be renewed: ${(error as Error).message}\nRun: terramirror login ${mirror}`
-        throw new MirrorError('CONFIGURATION', message, {}, error)
+        throw new MirrorError('TOKEN_EXPIRED', message, {}, error)
       }
       login = { ...login, renewAt: Math.min(Date.now() + RETRY_MS, login.expiresAt) }
     } finally {

@@ -44,7 +44,7 @@ async function pidThatIsGone(): Promise<number> {
   return child.pid ?? 0
 }
 
-const refusal = expect.objectContaining({ code: 'CONFIGURATION', fields: { key: 'dataDir' } })
+const refusal = expect.objectContaining({ code: 'CONFIGURATION', fields: { key: 'dataDir', isInUse: true } })
 
 test('a second process is refused, with the process that has the lock, its machine, its start and the lock file', async () => {
   await using child = await startChild(temp.path, 'hold')
