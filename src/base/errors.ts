@@ -187,6 +187,31 @@ export function attempt<T>(work: () => T): T | undefined {
   }
 }
 
+/** As `attempt`, for a parser. Only our own errors mean that its input is invalid, so all others are thrown. */
+export function unlessInvalid<T>(parse: () => T): T | undefined {
+  try {
+    return parse()
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}
+
+/** The error for text that is not `expected`, such as `a provider address`. */
+export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
+  code: C,
+  expected: string,
+  text: string,
+  reason: string,
+): MirrorError<C> {
+  const input = redactInput(text)
+  return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
+}
+
 const NOT_FOUND = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',

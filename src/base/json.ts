@@ -1,3 +1,5 @@
+import { attempt } from './errors.ts'
+
 /** Any JSON value, as `JSON.parse` gives it. */
 export type JsonValue = null | boolean | number | string | JsonValue[] | JsonObject
 /** A JSON object, as `JSON.parse` gives it. */
@@ -12,11 +14,7 @@ export function isJsonObject(value: unknown): value is JsonObject {
 
 /** Undefined if the text is not JSON. */
 export function parseJson(text: Buffer | string): JsonValue | undefined {
-  try {
-    return JSON.parse(text.toString())
-  } catch {
-    return undefined
-  }
+  return attempt(() => JSON.parse(text.toString()))
 }
 
 /** Undefined if the text is not a JSON object. */

@@ -6,6 +6,7 @@ import { connect, createServer, type Socket } from 'node:net'
 import { hostname } from 'node:os'
 import { join, resolve, sep } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { attempt } from '../base/errors.ts'
 import { errnoOf, unlessMissing } from '../base/files/storage-error.ts'
 
 /*
@@ -138,9 +139,5 @@ async function withSocketPath<T>(directory: string, name: string, use: (path: st
 
 /** Differs between machines, and is the same for all containers of one. */
 export function identifyKernel(): string {
-  try {
-    return readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')
-  } catch {
-    return hostname()
-  }
+  return attempt(() => readFileSync('/proc/sys/kernel/random/boot_id', 'utf8')) ?? hostname()
 }

@@ -1,6 +1,7 @@
 import type { Stats } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { userInfo } from 'node:os'
+import { attempt } from '../base/errors.ts'
 
 /** Write permission for a user's private group does not count. Systems with the umask 002 give every user such a group. */
 export async function isWritableByOthers({ mode, uid, gid }: Stats): Promise<boolean> {
@@ -11,14 +12,6 @@ export async function isWritableByOthers({ mode, uid, gid }: Stats): Promise<boo
   const [name, , , members = ''] = groups.find(([, , id]) => id === String(gid)) ?? []
   // A directory service or a container's runtime has defined the group.
   if (name === undefined) return gid !== uid
-  const user = findUserName()
+  const user = attempt(userInfo)?.username
   return name !== user || !['', user].includes(members)
-}
-
-function findUserName(): string | undefined {
-  try {
-    return userInfo().username
-  } catch {
-    return undefined
-  }
 }

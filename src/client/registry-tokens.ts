@@ -1,4 +1,4 @@
-import { isMirrorError } from '../base/errors.ts'
+import { unlessInvalid } from '../base/errors.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 
 const PREFIX = 'TF_TOKEN_'
@@ -8,11 +8,9 @@ export function readRegistryTokens(env: NodeJS.ProcessEnv): Map<Hostname, string
   const tokens = new Map<Hostname, string>()
   for (const [name, token] of Object.entries(env)) {
     if (!name.startsWith(PREFIX) || !token) continue
-    try {
-      tokens.set(parseHostname(name.slice(PREFIX.length).replaceAll('__', '-').replaceAll('_', '.')), token)
-    } catch (error) {
-      if (!isMirrorError(error)) throw error
-    }
+    const host = name.slice(PREFIX.length).replaceAll('__', '-').replaceAll('_', '.')
+    const hostname = unlessInvalid(() => parseHostname(host))
+    if (hostname !== undefined) tokens.set(hostname, token)
   }
   return tokens
 }

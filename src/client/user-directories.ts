@@ -1,17 +1,13 @@
 import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
-import { MirrorError } from '../base/errors.ts'
+import { attempt, MirrorError } from '../base/errors.ts'
 import { parseSize } from '../config/units.ts'
 
 const DEFAULT_CACHE_BYTES = 10_000_000_000
 
 /** The root directory for a user without a home, such as a container's arbitrary user ID. */
 export function findHome(): string {
-  try {
-    return homedir()
-  } catch {
-    return '/'
-  }
+  return attempt(homedir) ?? '/'
 }
 
 /** Where the built-in mirror and the unpacked providers of this user are. It may not exist yet. */

@@ -1,3 +1,5 @@
+import { isMirrorError } from '../base/errors.ts'
+
 /** How a command ends: 0 done, 1 it or some items failed, 2 wrong use, 130 interrupted. */
 export type ExitCode = 0 | 1 | 2 | 130
 
@@ -15,4 +17,13 @@ export class CommandError extends Error {
 /** The error for a command line that cannot be meant so. */
 export function wrongUse(message: string): CommandError {
   return new CommandError(message, { exitCode: 2 })
+}
+
+/** Runs a parser on an argument. @throws CommandError wrong use, if the parser rejects it */
+export function parseArgument<T>(parse: () => T): T {
+  try {
+    return parse()
+  } catch (error) {
+    throw isMirrorError(error) ? wrongUse(error.message) : error
+  }
 }

@@ -1,5 +1,6 @@
 import { isIP } from 'node:net'
 import { MirrorError } from '../base/errors.ts'
+import { bareHostname } from '../base/net/authority.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 
 /** A host as the configuration names it, in its one spelling, or why it is none. */
@@ -21,7 +22,7 @@ export function readRegistryHost(written: string): HostKey {
 export function readHost(written: string): HostKey {
   const text = written.replace(/\/$/, '')
   const url = /^[\d.:[\]a-f]+$/i.test(text) ? URL.parse(`https://${text}/`) : null
-  const isAddress = url !== null && isIP(url.hostname.replace(/^\[|\]$/g, '')) !== 0
+  const isAddress = url !== null && isIP(bareHostname(url)) !== 0
   return isAddress ? { host: url.host } : readRegistryHost(text)
 }
 

@@ -1,5 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { describeErrno } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
 import type { KeyPath } from './schema-path.ts'
 
@@ -67,13 +68,7 @@ async function readPlaceholderFile(name: string, source: InterpolationSource, pa
     else if ('problem' in decoded) source.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')
   } catch (error) {
-    source.report(path, `file ${file} cannot be read (${errorCode(error)})`)
+    source.report(path, `file ${file} cannot be read (${describeErrno(error)})`)
   }
   return ''
-}
-
-/** The system's short name of a failure, such as `ENOENT`. */
-export function errorCode(error: unknown): string {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
-  return typeof code === 'string' ? code : 'unknown error'
 }

@@ -2,11 +2,12 @@ import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
+import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { withHostMaps } from './host-list.ts'
-import { errorCode, interpolate } from './interpolation.ts'
+import { interpolate } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
 import { proxyFromEnvironment } from './proxy-environment.ts'
@@ -135,8 +136,8 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
     return { document: parseConfigDocument(decoded.text, name), folder: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    if (file === undefined && errorCode(error) === 'ENOENT') return defaults
-    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${errorCode(error)})`
+    if (file === undefined && errnoOf(error) === 'ENOENT') return defaults
+    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${describeErrno(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }
 }

@@ -1,6 +1,7 @@
 import { parse } from 'yaml'
 import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
+import { isJsonObject } from '../base/json.ts'
 import { type KeyPath, recordValue, schemaBranches, schemaKeys } from './schema-path.ts'
 import { describeUnknownKey } from './unknown-keys.ts'
 
@@ -26,7 +27,7 @@ export function parseOverride(text: string, schema: z.core.$ZodType, settings: u
   const labels = key.split('.')
   const found = resolvePath(labels, schema, settings)
   const value = found && parseValue(text.slice(equals + 1), found.schema, key)
-  if (found !== undefined && (!found.isNewEntry || isObject(value))) return { path: found.path, value }
+  if (found !== undefined && (!found.isNewEntry || isJsonObject(value))) return { path: found.path, value }
   throw new MirrorError('CONFIGURATION', `--set: ${describeUnknownKey(schema, guessPath(labels, schema))}`, { key })
 }
 
@@ -34,7 +35,7 @@ export function parseOverride(text: string, schema: z.core.$ZodType, settings: u
 export function applyOverride(settings: unknown, { path, value }: Override): unknown {
   const [key, ...rest] = path
   if (key === undefined) return value
-  const entries = isObject(settings) ? Object.entries(settings) : []
+  const entries = isJsonObject(settings) ? Object.entries(settings) : []
   const inner = applyOverride(entries.find(([name]) => name === key)?.[1], { path: rest, value })
   return Object.fromEntries([...entries.filter(([name]) => name !== key), [key, inner]])
 }
@@ -49,7 +50,7 @@ interface Found {
 function resolvePath(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): Found | undefined {
   if (labels.length === 0) return { path: [], schema, isNewEntry: false }
   for (const { key, rest, child } of listSteps(labels, schema, settings)) {
-    const inner = isObject(settings) ? settings[key] : undefined
+    const inner = isJsonObject(settings) ? settings[key] : undefined
     const found = resolvePath(rest, child, inner)
     const isNewEntry = rest.length === 0 && inner === undefined && recordValue(schema) !== undefined
     if (found !== undefined) return { ...found, path: [key, ...found.path], isNewEntry: found.isNewEntry || isNewEntry }
@@ -67,7 +68,7 @@ interface Step {
 function listSteps(labels: readonly string[], schema: z.core.$ZodType, settings: unknown): readonly Step[] {
   const value = recordValue(schema)
   const keys = schemaKeys(schema)
-  const known = isObject(settings) ? Object.keys(settings) : []
+  const known = isJsonObject(settings) ? Object.keys(settings) : []
   const steps = labels.flatMap((_, index): Step[] => {
     const key = labels.slice(0, index + 1).join('.')
     const child = value ?? keys.get(key)
@@ -89,14 +90,9 @@ function guessPath(labels: readonly string[], schema: z.core.$ZodType): KeyPath 
 function parseValue(text: string, schema: z.core.$ZodType, key: string): unknown {
   if (schemaBranches(schema).every((branch) => branch instanceof z.ZodString)) return text
   try {
-    const value: unknown = parse(text, { prettyErrors: false, maxAliasCount: 0 })
-    return value
+    return parse(text, { prettyErrors: false, maxAliasCount: 0 })
   } catch {
     // The library's message may quote the value.
     throw new MirrorError('CONFIGURATION', `--set ${key}: the value is not valid YAML`, { key })
   }
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value)
 }

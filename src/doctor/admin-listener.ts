@@ -1,6 +1,7 @@
 import { lstat, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { sendHttp } from '../base/net/http-transport.ts'
 import type { AdminAddress } from '../config/admin-schema.ts'
@@ -73,7 +74,7 @@ async function judgeRunning(
       'The mirror runs with another token: look for a rejected reload in its log, restart it, or use that token.',
     )
   } catch (error) {
-    const reason = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
+    const reason = errnoOf(error) ?? messageOf(error)
     return about.problem(
       `the mirror is running, but ${place} does not respond: ${reason}`,
       'If admin.listen has changed since the start, restart the mirror. Otherwise see its log.',

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../base/errors.ts'
+import { unlessInvalid } from '../base/errors.ts'
 import type { HostBlock } from '../terraform/hcl/client-settings.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
@@ -18,20 +18,10 @@ export function judgeHosts(file: ClientFile): ClientFileFindings {
 
 function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile): ClientFileFindings {
   const where = place(line)
-  let host: string
-  try {
-    host = parseHostname(label)
-  } catch (error) {
-    if (!isMirrorError(error)) throw error
-    return {
-      findings: [
-        about.problem(
-          `${where}: "${label}" is not a valid host name`,
-          'Use the host name of a registry, such as registry.terraform.io.',
-        ),
-      ],
-      mirrors: [],
-    }
+  const host = unlessInvalid(() => parseHostname(label))
+  if (host === undefined) {
+    const remedy = 'Use the host name of a registry, such as registry.terraform.io.'
+    return { findings: [about.problem(`${where}: "${label}" is not a valid host name`, remedy)], mirrors: [] }
   }
   const findings: Finding[] = []
   const mirrors: URL[] = []
@@ -39,10 +29,9 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
     const text = services.get(name)?.text
     if (text === undefined) {
       if (services.size === 0) continue
-      const shown = displayHostname(parseHostname(host))
       findings.push(
         about.warning(
-          `${where}: the host block of ${shown} lacks ${name}; it replaces service discovery, so ${folder} of that host cannot be found`,
+          `${where}: the host block of ${displayHostname(host)} lacks ${name}; it replaces service discovery, so ${folder} of that host cannot be found`,
           `Add "${name}" = "https://MIRROR/v1/${folder}/${host}/".`,
         ),
       )
@@ -73,7 +62,7 @@ function judgeService(
     return {
       finding: about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${folder}/${host}/.`),
     }
-  const [, base, doorHost, slash] = new RegExp(`^(.*/)v1/${folder}/([^/]+)(/?)$`).exec(url.pathname) ?? []
+  const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${folder}/([^/]+)(/?)$`).exec(url.pathname) ?? []
   if (base === undefined) return {}
   if (slash === '') {
     return {
@@ -83,10 +72,10 @@ function judgeService(
       ),
     }
   }
-  if (doorHost !== host) {
+  if (servedHost !== host) {
     return {
       finding: about.problem(
-        `${where}: ${name} of ${host} leads to ${doorHost}`,
+        `${where}: ${name} of ${host} leads to ${servedHost}`,
         `Write https://${url.host}${base}v1/${folder}/${host}/; one block for each registry.`,
       ),
     }

@@ -1,9 +1,10 @@
 import { access, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
-import { attempt } from '../base/errors.ts'
+import { attempt, messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
+import { bareHostname } from '../base/net/authority.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
 import { trustFolderOf } from '../base/tls/tls-identity.ts'
 import { createLogin } from './access/login.ts'
@@ -61,7 +62,7 @@ async function isPublished(health: MirrorAnswer, baseUrl: URL, signal: AbortSign
 }
 
 function describeSilence(error: unknown, { href, hostname, port }: URL, about: FindingsAbout): Finding {
-  const code = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
+  const code = errnoOf(error) ?? messageOf(error)
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
     return about.problem(
       `${href} speaks plain http, and clients need https`,
@@ -97,7 +98,7 @@ async function judgeTrust(
   const authority = parseCertificates(await readAuthority(baseUrl, context))
   // Behind another mirror's certificate, ours would be the wrong thing to trust.
   const own = authority.filter((each) => chain.some((shown) => shown.checkIssued(each)))
-  const name = baseUrl.hostname.replace(/^\[(.*)\]$/, '$1')
+  const name = bareHostname(baseUrl)
   const bundle = join(trustFolderOf(config), 'ca-bundle.pem')
   const isReadable = await access(bundle).then(
     () => true,

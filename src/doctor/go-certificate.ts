@@ -1,5 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
+import { attempt } from '../base/errors.ts'
 import { readAlternativeNames, readPermittedNames } from '../base/tls/certificate-extensions.ts'
 import { canonicalName, isPermitted } from '../base/tls/certificate-names.ts'
 import type { Finding, FindingsAbout } from './finding.ts'
@@ -173,11 +174,7 @@ function judgeEnd(end: PathEnd, { trustRemedy }: ChainDemands, about: FindingsAb
 }
 
 function hasIssued(issuer: X509Certificate, certificate: X509Certificate): boolean {
-  try {
-    return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)
-  } catch {
-    return false
-  }
+  return attempt(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) ?? false
 }
 
 /** The name of a certificate in messages. */

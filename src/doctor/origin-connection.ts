@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises'
 import { request } from 'node:http'
 import type { Socket } from 'node:net'
 import { checkServerIdentity, connect as connectTls, type TLSSocket } from 'node:tls'
+import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { createProxySelector, type Proxy as UpstreamProxy } from '../base/net/proxy.ts'
 import type { OriginConfig } from '../config/schema.ts'
@@ -132,7 +133,7 @@ function describeDialFault(
   proxy: UpstreamProxy | undefined,
   about: FindingsAbout,
 ): Finding {
-  const reason = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
+  const reason = errnoOf(error) ?? messageOf(error)
   const status = /^Proxy response \((\d+)\)/.exec(reason)?.[1]
   if (proxy !== undefined && status === '407') {
     return about.problem(

@@ -1,4 +1,4 @@
-import { type ErrorCode, isMirrorError, MirrorError } from '../base/errors.ts'
+import { type ErrorCode, isMirrorError, MirrorError, messageOf } from '../base/errors.ts'
 import type { ProviderUpstream } from '../server/upstream/provider-upstream.ts'
 import { DOCUMENT_LIMIT_MS } from '../terraform/protocol/document-limit.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
@@ -52,7 +52,7 @@ export async function judgeRegistry(question: RegistryQuestion, signal: AbortSig
         ),
       ]
     }
-    return [list.problem(textOf(error), remedyFor(error, hostname))]
+    return [list.problem(messageOf(error), remedyFor(error, hostname))]
   }
   const found = list.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
   return [found, await judgeRelease(question, { address, listed, now }, signal)]
@@ -93,12 +93,8 @@ async function judgeRelease(
         : `${name} has checksums, and lists no key`,
     )
   } catch (error) {
-    return about.problem(`${name}: ${textOf(error)}`, remedyFor(error, hostname))
+    return about.problem(`${name}: ${messageOf(error)}`, remedyFor(error, hostname))
   }
-}
-
-function textOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error)
 }
 
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {

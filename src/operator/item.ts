@@ -1,9 +1,7 @@
-import { isMirrorError } from '../base/errors.ts'
-import { wrongUse } from '../command-line/command-error.ts'
+import { parseArgument, wrongUse } from '../command-line/command-error.ts'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import {
   formatItemAddress,
-  type ItemAddress,
   type ItemKind,
   namesHost,
   parseItemAddress,
@@ -45,15 +43,7 @@ export function formatItem({ origin, path, version, platform }: Item): string {
 }
 
 function parseAddress(text: string): Item {
-  const item = readAddress(text)
+  const item = parseArgument(() => parseItemAddress(text, DEFAULT_HOST))
   const [origin = '', ...path] = formatItemAddress(item).split('/')
   return { kind: item.kind, ...(namesHost(text) && { origin }), path }
-}
-
-function readAddress(text: string): ItemAddress {
-  try {
-    return parseItemAddress(text, DEFAULT_HOST)
-  } catch (error) {
-    throw isMirrorError(error) ? wrongUse(error.message) : error
-  }
 }

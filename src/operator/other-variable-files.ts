@@ -1,6 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { NotCovered } from '../admin-api/jobs.ts'
+import { attempt } from '../base/errors.ts'
 import type { Entry, LocalDirectory } from '../command-line/local-directory.ts'
 import { MAX_FILE_LENGTH } from '../terraform/hcl/file-fault.ts'
 import { kindOfFile } from '../terraform/hcl/file-names.ts'
@@ -25,14 +26,8 @@ export function reportOtherVariableFiles(local: LocalDirectory, root: string, na
 }
 
 function listFiles(local: LocalDirectory, root: string): string[] {
-  const list = (directory: string): Entry[] => {
-    try {
-      return local.list(directory)
-    } catch {
-      // The search for roots reports it.
-      return []
-    }
-  }
+  // The search for roots reports a directory that cannot be read.
+  const list = (directory: string): Entry[] => attempt(() => local.list(directory)) ?? []
   const below = list(root)
     .filter(({ kind, name }) => kind === 'directory' && !name.startsWith('.'))
     .map(({ name }) => joinPath(root, name))

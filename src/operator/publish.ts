@@ -3,8 +3,7 @@ import { createGzip } from 'node:zlib'
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { PublishResult } from '../admin-api/publish.ts'
-import { isMirrorError } from '../base/errors.ts'
-import { CommandError, wrongUse } from '../command-line/command-error.ts'
+import { CommandError, parseArgument, wrongUse } from '../command-line/command-error.ts'
 import { print, printJson } from '../command-line/terminal/output.ts'
 import { printable } from '../command-line/terminal/printable.ts'
 import { collect } from '../command-line/text-files.ts'
@@ -131,14 +130,10 @@ function parseArguments(words: readonly string[]) {
   if (files.length === 0 || !isAddress(address)) {
     throw wrongUse('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
   }
-  try {
-    const { kind } = parseFullAddress(address)
-    if (version !== undefined) assertItemVersion(kind, version)
-    else if (kind === 'module') throw wrongUse(`a module needs a version: ${address} 1.2.0`)
-    return { files, address, version, isModule: kind === 'module' }
-  } catch (error) {
-    throw isMirrorError(error) ? wrongUse(error.message) : error
-  }
+  const { kind } = parseArgument(() => parseFullAddress(address))
+  if (version !== undefined) parseArgument(() => assertItemVersion(kind, version))
+  else if (kind === 'module') throw wrongUse(`a module needs a version: ${address} 1.2.0`)
+  return { files, address, version, isModule: kind === 'module' }
 }
 
 function isAddress(word: string): boolean {

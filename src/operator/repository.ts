@@ -1,6 +1,5 @@
 import { type CachedRepository, RepositoryPage } from '../admin-api/stock.ts'
-import { isMirrorError } from '../base/errors.ts'
-import { wrongUse } from '../command-line/command-error.ts'
+import { parseArgument, wrongUse } from '../command-line/command-error.ts'
 import {
   findRepositoryCall,
   formatRepositoryAddress,
@@ -20,14 +19,8 @@ export function parseRepository(
   const [source = '', ref, ...rest] = words.join(' ').trim().split(/\s+/)
   if (!isRepositoryName(source)) return undefined
   if (rest.length > 0) throw wrongUse('expected git::https://HOST/PATH [REF]')
-  try {
-    return {
-      address: formatRepositoryAddress(parseRepositoryName(source)),
-      version: ref ?? findRepositoryCall(source)?.ref,
-    }
-  } catch (error) {
-    throw isMirrorError(error) ? wrongUse(error.message) : error
-  }
+  const address = formatRepositoryAddress(parseArgument(() => parseRepositoryName(source)))
+  return { address, version: ref ?? findRepositoryCall(source)?.ref }
 }
 
 /** Like `parseRepository`, for commands that work on whole repositories. Returns the name. @throws CommandError wrong use */

@@ -3,6 +3,7 @@ import { chmod, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promi
 import { join } from 'node:path'
 import { MirrorError } from '../errors.ts'
 import { ignoreFixedMode } from '../runtime/file-mode.ts'
+import { describeErrno, errnoOf } from './storage-error.ts'
 
 const TEMPORARY = '.tmp'
 
@@ -21,12 +22,12 @@ export interface AtomicFolderOptions {
 export class AtomicFolder {
   readonly path: string
   readonly #mode: number
-  readonly #guard: Guard
+  readonly #content: string
 
   constructor(path: string, { mode, content }: AtomicFolderOptions) {
     this.path = path
     this.#mode = mode
-    this.#guard = createGuard(content)
+    this.#content = content
   }
 
   /** Creates the directory if needed, sets its mode, and deletes what a crash left behind. @throws MirrorError `STORAGE_FAILED` */
@@ -48,7 +49,7 @@ export class AtomicFolder {
   read(name: string): Promise<string | undefined> {
     return this.#guard(`read ${this.file(name)}`, () =>
       readFile(this.file(name), 'utf8').catch((error: unknown) => {
-        if (findCode(error) === 'ENOENT') return undefined
+        if (errnoOf(error) === 'ENOENT') return undefined
         throw error
       }),
     )
@@ -80,6 +81,15 @@ export class AtomicFolder {
     await using folder = await open(this.path)
     await folder.sync()
   }
+
+  #guard<T>(operation: string, work: () => Promise<T>): Promise<T> {
+    return work().catch((error: unknown) => {
+      const code = describeErrno(error)
+      const isFull = code === 'ENOSPC' || code === 'EDQUOT'
+      const message = `cannot ${operation} (${code}); ${this.#content} kept there`
+      throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)
+    })
+  }
 }
 
 async function writeDurably(path: string, text: string, mode: FileMode): Promise<void> {
@@ -87,23 +97,4 @@ async function writeDurably(path: string, text: string, mode: FileMode): Promise
   await file.chmod(mode).catch(ignoreFixedMode)
   await file.writeFile(text)
   await file.sync()
-}
-
-type Guard = <T>(operation: string, work: () => Promise<T>) => Promise<T>
-
-function createGuard(content: string): Guard {
-  return async (operation, work) => {
-    try {
-      return await work()
-    } catch (error) {
-      const code = findCode(error) ?? 'unknown error'
-      const isFull = code === 'ENOSPC' || code === 'EDQUOT'
-      const message = `cannot ${operation} (${code}); ${content} kept there`
-      throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)
-    }
-  }
-}
-
-function findCode(error: unknown): string | undefined {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined
 }

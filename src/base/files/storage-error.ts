@@ -1,5 +1,5 @@
 import { constants } from 'node:os'
-import { isMirrorError, MirrorError } from '../errors.ts'
+import { isMirrorError, MirrorError, messageOf } from '../errors.ts'
 
 /** The errno name of a system error, e.g. `ENOENT`; undefined for anything else. */
 export function errnoOf(error: unknown): string | undefined {
@@ -25,7 +25,7 @@ export function storageError(operation: string, path: string, cause: unknown): M
   if (errno === 'ENOSPC') return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the disk is full'), cause)
   if (errno === 'EDQUOT')
     return new MirrorError('STORAGE_FULL', ...words(operation, path, 'the quota is used up'), cause)
-  const why = errno ?? (cause instanceof Error ? cause.message : String(cause))
+  const why = errno ?? messageOf(cause)
   return new MirrorError('STORAGE_FAILED', ...words(operation, path, why), cause)
 }
 

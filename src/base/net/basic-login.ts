@@ -1,3 +1,5 @@
+import { attempt } from '../errors.ts'
+
 /** User name and password for a host. They are a secret: no text, record or log may contain them. */
 export interface BasicLogin {
   readonly user: string
@@ -6,7 +8,7 @@ export interface BasicLogin {
 
 /** The login in a URL. Undefined without a password: a name alone is useless, and common in URLs of Azure DevOps. */
 export function findLogin({ username, password }: URL): BasicLogin | undefined {
-  return password === '' ? undefined : { user: decode(username), password: decode(password) }
+  return password === '' ? undefined : { user: decodePercent(username), password: decodePercent(password) }
 }
 
 /** The same URL without a login. */
@@ -22,10 +24,7 @@ export function formatBasic({ user, password }: BasicLogin): string {
   return `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`
 }
 
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    return text
-  }
+/** Text with an invalid escape stays as it is. */
+export function decodePercent(text: string): string {
+  return attempt(() => decodeURIComponent(text)) ?? text
 }

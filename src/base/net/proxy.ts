@@ -1,6 +1,7 @@
 import { BlockList, isIP } from 'node:net'
 import { MirrorError } from '../errors.ts'
 import { type Authority, authorityOf, bareHostname } from './authority.ts'
+import { decodePercent, formatBasic, withoutLogin } from './basic-login.ts'
 import { isLocalName } from './loopback.ts'
 import { parseSocksProxy, type SocksProxy } from './socks.ts'
 
@@ -52,32 +53,12 @@ function parseProxy(text: string | undefined): Proxy | undefined {
   const socks = url === null ? undefined : parseSocksProxy(url)
   if (socks !== undefined) return socks
   if (url === null || !['http:', 'https:'].includes(url.protocol)) {
-    throw new MirrorError(
-      'CONFIGURATION',
-      'The proxy is not a URL of the form http://[user:password@]host:port or socks5://…',
-      {
-        key: 'upstream.proxy',
-      },
-    )
+    const message = 'The proxy is not a URL of the form http://[user:password@]host:port or socks5://…'
+    throw new MirrorError('CONFIGURATION', message, { key: 'upstream.proxy' })
   }
-  const { username, password } = url
-  const credentials = `${decodePercent(username)}:${decodePercent(password)}`
-  url.username = ''
-  url.password = ''
-  return {
-    kind: 'http',
-    url,
-    authority: authorityOf(url),
-    authorization: username === '' ? undefined : `Basic ${Buffer.from(credentials).toString('base64')}`,
-  }
-}
-
-function decodePercent(text: string): string {
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    return text
-  }
+  const login = { user: decodePercent(url.username), password: decodePercent(url.password) }
+  const authorization = login.user === '' ? undefined : formatBasic(login)
+  return { kind: 'http', url: withoutLogin(url), authority: authorityOf(url), authorization }
 }
 
 type Bypass = (url: URL) => boolean

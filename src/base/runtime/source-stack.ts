@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs'
-import { SourceMap, type SourceMapPayload } from 'node:module'
+import { SourceMap } from 'node:module'
+import { attempt } from '../errors.ts'
 
 const BUNDLED_PLACE = /(file:\/\/[^\s()]+\.js):(\d+):(\d+)/g
 
@@ -18,14 +19,7 @@ export function nameSources(stack: string): string {
 }
 
 function findMap(url: string): SourceMap | undefined {
-  if (!maps.has(url)) maps.set(url, readMap(url))
+  const read = () => new SourceMap(JSON.parse(readFileSync(new URL(`${url}.map`), 'utf8')))
+  if (!maps.has(url)) maps.set(url, attempt(read))
   return maps.get(url)
-}
-
-function readMap(url: string): SourceMap | undefined {
-  try {
-    return new SourceMap(JSON.parse(readFileSync(new URL(`${url}.map`), 'utf8')) as SourceMapPayload)
-  } catch {
-    return undefined
-  }
 }

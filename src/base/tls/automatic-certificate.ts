@@ -1,5 +1,5 @@
 import tls from 'node:tls'
-import { MirrorError } from '../errors.ts'
+import { MirrorError, messageOf } from '../errors.ts'
 import type { AtomicFolder } from '../files/atomic-folder.ts'
 import type { Log } from '../log.ts'
 import {
@@ -236,7 +236,7 @@ async function readAuthority(folder: AtomicFolder): Promise<CertificateAuthority
     return authority
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    const reason = error instanceof Error ? error.message : String(error)
+    const reason = messageOf(error)
     const message = `${folder.file(AUTHORITY_KEY)}: the private certificate authority cannot be used (${reason}). Restore ${AUTHORITY_KEY} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
     throw new MirrorError('CONFIGURATION', message, { key: 'listen.tls' }, error)
   }

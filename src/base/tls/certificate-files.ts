@@ -1,7 +1,8 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import tls from 'node:tls'
-import { MirrorError } from '../errors.ts'
+import { attempt, MirrorError } from '../errors.ts'
+import { describeErrno } from '../files/storage-error.ts'
 import type { Log } from '../log.ts'
 
 /** The operator's own certificate, as PEM files. */
@@ -137,8 +138,7 @@ async function readText(file: string): Promise<Read> {
   try {
     return { text: await readFile(file, 'utf8') }
   } catch (error) {
-    const code = error instanceof Error && 'code' in error ? String(error.code) : 'unknown error'
-    return { problem: `${file} cannot be read (${code})` }
+    return { problem: `${file} cannot be read (${describeErrno(error)})` }
   }
 }
 
@@ -160,12 +160,4 @@ function findClientCaProblem(ca: string | undefined, file: string): string | und
   const blocks = ca.match(/-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----/g) ?? []
   const isValid = blocks.length > 0 && blocks.every((block) => attempt(() => new X509Certificate(block)) !== undefined)
   return isValid ? undefined : `${file} is not a list of certificates in PEM`
-}
-
-function attempt<T>(work: () => T): T | undefined {
-  try {
-    return work()
-  } catch {
-    return undefined
-  }
 }

@@ -1,5 +1,5 @@
 import { createLocalJWKSet, decodeJwt, type JWTPayload } from 'jose'
-import { isMirrorError } from '../../base/errors.ts'
+import { attempt, isMirrorError } from '../../base/errors.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { findClaim, findUnmatched } from '../../server/access/claims.ts'
 import { Identities, type Identity } from '../../server/access/identities.ts'
@@ -24,7 +24,7 @@ export async function matchJwt(
   now: Date,
   about: FindingsAbout,
 ): Promise<TokenMatch | undefined> {
-  const claims = readClaims(token)
+  const claims = attempt(() => decodeJwt(token))
   if (claims === undefined) return undefined
   if (token.length >= MAX_HEADER_BYTES.withJwts) {
     const text = `the JWT has ${token.length} bytes, but request headers are limited to ${MAX_HEADER_BYTES.withJwts}`
@@ -62,14 +62,6 @@ function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, 
     ...([claims.aud].flat().includes(audience) ? [] : [describe('aud', audience)]),
     ...findUnmatched(patterns, claims).map(([name, pattern]) => describe(name, pattern)),
   ]
-}
-
-function readClaims(token: string): JWTPayload | undefined {
-  try {
-    return decodeJwt(token)
-  } catch {
-    return undefined
-  }
 }
 
 /** Claims are not verified yet, so they may be long or contain control characters. */

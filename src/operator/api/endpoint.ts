@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { bareHostname } from '../../base/net/authority.ts'
 import { isLocalName } from '../../base/net/loopback.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { localAddress } from '../../config/address-kinds.ts'
@@ -35,7 +36,7 @@ export function parseEndpoint(text: string): Endpoint {
     throw wrongUse('--server: remove the user and password, and pass the token with --token-file FILE')
   }
   const isSecure = url.protocol === 'https:'
-  const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
+  const host = bareHostname(url)
   if (!isSecure && !isLocalName(host)) {
     throw wrongUse('--server: the token would be sent unencrypted over plain http; give an https URL')
   }

@@ -1,11 +1,11 @@
 import { hash } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
+import { describeErrno } from '../../base/files/storage-error.ts'
 import { decodeText } from '../../base/files/text-file.ts'
 import type { Log } from '../../base/log.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { readPem } from '../../config/ca-files.ts'
-import { errorCode } from '../../config/interpolation.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { Identities, type Identity } from '../access/identities.ts'
 import { IssuerKeys } from '../access/issuer-keys.ts'
@@ -126,7 +126,7 @@ async function readKeyFile(file: string, key: string): Promise<KeySet> {
 
 async function readText(file: string, key: string): Promise<string> {
   const decoded = await readFile(file).then(decodeText, (error) => ({
-    problem: `cannot be read (${errorCode(error)})`,
+    problem: `cannot be read (${describeErrno(error)})`,
   }))
   if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })
   return decoded.text

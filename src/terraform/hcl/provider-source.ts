@@ -1,4 +1,4 @@
-import { MirrorError, redactInput } from '../../base/errors.ts'
+import { inputError, type MirrorError } from '../../base/errors.ts'
 import { CLIENTS } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddress } from '../protocol/provider-address.ts'
@@ -31,10 +31,6 @@ export function isBuiltin({ hostname, namespace }: ProviderAddress): boolean {
   return hostname === 'terraform.io' && namespace === 'builtin'
 }
 
-function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
-  const input = redactInput(text)
-  return new MirrorError('INVALID_ADDRESS', `not a provider address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
+function invalid(text: string, reason: string): MirrorError {
+  return inputError('INVALID_ADDRESS', 'a provider address', text, reason)
 }

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { unlessInvalid } from '../../base/errors.ts'
 import { parseHostname } from './hostname.ts'
 import { parseModuleAddress } from './module-address.ts'
 import { parseProviderAddress } from './provider-address.ts'
@@ -23,7 +23,7 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
   const [host = '', namespace = '', name = '', targetSystem = ''] = parts.map((part) => (part === '*' ? 'any' : part))
   // Without this, a module's pattern among the providers would name a host that does not exist, and match nothing.
   if (parts[0] !== '*' && !/[.:]|^localhost$/.test(host)) return undefined
-  try {
+  return unlessInvalid(() => {
     const hostname = parseHostname(parts[0] === '*' ? DEFAULT_HOST : host)
     const address =
       kind === 'provider'
@@ -32,10 +32,7 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
     const names = 'type' in address ? [address.type] : [address.name, address.targetSystem]
     const canonical = [hostname, address.namespace, ...names].map((part, index) => (parts[index] === '*' ? '*' : part))
     return canonical.join('/').toLowerCase() as AddressPattern
-  } catch (error) {
-    if (isMirrorError(error)) return undefined
-    throw error
-  }
+  })
 }
 
 /**

@@ -1,5 +1,5 @@
 import { domainToASCII, domainToUnicode } from 'node:url'
-import { MirrorError, redactInput } from '../../base/errors.ts'
+import { inputError, type MirrorError } from '../../base/errors.ts'
 
 declare const hostnameBrand: unique symbol
 
@@ -102,7 +102,7 @@ function findFault(label: { written: string; ascii: string; shown: string }): st
 }
 
 /** Lower case and composed. Each character by itself: the final sigma of `toLowerCase` is another letter in IDN. */
-function foldCase(text: string): string {
+export function foldCase(text: string): string {
   return Array.from(text, (character) => character.toLowerCase())
     .join('')
     .normalize('NFC')
@@ -114,6 +114,5 @@ function isAscii(text: string): boolean {
 }
 
 function hostile(text: string, reason: string): MirrorError<'HOSTILE_INPUT'> {
-  const input = redactInput(text.slice(0, MAX_INPUT_LENGTH))
-  return new MirrorError('HOSTILE_INPUT', `not a host name: ${JSON.stringify(input)}: ${reason}`, { input, reason })
+  return inputError('HOSTILE_INPUT', 'a host name', text.slice(0, MAX_INPUT_LENGTH), reason)
 }

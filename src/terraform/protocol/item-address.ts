@@ -1,4 +1,4 @@
-import { MirrorError, redactInput } from '../../base/errors.ts'
+import { inputError } from '../../base/errors.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
@@ -99,10 +99,9 @@ export function formatItemName(scope: ItemScope): string {
 export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
   const full = namesHost(text) ? text : `${defaultHost}/${text}`
   if (findKind(full) !== undefined) return parseFullAddress(full)
-  const input = redactInput(text)
   const forms = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
   const reason = /:\/\/|\.git$/.test(text) ? `${forms}; a git repository is git::https://HOST/PATH` : forms
-  throw new MirrorError('INVALID_ADDRESS', `not an address: ${JSON.stringify(input)}: ${reason}`, { input, reason })
+  throw inputError('INVALID_ADDRESS', 'an address', text, reason)
 }
 
 /** True if the text of an address begins with a host. */

@@ -1,4 +1,4 @@
-import { isMirrorError, MirrorError, redactInput } from '../../base/errors.ts'
+import { inputError, type MirrorError, unlessInvalid } from '../../base/errors.ts'
 import { type Hostname, parseHostname } from './hostname.ts'
 
 /**
@@ -49,13 +49,10 @@ export function parseModuleAddressText(text: string): ModuleAddress {
 
 /** The address with exactly these parts, as in records. Undefined if they are not a valid address in canonical form. */
 export function findModuleAddress(parts: ModuleAddressParts): ModuleAddress | undefined {
-  try {
+  return unlessInvalid(() => {
     const address = parseModuleAddress(parts)
     return address.hostname === parts.hostname ? address : undefined
-  } catch (error) {
-    if (isMirrorError(error)) return undefined
-    throw error
-  }
+  })
 }
 
 /** Formats `registry.terraform.io/hashicorp/consul/aws`, for people, logs and map keys. */
@@ -75,18 +72,10 @@ function parsePart(what: string, text: string, grammar: RegExp): string {
   )
 }
 
-function refused(text: string, reason: string): MirrorError<'HOSTILE_INPUT'> {
-  const input = redactInput(text)
-  return new MirrorError('HOSTILE_INPUT', `not a module address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
+function refused(text: string, reason: string): MirrorError {
+  return inputError('HOSTILE_INPUT', 'a module address', text, reason)
 }
 
-function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
-  const input = redactInput(text)
-  return new MirrorError('INVALID_ADDRESS', `not a module address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
+function invalid(text: string, reason: string): MirrorError {
+  return inputError('INVALID_ADDRESS', 'a module address', text, reason)
 }

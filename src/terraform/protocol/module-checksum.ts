@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { withoutLogin } from '../../base/net/basic-login.ts'
 
 /** The digest of an archive. */
 export interface ArchiveDigest {
@@ -22,9 +23,7 @@ export function parseSourceChecksum(text: string): SourceChecksum | undefined {
   if (!text.startsWith('file:')) return parseDigest(text)
   const url = URL.parse(text.slice('file:'.length))
   if (url === null || !/^https?:$/.test(url.protocol)) return undefined
-  url.username = ''
-  url.password = ''
-  return { listedIn: url }
+  return { listedIn: withoutLogin(url) }
 }
 
 /** Formats the value of the parameter, with escapes. */

@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { MirrorError } from '../../base/errors.ts'
+import { attempt, MirrorError } from '../../base/errors.ts'
 import { type BasicLogin, findLogin, withoutLogin } from '../../base/net/basic-login.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
@@ -244,11 +244,7 @@ export function escapeSubfolder(subfolder: string): string {
 }
 
 function decode(value: string): string | undefined {
-  try {
-    return decodeURIComponent(value)
-  } catch {
-    return undefined
-  }
+  return attempt(() => decodeURIComponent(value))
 }
 
 function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {

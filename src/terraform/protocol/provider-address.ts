@@ -1,5 +1,5 @@
-import { isMirrorError, MirrorError, redactInput } from '../../base/errors.ts'
-import { type Hostname, parseHostname } from './hostname.ts'
+import { inputError, MirrorError, unlessInvalid } from '../../base/errors.ts'
+import { foldCase, type Hostname, parseHostname } from './hostname.ts'
 
 /** The address of a provider: the origin registry's host, a namespace and a type, all lower case. */
 export interface ProviderAddress {
@@ -7,6 +7,8 @@ export interface ProviderAddress {
   readonly namespace: string
   readonly type: string
 }
+
+type AddressParts = { readonly [K in keyof ProviderAddress]: string }
 
 const MAX_PART_LENGTH = 128
 /** Letters and digits of any script, with single dashes or underscores between them. */
@@ -20,7 +22,7 @@ const LEGACY_NAMESPACE = '-'
  * Terraform 1.16 began to allow. At most 128 characters: real clients take more than the 63 of a host label.
  * @throws MirrorError `HOSTILE_INPUT` (also for every bad host), `INVALID_ADDRESS`
  */
-export function parseProviderAddress(parts: { hostname: string; namespace: string; type: string }): ProviderAddress {
+export function parseProviderAddress(parts: AddressParts): ProviderAddress {
   const hostname = parseHostname(parts.hostname)
   assertHarmless('namespace', parts.namespace)
   const type = parsePart('type', parts.type)
@@ -41,19 +43,12 @@ export function parseProviderAddressText(text: string): ProviderAddress {
 }
 
 /** The address of parts as records name them; undefined for any that `parseProviderAddress` would not give back so. */
-export function findProviderAddress(parts: {
-  hostname: string
-  namespace: string
-  type: string
-}): ProviderAddress | undefined {
-  try {
+export function findProviderAddress(parts: AddressParts): ProviderAddress | undefined {
+  return unlessInvalid(() => {
     const address = parseProviderAddress(parts)
     const same = address.hostname === parts.hostname && address.namespace === parts.namespace
     return same && address.type === parts.type ? address : undefined
-  } catch (error) {
-    if (isMirrorError(error)) return undefined
-    throw error
-  }
+  })
 }
 
 /** Prints `registry.terraform.io/hashicorp/aws`: the form for people, logs and map keys. */
@@ -63,9 +58,7 @@ export function formatProviderAddress(address: ProviderAddress): string {
 
 function parsePart(name: 'namespace' | 'type', text: string): string {
   assertHarmless(name, text)
-  const part = Array.from(text, (character) => character.toLowerCase())
-    .join('')
-    .normalize('NFC')
+  const part = foldCase(text)
   const plain = part.normalize('NFKC') === part
   if (plain && PART.test(part) && !part.includes('--') && !part.endsWith('-') && lengthOf(part) <= MAX_PART_LENGTH) {
     return part
@@ -87,22 +80,6 @@ function lengthOf(text: string): number {
   return Array.from(text).length
 }
 
-function hostile(text: string, reason: string): MirrorError<'HOSTILE_INPUT'> {
-  const input = redactInput(text)
-  return new MirrorError('HOSTILE_INPUT', `not a provider address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
-}
-
-function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
-  const input = redactInput(text)
-  return new MirrorError('INVALID_ADDRESS', `not a provider address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
-}
-
 function legacyAddress(hostname: Hostname, type: string): MirrorError<'INVALID_ADDRESS'> {
   const input = `${hostname}/${LEGACY_NAMESPACE}/${type}`
   const reason = 'a legacy address without a namespace, from a state of Terraform 0.12 or older'
@@ -110,4 +87,12 @@ function legacyAddress(hostname: Hostname, type: string): MirrorError<'INVALID_A
     `run \`terraform state replace-provider ${input} ${hostname}/NAMESPACE/${type}\` ` +
     'with the real namespace (hashicorp for the official providers)'
   return new MirrorError('INVALID_ADDRESS', `${input} is ${reason}; ${hint}`, { input, reason, hint })
+}
+
+function hostile(text: string, reason: string): MirrorError {
+  return inputError('HOSTILE_INPUT', 'a provider address', text, reason)
+}
+
+function invalid(text: string, reason: string): MirrorError {
+  return inputError('INVALID_ADDRESS', 'a provider address', text, reason)
 }

@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactInput } from '../../base/errors.ts'
+import { MirrorError, redactInput, unlessInvalid } from '../../base/errors.ts'
+import { decodePercent } from '../../base/net/basic-login.ts'
 import { parseRemoteSource } from './module-source.ts'
 
 /** A git repository of a host. */
@@ -32,7 +33,7 @@ export function parseRepositoryAddress(host: string, path: string): RepositoryAd
   const written = toHttpsPath(name, path.replace(/\.git$/, ''))
   const segments = written
     .split('/', MAX_SEGMENTS + 1)
-    .map((part) => (isPublic ? decode(part).toLowerCase() : decode(part)))
+    .map((part) => (isPublic ? decodePercent(part).toLowerCase() : decodePercent(part)))
   const isName = (segment: string): boolean =>
     SEGMENT.test(segment) && !/\.git$/i.test(segment) && encodeURIComponent(segment).length <= MAX_SEGMENT_LENGTH
   if (segments.every(isName) && segments.length >= (isPublic ? 2 : 1) && segments.length <= MAX_SEGMENTS)
@@ -42,12 +43,7 @@ export function parseRepositoryAddress(host: string, path: string): RepositoryAd
 
 /** As `parseRepositoryAddress`; undefined for an invalid address. */
 export function findRepositoryAddress(host: string, path: string): RepositoryAddress | undefined {
-  try {
-    return parseRepositoryAddress(host, path)
-  } catch (error) {
-    if (isMirrorError(error)) return undefined
-    throw error
-  }
+  return unlessInvalid(() => parseRepositoryAddress(host, path))
 }
 
 /** True for github.com, gitlab.com and bitbucket.org, whose rules for names are known. */
@@ -57,7 +53,7 @@ export function isPublicGitHost(host: string): boolean {
 
 /** A path or pattern without percent-encoding. Unless `caseSensitive`, all spellings of a path give the same text. */
 export function comparablePath(path: string, { caseSensitive = false } = {}): string {
-  const text = decode(path).normalize()
+  const text = decodePercent(path).normalize()
   return caseSensitive ? text : text.toLowerCase()
 }
 
@@ -79,14 +75,6 @@ function toHttpsHost({ protocol, host, hostname, pathname }: URL): string {
   return hostname === 'ssh.dev.azure.com' ? 'dev.azure.com' : hostname
 }
 
-function decode(text: string): string {
-  try {
-    return decodeURIComponent(text)
-  } catch {
-    return text
-  }
-}
-
 /** A directory of a repository at a tag, branch or commit, as a module block calls it. */
 export interface RepositoryCall {
   readonly address: RepositoryAddress
@@ -98,16 +86,13 @@ export interface RepositoryCall {
 
 /** What a module source calls by https or ssh, without a port for ssh. Undefined for every other source. */
 export function findRepositoryCall(source: string): RepositoryCall | undefined {
-  try {
+  return unlessInvalid(() => {
     // The key is for the client's own connection.
     const parsed = parseRemoteSource(source.replace(/(?<=[?&])sshkey=[^&]*&?/, '').replace(/[?&]$/, ''))
     if (parsed.kind !== 'git' || !/^(?:https|ssh):$/.test(parsed.url.protocol)) return undefined
     const address = parseRepositoryAddress(toHttpsHost(parsed.url), parsed.url.pathname.replace(/^\/|\/$/g, ''))
     return { address, ref: parsed.ref, subfolder: parsed.subfolder }
-  } catch (error) {
-    if (isMirrorError(error)) return undefined
-    throw error
-  }
+  })
 }
 
 /** True for the full id of a commit, with SHA-1 or SHA-256. */

@@ -1,4 +1,4 @@
-import { MirrorError, redactInput } from '../../base/errors.ts'
+import { attempt, MirrorError, messageOf, redactInput } from '../../base/errors.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
 import { isRepositoryName } from './repository-address.ts'
@@ -85,11 +85,7 @@ function sortByKind(sources: readonly WarmSource[]): WarmSources {
 
 function kindOf(source: string): ItemAddress['kind'] {
   if (isRepositoryName(source)) return 'module'
-  try {
-    return parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind
-  } catch {
-    return 'provider'
-  }
+  return attempt(() => parseItemAddress(source, DEFAULT_REGISTRIES.terraform).kind) ?? 'provider'
 }
 
 /** Sources in a text, one a line: a provider, or `module` and a module. Empty lines and what follows `#` do not count. */
@@ -106,7 +102,7 @@ export function parseWarmList(text: string, file: string): WarmSources {
       providers.push(...sources.providers)
       modules.push(...sources.modules)
     } catch (error) {
-      throw invalid(`${file}:${index + 1}: ${error instanceof Error ? error.message : error}`)
+      throw invalid(`${file}:${index + 1}: ${messageOf(error)}`)
     }
   }
   return { providers, modules }

@@ -4,6 +4,7 @@ import type { TransformOptions } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { crc32, createInflateRaw, type ZlibOptions } from 'node:zlib'
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
+import { messageOf } from '../../base/errors.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
 import { hasHiddenEntries } from './hidden-entries.ts'
 
@@ -61,7 +62,7 @@ export async function hashPackageZip(path: string, limits: ZipLimits = defaultZi
     )
     return { hashes: [...new Set([everyEntry, filesOnly])] }
   } catch (error) {
-    return { hashes: [], reason: `no h1: ${error instanceof Error ? error.message : String(error)}`.slice(0, 300) }
+    return { hashes: [], reason: `no h1: ${messageOf(error)}`.slice(0, 300) }
   }
 }
 

@@ -1,4 +1,5 @@
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
+import { messageOf } from '../../base/errors.ts'
 import { hasHiddenEntries } from './hidden-entries.ts'
 
 /** Far above every known provider. */
@@ -36,7 +37,7 @@ export async function findUnsafety(path: string): Promise<string | undefined> {
   } catch (error) {
     // The disk failed, which says nothing about the zip.
     if (error instanceof Error && 'code' in error && /^E[A-Z0-9]+$/.test(String(error.code))) throw error
-    return `it is not a readable zip: ${error instanceof Error ? error.message : String(error)}`.slice(0, 300)
+    return `it is not a readable zip: ${messageOf(error)}`.slice(0, 300)
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Key, KeyID, SignaturePacket, Subkey } from 'openpgp'
-import { MirrorError } from '../../base/errors.ts'
+import { MirrorError, messageOf } from '../../base/errors.ts'
 import type { Signer } from '../protocol/authentication.ts'
 import type { SigningKey } from '../protocol/release-claim.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
@@ -53,7 +53,7 @@ export async function verifySignature(
         if (!signer.keyExpired) return signer
         expired ??= signer
       } catch (error) {
-        reasons.add(`${hexOf(key.getKeyID())}: ${messageOf(error)}`)
+        reasons.add(`${hexOf(key.getKeyID())}: ${messageOf(error).slice(0, 200)}`)
       }
     }
   }
@@ -74,7 +74,7 @@ async function readSignature(bytes: Uint8Array, rules: SignatureRules): Promise<
     const known = packets.filter((packet) => packet instanceof openpgp.SignaturePacket)
     if (known.length > 0) return known.slice(0, MAX_SIGNATURE_PACKETS)
   } catch (error) {
-    throw invalid([`not a readable OpenPGP signature: ${messageOf(error)}`], rules, error)
+    throw invalid([`not a readable OpenPGP signature: ${messageOf(error).slice(0, 200)}`], rules, error)
   }
   throw invalid(['the file contains no signature of a supported version'], rules)
 }
@@ -176,8 +176,4 @@ function keyUnreadable(reasons: readonly string[], { upstreamUrl }: SignatureRul
 
 function from(upstreamUrl: string | undefined): string {
   return upstreamUrl === undefined ? '' : ` from ${upstreamUrl}`
-}
-
-function messageOf(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).slice(0, 200)
 }

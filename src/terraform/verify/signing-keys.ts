@@ -1,4 +1,5 @@
 import type { Key } from 'openpgp'
+import { messageOf } from '../../base/errors.ts'
 import type { SigningKey } from '../protocol/release-claim.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 
@@ -33,7 +34,7 @@ export async function readSigningKeys(entries: readonly SigningKey[]): Promise<S
     const results = await Promise.allSettled(readEntry(asciiArmor))
     for (const result of results) {
       if (result.status === 'fulfilled') readable.push(...result.value)
-      else unreadable.push(`key ${index + 1}: ${messageOf(result.reason)}`)
+      else unreadable.push(`key ${index + 1}: ${messageOf(result.reason).slice(0, 200)}`)
     }
   }
   return { readable: readable.slice(0, MAX_KEYS), unreadable }
@@ -70,8 +71,4 @@ function armoredBlocks(text: string): string[] {
 /** Every OpenPGP packet begins with a byte above 127, which no armored text does. */
 function isBinaryKey(text: string): boolean {
   return text.charCodeAt(0) >= 0x80 && !/[\u0100-\uffff]/.test(text)
-}
-
-function messageOf(error: unknown): string {
-  return (error instanceof Error ? error.message : String(error)).slice(0, 200)
 }
