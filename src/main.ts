@@ -4,13 +4,15 @@ import { styleText } from 'node:util'
 import { Command, CommanderError } from 'commander'
 import { isMirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
+import { pinProgramFiles } from './base/runtime/program-files.ts'
 import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
 import { nameSources } from './base/runtime/source-stack.ts'
-import { addClientCommands } from './client/commands/client-commands.ts'
+import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
 import { addClientConfig } from './client/commands/client-config.ts'
 import { CommandError } from './command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
 import { HELP_LAYOUT } from './command-line/help.ts'
+import { addLazyCommands } from './command-line/lazy-commands.ts'
 import { printable } from './command-line/terminal/printable.ts'
 import { describeConfig } from './config/describe.ts'
 import { findNearestWord } from './config/nearest-word.ts'
@@ -19,7 +21,7 @@ import { addDoctor } from './doctor/command.ts'
 import { addGateway } from './gateway/command.ts'
 import { addCompletion } from './operator/completion.ts'
 import { addConfig } from './operator/config.ts'
-import { addOperatorCommands } from './operator/operator-commands.ts'
+import { OPERATOR_COMMANDS } from './operator/operator-commands.ts'
 import { addToken } from './operator/token.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
@@ -71,13 +73,13 @@ addConfigOptions(program.command('healthcheck'))
 // The arguments of `exec` are another program's, and name none of our commands.
 const args = process.argv.slice(2)
 const words = args[0]?.startsWith('exec') ? args.slice(0, 1) : args
-await addClientCommands(program, words)
+await addLazyCommands(program, CLIENT_COMMANDS, words)
 addClientConfig(program)
 addConfig(program)
 addDoctor(program)
 addGateway(program)
 addToken(program)
-await addOperatorCommands(program, words)
+await addLazyCommands(program, OPERATOR_COMMANDS, words)
 await addCompletion(program, words)
 
 /** A setting without its option comes from `npm start --set …`: npm keeps options for itself. */
@@ -107,12 +109,11 @@ async function serve(options: ConfigOptions): Promise<void> {
   reloadOnChange(started.promise, { options, file: files[0], stopping: stopping.promise, log })
   log.debug({ config: describeConfig(config) }, 'configuration')
   for (const warning of warnings) log.warn(warning)
-  // Loaded when it is needed: help and a wrong configuration are answered at once.
-  const [{ startServer }, { startNotice }, { keepServerSmall }, { pinProgramFiles }] = await Promise.all([
+  // Other commands do not load the server, and a wrong configuration is reported without it.
+  const [{ startServer }, { startNotice }, { keepServerSmall }] = await Promise.all([
     import('./server/startup/server.ts'),
     import('./server/startup/start-notice.ts'),
     import('./server/startup/v8-flags.ts'),
-    import('./base/runtime/program-files.ts'),
   ])
   const server = await startServer({
     config,
@@ -132,7 +133,8 @@ async function serve(options: ConfigOptions): Promise<void> {
   started.resolve(server)
   process.stdout.write(startNotice(config, server, files[0]?.path ?? options.config))
   const exitCode = await stopping.promise
-  await stop(server, log)
+  await server.close(STOP_GRACE_MS)
+  log.info('stopped')
   process.exitCode = exitCode
 }
 
@@ -173,11 +175,6 @@ function reloadOnChange(
   }
   process.on('SIGHUP', () => void reload('signal'))
   void watchFile(file, (text) => reload(hasEndMarker(text) ? 'completeFile' : 'file'), stopped.signal)
-}
-
-async function stop(server: RunningServer, log: Log): Promise<void> {
-  await server.close(STOP_GRACE_MS)
-  log.info('stopped')
 }
 
 /** Wrong use is 2, and a failure is 1. */

@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { type LoadOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
+import { collect } from './text-files.ts'
 
 /** What `addConfigOptions` gives a command's action. */
 export interface ConfigOptions {
@@ -12,12 +13,7 @@ export interface ConfigOptions {
 export function addConfigOptions(command: Command): Command {
   return command
     .option('--config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')
-    .option(
-      '--set <key=value>',
-      'override one setting, e.g. listen.port=9443',
-      (value: string, earlier: readonly string[]) => [...earlier, value],
-      [],
-    )
+    .option('--set <key=value>', 'override one setting, e.g. listen.port=9443', collect, [])
 }
 
 /**
@@ -28,5 +24,5 @@ export function loadConfigFor(
   { config: file, set }: ConfigOptions,
   more: Pick<LoadOptions, 'only' | 'skipsFile' | 'isForServer' | 'onWarning' | 'onFile'> = {},
 ): Promise<Config> {
-  return loadConfig({ ...(file === undefined ? {} : { file }), ...more, set, cwd: process.cwd(), env: process.env })
+  return loadConfig({ file, ...more, set, cwd: process.cwd(), env: process.env })
 }

@@ -4,6 +4,7 @@ import { dirname, relative, resolve } from 'node:path'
 import { MirrorError } from '../base/errors.ts'
 import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { withHostMaps } from './host-list.ts'
@@ -11,7 +12,7 @@ import { interpolate } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
 import { proxyFromEnvironment } from './proxy-environment.ts'
-import { type Config, covers, createSchema, createSections } from './schema.ts'
+import { type Config, createSchema, createSections } from './schema.ts'
 import { formatKeyPath, type KeyPath } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
 import { listShellVariables } from './shell-variables.ts'
@@ -27,7 +28,7 @@ const LF = 10
 /** Where the configuration comes from. */
 export interface LoadOptions {
   /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
-  readonly file?: string
+  readonly file?: string | undefined
   /** True to read no file at all. */
   readonly skipsFile?: boolean
   /** True if a server is to run with it. A `config.yml` is then read whenever it may be meant for the mirror. */
@@ -81,7 +82,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
   const isServed = (host: string, section: 'origins' | 'git') =>
-    Object.keys(parsed.data[section]).some((key) => covers(key, host))
+    findOriginKey(Object.keys(parsed.data[section]), host) !== undefined
   for (const { path, problem } of [
     ...listEmptyPolicies(parsed.data.policies),
     ...listIdleRules(parsed.data, isServed),

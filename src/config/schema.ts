@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'
@@ -45,7 +46,7 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
       const message = 'expected one host name with a dot, such as tf.acme.example'
       context.addIssue({ code: 'custom', path: ['origins', host], message })
     }
-    if (defaultOrigin !== undefined && !Object.keys(configured).some((pattern) => covers(pattern, defaultOrigin))) {
+    if (defaultOrigin !== undefined && findOriginKey(Object.keys(configured), defaultOrigin) === undefined) {
       const message = 'expected one of the origins; name the host under "origins" too'
       context.addIssue({ code: 'custom', path: ['defaultOrigin'], message })
     }
@@ -74,11 +75,6 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
 /** Undefined where there is a choice. */
 function onlyHost([origin, ...others]: readonly string[]): string | undefined {
   return others.length > 0 || origin?.startsWith('*.') ? undefined : origin
-}
-
-/** As the allow list of origins takes its patterns. */
-export function covers(pattern: string, hostname: string): boolean {
-  return pattern === hostname || (pattern.startsWith('*.') && hostname.endsWith(pattern.slice(1)))
 }
 
 /**

@@ -1,3 +1,4 @@
+import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
@@ -20,24 +21,14 @@ export async function runChecks(checks: readonly Check[], limitMs: number): Prom
 async function runCheck({ name, run }: Check, limitMs: number): Promise<readonly Finding[]> {
   const about = findingsAbout(name)
   const signal = AbortSignal.timeout(limitMs)
-  const late = Promise.withResolvers<readonly Finding[]>()
-  const finding = about.problem(
-    `no result after ${limitMs / 1000} s`,
-    'Check whether the disk or the network is hanging.',
-  )
-  // A moment later than the signal, because what the check has found until then says more.
-  const timer = setTimeout(() => late.resolve([finding]), limitMs + 500)
+  const hanging = 'Check whether the disk or the network is hanging.'
   try {
-    return await Promise.race([run(signal), late.promise])
+    const running = run(signal)
+    // A moment later than the signal, because what the check has found until then says more.
+    if (await settledWithin(running, limitMs + 500)) return await running
+    return [about.problem(`no result after ${limitMs / 1000} s`, hanging)]
   } catch (error) {
-    return [
-      about.problem(
-        textOf(error),
-        signal.aborted ? 'Check whether the disk or the network is hanging.' : 'This is unexpected: please report it.',
-      ),
-    ]
-  } finally {
-    clearTimeout(timer)
+    return [about.problem(textOf(error), signal.aborted ? hanging : 'This is unexpected: please report it.')]
   }
 }
 

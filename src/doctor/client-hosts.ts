@@ -37,9 +37,9 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
       )
       continue
     }
-    const { finding, mirror } = judgeService(text, { name, folder, host, where })
-    if (finding !== undefined) findings.push(finding)
-    if (mirror !== undefined) mirrors.push(mirror)
+    const judged = judgeService(text, { name, folder, host, where })
+    if (judged instanceof URL) mirrors.push(judged)
+    else if (judged !== undefined) findings.push(judged)
   }
   if (services.size === 0) {
     findings.push(
@@ -52,33 +52,28 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
   return { findings, mirrors }
 }
 
+/** The base URL of the mirror that a service leads to, or what is wrong. Undefined if it leads somewhere else. */
 function judgeService(
   text: string,
   { name, folder, host, where }: { name: string; folder: string; host: string; where: string },
-): { finding?: Finding; mirror?: URL } {
+): URL | Finding | undefined {
   const url = URL.parse(text)
   const isHttp = url !== null && /^https?:$/.test(url.protocol)
   if (!isHttp)
-    return {
-      finding: about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${folder}/${host}/.`),
-    }
+    return about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${folder}/${host}/.`)
   const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${folder}/([^/]+)(/?)$`).exec(url.pathname) ?? []
-  if (base === undefined) return {}
+  if (base === undefined) return undefined
   if (slash === '') {
-    return {
-      finding: about.problem(
-        `${where}: the URL of ${name} does not end with a slash, so clients drop its last path segment`,
-        `Write ${url.protocol}//${url.host}${url.pathname}/`,
-      ),
-    }
+    return about.problem(
+      `${where}: the URL of ${name} does not end with a slash, so clients drop its last path segment`,
+      `Write ${url.protocol}//${url.host}${url.pathname}/`,
+    )
   }
   if (servedHost !== host) {
-    return {
-      finding: about.problem(
-        `${where}: ${name} of ${host} leads to ${servedHost}`,
-        `Write https://${url.host}${base}v1/${folder}/${host}/; one block for each registry.`,
-      ),
-    }
+    return about.problem(
+      `${where}: ${name} of ${host} leads to ${servedHost}`,
+      `Write https://${url.host}${base}v1/${folder}/${host}/; one block for each registry.`,
+    )
   }
-  return { mirror: new URL(base, url) }
+  return new URL(base, url)
 }

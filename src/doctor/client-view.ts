@@ -1,4 +1,5 @@
-import { access, readFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
 import { attempt, messageOf } from '../base/errors.ts'
@@ -100,12 +101,8 @@ async function judgeTrust(
   const own = authority.filter((each) => chain.some((shown) => shown.checkIssued(each)))
   const name = bareHostname(baseUrl)
   const bundle = join(trustFolderOf(config), 'ca-bundle.pem')
-  const isReadable = await access(bundle).then(
-    () => true,
-    () => false,
-  )
   const setting =
-    own.length > 0 && isReadable
+    own.length > 0 && existsSync(bundle)
       ? `export SSL_CERT_FILE=${bundle}`
       : 'set SSL_CERT_FILE to a file that contains it and the public roots'
   const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`

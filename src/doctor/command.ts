@@ -48,23 +48,22 @@ export function addDoctor(program: Command): void {
 }
 
 async function examineAndTell(options: Options): Promise<void> {
-  const { config: file, set, clientConfig, tokenFile, offline, json } = options
-  // Loaded when it is needed: help is answered at once.
-  const { examine, isProviderText } = await import('./examination.ts')
-  const wrong = options.provider.find((text) => !isProviderText(text))
-  if (wrong !== undefined)
-    throw wrongUse('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
-  const findings = await examine({
-    ...(file === undefined ? {} : { file }),
-    ...(clientConfig === undefined ? {} : { clientFile: clientConfig }),
-    ...(tokenFile === undefined ? {} : { tokenFile }),
-    ...(options.baseUrl === undefined ? {} : { baseUrl: readBaseUrl(options.baseUrl) }),
+  const {
+    config: file,
     set,
-    cwd: process.cwd(),
-    env: process.env,
-    isOffline: offline,
-    providers: options.provider,
-  })
+    clientConfig: clientFile,
+    tokenFile,
+    offline: isOffline,
+    provider: providers,
+    json,
+  } = options
+  // The checks use parts of the server, which other commands should not load.
+  const { examine, isProviderText } = await import('./examination.ts')
+  if (!providers.every(isProviderText))
+    throw wrongUse('--provider: expected HOST/NAMESPACE/TYPE, such as registry.terraform.io/hashicorp/aws')
+  const baseUrl = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl)
+  const place = { file, set, cwd: process.cwd(), env: process.env }
+  const findings = await examine({ ...place, clientFile, tokenFile, baseUrl, isOffline, providers })
   const isWell = findings.every(({ verdict }) => verdict !== 'problem')
   await (json ? printJson({ well: isWell, findings }) : print(formatFindings(findings)))
   if (!isWell) process.exitCode = 1

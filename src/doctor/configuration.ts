@@ -2,24 +2,16 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
 import { findConfigFile } from '../config/config-file.ts'
-import { loadConfig } from '../config/load.ts'
+import { type LoadOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { findOtherUser } from './other-user.ts'
 
 const LEAVE_IT = 'If this is intended, no action is needed.'
 
-/** Where the configuration is to be found. */
-export interface ConfigurationPlace {
-  readonly file?: string
-  readonly set: readonly string[]
-  readonly cwd: string
-  readonly env: NodeJS.ProcessEnv
-}
-
 /** The configuration as the mirror would read it, if it can; a finding for each thing that is wrong with it. */
 export async function readConfigured(
-  place: ConfigurationPlace,
+  place: LoadOptions,
 ): Promise<{ readonly config: Config | undefined; readonly findings: readonly Finding[] }> {
   const about = findingsAbout('configuration')
   const name = place.file ?? findConfigFile(place.cwd)

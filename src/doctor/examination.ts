@@ -1,14 +1,14 @@
 import { existsSync } from 'node:fs'
-import { createLog } from '../base/log.ts'
+import { silentLog } from '../base/log.ts'
 import { listConfigFiles } from '../config/config-file.ts'
+import type { LoadOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { findProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
+import { findProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { createAccessChecks } from './access/access-checks.ts'
 import { findRoutes } from './access/client-credentials.ts'
 import { readGivenToken } from './access/client-token.ts'
 import { redactUrls } from './access/url-credentials.ts'
 import { checkAdmin } from './admin-listener.ts'
-import { findCachedPackage } from './cached-package.ts'
 import { checkCertificate } from './certificate.ts'
 import { type Check, runChecks } from './check.ts'
 import type { CheckContext } from './check-context.ts'
@@ -30,26 +30,14 @@ import { checkSpace } from './space.ts'
 /** The time limit of each check. */
 const LIMIT_MS = 30_000
 
-/** A provider of each public registry that every mirror may ask for. */
-const WELL_KNOWN: Readonly<Record<string, string>> = {
-  'registry.terraform.io': 'hashicorp/null',
-  'registry.opentofu.org': 'hashicorp/null',
-}
-
 /** What to examine. */
-export interface ExaminationOptions {
-  /** Configuration file; default `config.yaml` in `cwd`, if there is one. */
-  readonly file?: string
-  /** The values of `--set`. */
-  readonly set: readonly string[]
-  readonly cwd: string
-  readonly env: NodeJS.ProcessEnv
+export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | 'cwd' | 'env'> {
   /** A CLI configuration of a client. */
-  readonly clientFile?: string
+  readonly clientFile?: string | undefined
   /** A file with a token or a JWT; default: the token of `TERRAMIRROR_TOKEN`. */
-  readonly tokenFile?: string
+  readonly tokenFile?: string | undefined
   /** Where clients reach the mirror, ending with `/`; default `publicUrl`. */
-  readonly baseUrl?: URL
+  readonly baseUrl?: URL | undefined
   /** No origin is asked. */
   readonly isOffline: boolean
   /** `HOST/NAMESPACE/TYPE`, to ask their origins for, and the mirror. */
@@ -66,8 +54,7 @@ export interface ExaminationOptions {
  */
 export async function examine(options: ExaminationOptions): Promise<readonly Finding[]> {
   const { file, set, cwd, env, providers } = options
-  const place = { ...(file === undefined ? {} : { file }), set, cwd, env }
-  const { config, findings } = await readConfigured(place)
+  const { config, findings } = await readConfigured({ file, set, cwd, env })
   if (config === undefined) return findings
   const lock = await findLockState(config.dataDir)
   const url = options.baseUrl?.href ?? config.publicUrl
@@ -80,7 +67,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
     isRunning: lock.kind === 'running',
     otherUser: await findOtherUser(config.stateDir),
     now: options.now ?? (() => new Date()),
-    log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
+    log: silentLog(),
   }
   const run = async (checks: readonly Check[]) => (await runChecks(checks, options.limitMs ?? LIMIT_MS)).map(redactUrls)
   const clientChecks = await createClientChecks(options, context)
@@ -102,7 +89,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
       ? []
       : [{ name: 'git', run: (signal: AbortSignal) => checkGitClient(context, signal) }]),
     ...createBucketChecks(context),
-    ...createOriginChecks(context, (hostname) => chooseProvider(hostname, context)),
+    ...createOriginChecks(context),
     ...clientChecks,
   ]
   return [...findings, ...(await run(checks))]
@@ -140,14 +127,6 @@ function createBucketChecks(context: CheckContext): Check[] {
   const { shared } = context.config
   if (shared === undefined) return []
   return [{ name: 'bucket', run: async (signal) => (await import('./bucket.ts')).checkBucket(shared, context, signal) }]
-}
-
-/** `NAMESPACE/TYPE`: the one that the user names, or else a cached one, or a well-known one. */
-async function chooseProvider(hostname: string, { providers, config, log }: CheckContext): Promise<string | undefined> {
-  const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
-  const address = named ?? (await findCachedPackage(config.dataDir, log, hostname))?.address
-  if (address !== undefined) return `${address.namespace}/${address.type}`
-  return WELL_KNOWN[hostname]
 }
 
 /** True for a text that `--provider` takes: `HOST/NAMESPACE/TYPE`. */

@@ -6,7 +6,7 @@ import type { Socket } from 'node:net'
 import { checkServerIdentity, connect as connectTls, type TLSSocket } from 'node:tls'
 import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
-import { createProxySelector, type Proxy as UpstreamProxy } from '../base/net/proxy.ts'
+import { createProxySelector, type ProxySelector, type Proxy as UpstreamProxy } from '../base/net/proxy.ts'
 import type { OriginConfig } from '../config/schema.ts'
 import { findRefusal } from '../server/upstream/address-guard.ts'
 import { lacksSecureRenegotiation } from '../server/upstream/failure.ts'
@@ -39,7 +39,8 @@ export async function tryConnection(
   const { hostname } = origin
   const about = findingsAbout(`origin ${hostname}: connection`)
   const failed = (finding: Finding): TriedConnection => ({ finding, isOpen: false, date: undefined })
-  const proxy = findProxy(origin, context)
+  const url = new URL(`https://${hostname}/`)
+  const proxy = origin.settings.address === undefined ? selectProxies(context).find(url) : undefined
   const nameFault = proxy === undefined ? await findNameFault(origin, about) : undefined
   if (nameFault !== undefined) return failed(nameFault)
   const ca = await readAuthorities(origin, context, about)
@@ -47,7 +48,7 @@ export async function tryConnection(
   const roots = createTrustedRoots(ca, new Map(), context.config.upstream.allowLegacyTls)
   let socket: Socket
   try {
-    socket = await createOriginDial(origin, context, roots)(new URL(`https://${hostname}/`))
+    socket = await createOriginDial(origin, context, roots)(url)
   } catch (error) {
     return failed(describeDialFault(error, origin, proxy, about))
   }
@@ -58,16 +59,12 @@ export async function tryConnection(
   return { finding: about.ok(`reached${way}, and its certificate is trusted`), isOpen: true, date }
 }
 
-/** The proxy by which the mirror reaches an origin; undefined if it connects itself. */
-export function findProxy({ hostname, settings }: NamedOrigin, { config }: CheckContext): UpstreamProxy | undefined {
-  const { proxy, noProxy = '' } = config.upstream
-  if (settings.address !== undefined || proxy === undefined || proxy === 'off') return undefined
-  return createProxySelector({ httpsProxy: proxy, httpProxy: proxy, noProxy }).find(new URL(`https://${hostname}/`))
+function selectProxies({ config: { upstream } }: CheckContext): ProxySelector {
+  const { proxy, noProxy = '' } = upstream
+  return createProxySelector(proxy && proxy !== 'off' ? { httpsProxy: proxy, httpProxy: proxy, noProxy } : undefined)
 }
 
-function createOriginDial({ hostname, settings }: NamedOrigin, { config }: CheckContext, roots: TrustedRoots): Dial {
-  const { proxy, noProxy = '', connectTimeout } = config.upstream
-  const uses = proxy === undefined || proxy === 'off' ? undefined : { httpsProxy: proxy, httpProxy: proxy, noProxy }
+function createOriginDial({ hostname, settings }: NamedOrigin, context: CheckContext, roots: TrustedRoots): Dial {
   const colon = settings.address?.lastIndexOf(':') ?? 0
   const address = settings.address && {
     host: settings.address.slice(0, colon).replace(/^\[(.*)\]$/, '$1'),
@@ -77,9 +74,9 @@ function createOriginDial({ hostname, settings }: NamedOrigin, { config }: Check
     hostname,
     address: address || undefined,
     allowPrivateAddresses: settings.allowPrivateAddresses,
-    proxies: createProxySelector(uses),
+    proxies: selectProxies(context),
     roots,
-    connectTimeoutMs: connectTimeout,
+    connectTimeoutMs: context.config.upstream.connectTimeout,
   })
 }
 

@@ -1,58 +1,62 @@
+import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
 import { OriginUpstreams } from '../server/startup/origin-upstreams.ts'
 import { OriginStates } from '../server/upstream/origin-states.ts'
 import { type Hostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
+import { findCachedPackage } from './cached-package.ts'
 import type { Check } from './check.ts'
 import type { CheckContext } from './check-context.ts'
 import { judgeClock } from './clock.ts'
 import { type Finding, findingsAbout } from './finding.ts'
+import { checkInHouseOrigin } from './in-house.ts'
 import { type NamedOrigin, type TriedConnection, tryConnection } from './origin-connection.ts'
 import { judgeRegistry } from './registry.ts'
 
 /** The time limit of a connection. */
 const CONNECT_MS = 8_000
 
-/** The checks of all origins that have a name, and of the clock, which is compared with theirs. */
-export function createOriginChecks(context: CheckContext, chooseProvider: ChooseProvider): readonly Check[] {
-  const { origins } = context.config
-  const names = Object.keys(origins).filter((key) => !key.startsWith('*.'))
-  const inHouse = names.filter((name) => origins[name]?.filesystem !== undefined)
-  const remote = names.filter((name) => !inHouse.includes(name))
-  const directories = inHouse.map((name) => ({
-    name: `origin ${name}`,
-    run: async (signal: AbortSignal) =>
-      (await import('./in-house.ts')).checkInHouseOrigin(parseHostname(name), context, signal),
-  }))
-  return [...createRemoteChecks(remote, context, chooseProvider), ...directories]
+/** A provider of each public registry that every mirror may ask for. */
+const WELL_KNOWN: Readonly<Record<string, string>> = {
+  'registry.terraform.io': 'hashicorp/null',
+  'registry.opentofu.org': 'hashicorp/null',
 }
 
-function createRemoteChecks(names: readonly string[], context: CheckContext, chooseProvider: ChooseProvider): Check[] {
+/** The checks of all origins that have a name, and of the clock, which is compared with theirs. */
+export function createOriginChecks(context: CheckContext): readonly Check[] {
+  const named = Object.entries(context.config.origins)
+    .filter(([key]) => !key.startsWith('*.'))
+    .map(([key, settings]) => ({ hostname: parseHostname(key), settings }))
+  const { inHouse = [], remote = [] } = Object.groupBy(named, ({ settings }) =>
+    settings.filesystem === undefined ? 'remote' : 'inHouse',
+  )
+  const directories = inHouse.map(
+    ({ hostname }): Check => ({
+      name: `origin ${hostname}`,
+      run: (signal) => checkInHouseOrigin(hostname, context, signal),
+    }),
+  )
+  return [...createRemoteChecks(remote, context), ...directories]
+}
+
+function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckContext): Check[] {
   const { config, isOffline } = context
   if (config.mode === 'sealed' || isOffline) {
     const why = isOffline ? 'no origin is contacted (--offline)' : 'the mirror is sealed and contacts no origin'
     return [
-      { name: 'clock', run: async () => [await judgeClock([], context)] },
+      { name: 'clock', run: async () => [judgeClock([], context)] },
       { name: 'origins', run: async () => [findingsAbout('origins').skipped(why)] },
     ]
   }
-  const origins = names.map((name): NamedOrigin => {
-    const settings = config.origins[name]
-    if (settings === undefined) throw new Error(`no settings of ${name}`)
-    return { hostname: parseHostname(name), settings }
-  })
-  const tried = origins.map((origin) => ({
-    origin,
-    connection: Promise.withResolvers<TriedConnection>(),
-  }))
+  const tried = origins.map((origin) => ({ origin, connection: Promise.withResolvers<TriedConnection>() }))
   return [
     {
       name: 'clock',
       run: async () => {
         const all = await Promise.allSettled(tried.map(({ connection }) => connection.promise))
         const dates = all.flatMap((each) => (each.status === 'fulfilled' ? (each.value.date ?? []) : []))
-        return [await judgeClock(dates, context)]
+        return [judgeClock(dates, context)]
       },
     },
     ...tried.map(({ origin, connection }) => ({
@@ -61,12 +65,12 @@ function createRemoteChecks(names: readonly string[], context: CheckContext, cho
         const { hostname, settings } = origin
         if (settings.networkMirror !== undefined) {
           connection.reject(new Error('not checked, because this origin is served from a network mirror'))
-          return await judgeNetworkMirror(hostname, context, await chooseProvider(hostname), signal)
+          return await judgeNetworkMirror(hostname, context, signal)
         }
         connect(origin, context, signal).then(connection.resolve, connection.reject)
         const { finding, isOpen } = await connection.promise
         if (!isOpen) return [finding]
-        return [finding, ...(await judgeOrigin(origin, context, await chooseProvider(origin.hostname), signal))]
+        return [finding, ...(await judgeOrigin(origin, context, signal))]
       },
     })),
   ]
@@ -76,22 +80,27 @@ function createRemoteChecks(names: readonly string[], context: CheckContext, cho
 async function connect(origin: NamedOrigin, context: CheckContext, signal: AbortSignal): Promise<TriedConnection> {
   const about = findingsAbout(`origin ${origin.hostname}: connection`)
   const limit = AbortSignal.any([signal, AbortSignal.timeout(CONNECT_MS)])
-  const late = Promise.withResolvers<TriedConnection>()
+  const trying = tryConnection(origin, context, limit)
+  if (await settledWithin(trying, CONNECT_MS + 500)) return await trying
   const finding = about.problem(`no connection after ${CONNECT_MS / 1000} s`, 'Check DNS, the firewall and the proxy.')
-  const timer = setTimeout(() => late.resolve({ finding, isOpen: false, date: undefined }), CONNECT_MS + 500)
-  return Promise.race([tryConnection(origin, context, limit), late.promise]).finally(() => clearTimeout(timer))
+  return { finding, isOpen: false, date: undefined }
 }
 
-/** Names a provider (`NAMESPACE/TYPE`) of an origin to ask for, if one is known. */
-export type ChooseProvider = (hostname: string) => Promise<string | undefined>
+/** `NAMESPACE/TYPE`: the one that the user names, or else a cached one, or a well-known one. */
+async function chooseProvider(hostname: string, { providers, config, log }: CheckContext): Promise<string | undefined> {
+  const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
+  const address = named ?? (await findCachedPackage(config.dataDir, log, hostname))?.address
+  if (address !== undefined) return `${address.namespace}/${address.type}`
+  return WELL_KNOWN[hostname]
+}
 
 async function judgeOrigin(
   origin: NamedOrigin,
   context: CheckContext,
-  provider: string | undefined,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
   const about = findingsAbout(`origin ${origin.hostname}`)
+  const provider = await chooseProvider(origin.hostname, context)
   await using upstreams = await openUpstreams(context)
   try {
     const question = { origin, upstream: upstreams.for(origin.hostname), provider, now: context.now() }
@@ -107,10 +116,10 @@ async function judgeOrigin(
 async function judgeNetworkMirror(
   hostname: Hostname,
   context: CheckContext,
-  provider: string | undefined,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
   const about = findingsAbout(`origin ${hostname}`)
+  const provider = await chooseProvider(hostname, context)
   if (provider === undefined)
     return [about.skipped('name a provider of its network mirror: --provider HOST/NAMESPACE/TYPE')]
   await using upstreams = await openUpstreams(context)

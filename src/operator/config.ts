@@ -2,6 +2,7 @@ import type { Command } from 'commander'
 import { stringify } from 'yaml'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../command-line/config-options.ts'
 import { note, printJson, printRaw } from '../command-line/terminal/output.ts'
+import { listEffectiveSettings } from '../config/effective-settings.ts'
 
 const HELP = `
 Examples:
@@ -30,7 +31,7 @@ export function addConfig(program: Command): void {
         },
       })
       if (options.quiet) return
-      const settings = (await import('../config/effective-settings.ts')).listEffectiveSettings(config)
+      const settings = listEffectiveSettings(config)
       await (options.json ? printJson(settings) : printRaw(`# From ${source}\n${stringify(settings)}`))
     })
 }

@@ -11,10 +11,9 @@ import type { AdminClient, Query } from './api/client.ts'
 import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { findPrefix } from './cached-prefix.ts'
-import { Interruption } from './job/interruption.ts'
 import { unpackMirrorFolder } from './mirror-folder.ts'
 import { openOutput, type Write } from './output-file.ts'
-import { TransferProgress } from './transfer-progress.ts'
+import { withProgress } from './transfer-progress.ts'
 
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
@@ -61,67 +60,49 @@ export function defineExport(command: Command): void {
 }
 
 async function exportTo(command: Command, file: string, options: Options & { words: string[] }): Promise<void> {
-  const { words, pins, since, quiet, json, layout } = options
-  if (layout === 'mirror') return await exportFolder(command, file, options)
+  const { words, pins, since, quiet, json, replica } = options
+  // Older mirrors know no layout, and none is needed for an export.
+  const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = file === '-'
+  if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
   if (isPiped && json) throw wrongUse('--json uses standard output, so write the tar to a file')
   if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
-  const write = await openOutput(file)
+  const write: Write = layout ? (bytes) => unpackMirrorFolder(file, bytes) : await openOutput(file)
   const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
-  const scope = options.replica ? 'replica' : 'fleet'
-  const exported = await receive(client, { query: { scope, prefix, pins, since }, write, quiet })
-  if (json) return await printJson({ file, ...exported })
-  const { items, bytes, sha256 } = exported
-  const summary = `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
+  const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
+  const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
+  const { items, bytes, sha256 } = await receive(client, { query, write, quiet })
+  if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }) })
+  const summary = layout
+    ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
+    : `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
   await (isPiped ? note(summary) : print(`${summary}\n`))
 }
 
-/** Writes a directory that clients can use as a `filesystem_mirror`, and any web server as a network mirror. */
-async function exportFolder(command: Command, folder: string, options: Options & { words: string[] }): Promise<void> {
-  const { words, pins, since, quiet, json, layout } = options
-  if (folder === '-') throw wrongUse('--layout mirror writes a directory: give its path')
-  const client = await openAdminClient(command, options)
-  const prefix = await findPrefix(client, words, { inFleet: !options.replica, published: true })
-  const scope = options.replica ? 'replica' : 'fleet'
-  const write: Write = (bytes) => unpackMirrorFolder(folder, bytes)
-  const { items, bytes } = await receive(client, { query: { scope, prefix, pins, since, layout }, write, quiet })
-  if (json) return await printJson({ file: folder, items, bytes })
-  await print(`exported ${pluralize(items, 'archive')} to ${folder}, ${prettyBytes(bytes)}\n`)
-}
-
-async function receive(
+function receive(
   client: AdminClient,
   { query, write, quiet }: { query: Query; write: Write; quiet: boolean },
 ): Promise<{ items: number; bytes: number; sha256: string }> {
-  using interruption = new Interruption()
-  const { signal } = interruption
-  // An answer that is not read to its end would keep the process waiting for it.
+  // A response that is not read to its end would keep the process waiting for it.
   const leaving = new AbortController()
   const hash = createHash('sha256')
   let bytes = 0
-  try {
+  return withProgress({ what: 'exporting', quiet, ifInterrupted: 'nothing was exported' }, async (watch, signal) => {
     const { headers, body } = await download(client, query, AbortSignal.any([signal, leaving.signal]))
     const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
     const warning = headers['terramirror-warning']
     if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
     if (items === 0) throw nothingFits(query)
-    using progress = new TransferProgress({ what: 'exporting', total, quiet })
-    const watched = async function* () {
-      for await (const piece of progress.watch(body)) {
+    const measured = async function* () {
+      for await (const piece of watch(body, total)) {
         hash.update(piece)
         bytes += piece.length
         yield piece
       }
     }
-    await write(watched())
+    await write(measured())
     return { items, bytes, sha256: hash.digest('hex') }
-  } catch (error) {
-    if (signal.aborted) throw new CommandError('interrupted; nothing was exported', { exitCode: 130, cause: error })
-    throw error
-  } finally {
-    leaving.abort()
-  }
+  }).finally(() => leaving.abort())
 }
 
 /** An older mirror has no `scope`, and exports its own directory. On a replica, that must not pass for the whole fleet. */

@@ -10,10 +10,9 @@ import { collect, readTextFile } from '../command-line/text-files.ts'
 import type { AdminClient } from './api/client.ts'
 import { Refusal } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
-import { Interruption } from './job/interruption.ts'
 import { formatItemResult, formatOutcomes, isBad } from './job/progress-text.ts'
 import { packMirrorFolder, readMirrorFolder } from './mirror-folder.ts'
-import { TransferProgress } from './transfer-progress.ts'
+import { withProgress } from './transfer-progress.ts'
 
 const EXAMPLES = [
   'terramirror import mirror.tar',
@@ -83,30 +82,23 @@ async function send(
   { quiet }: Options,
 ): Promise<ImportedItem[]> {
   const source = open()
-  using interruption = new Interruption()
-  const { signal } = interruption
-  using progress = new TransferProgress({ what: 'importing', total: size, quiet })
-  const watched = Readable.from(progress.watch(source), { objectMode: false })
-  try {
-    const upload = { source: watched, size: length, signal }
-    // Older mirrors know no layout, and none is needed for an export.
-    const query = layout === 'export' ? {} : { layout }
-    return (await client.upload({ path: ['import'], query, schema: ImportResult }, upload)).items
-  } catch (error) {
-    if (signal.aborted) {
-      throw new CommandError('interrupted; the items that arrived completely are cached', {
-        exitCode: 130,
-        cause: error,
-      })
+  const ifInterrupted = 'the items that arrived completely are cached'
+  // Older mirrors know no layout, and none is needed for an export.
+  const request = { path: ['import'], query: layout === 'export' ? {} : { layout }, schema: ImportResult }
+  return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (watch, signal) => {
+    const watched = Readable.from(watch(source, size), { objectMode: false })
+    try {
+      return (await client.upload(request, { source: watched, size: length, signal })).items
+    } catch (error) {
+      // Else it looks as if the mirror had closed the connection.
+      if (source.errored !== null) {
+        throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
+      }
+      if (!(error instanceof Refusal) || error.status !== 400 || layout === 'mirror') throw error
+      const advice = `compare its SHA-256 with the output of "terramirror export". The items before the damage are cached`
+      throw new CommandError(`${file}: ${error.message}\n${advice}`, { cause: error })
     }
-    // Else it looks as if the mirror had closed the connection.
-    if (source.errored !== null) {
-      throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
-    }
-    if (!(error instanceof Refusal) || error.status !== 400 || layout === 'mirror') throw error
-    const advice = `compare its SHA-256 with the output of "terramirror export". The items before the damage are cached`
-    throw new CommandError(`${file}: ${error.message}\n${advice}`, { cause: error })
-  }
+  })
 }
 
 function formatResult(items: readonly ImportedItem[]): string {

@@ -4,7 +4,7 @@ import { Job, type JobItem, JobOutcome, JobPage, JobWithItems } from '../admin-a
 import { formatAge } from '../command-line/terminal/age.ts'
 import { formatFacts } from '../command-line/terminal/facts.ts'
 import { print, printJson, printRaw } from '../command-line/terminal/output.ts'
-import { Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatCoverage } from './job/coverage-text.ts'
 import { followJob } from './job/follow.ts'
@@ -25,29 +25,21 @@ interface WatchOptions extends AdminOptions {
   readonly quiet: boolean
 }
 
-const jobColumns = [
-  { title: 'JOB', cell: ({ id }: Job) => id },
-  { title: 'KIND', cell: ({ kind }: Job) => kind },
-  { title: 'STATE', cell: ({ state }: Job) => state },
-  { title: 'CREATED', cell: ({ createdAt }: Job) => formatAge(createdAt) },
-  {
-    title: 'ITEMS',
-    align: 'right' as const,
-    cell: ({ progress }: Job) => `${progress.done}/${progress.total}`,
-  },
-  { title: 'BYTES', align: 'right' as const, cell: ({ progress }: Job) => prettyBytes(progress.bytes) },
-  { title: 'FAILED', align: 'right' as const, cell: (job: Job) => String(countBad(job)) },
+const jobColumns: readonly Column<Job>[] = [
+  { title: 'JOB', cell: ({ id }) => id },
+  { title: 'KIND', cell: ({ kind }) => kind },
+  { title: 'STATE', cell: ({ state }) => state },
+  { title: 'CREATED', cell: ({ createdAt }) => formatAge(createdAt) },
+  { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
+  { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
+  { title: 'FAILED', align: 'right', cell: (job) => String(countBad(job)) },
 ]
 
-const itemColumns = [
-  { title: 'OUTCOME', cell: ({ outcome }: JobItem) => outcome ?? '' },
-  {
-    title: 'SIZE',
-    align: 'right' as const,
-    cell: ({ totalBytes, bytes }: JobItem) => prettyBytes(totalBytes ?? bytes),
-  },
-  { title: 'ITEM', cell: ({ item }: JobItem) => item },
-  { title: 'REASON', cell: ({ reason, code }: JobItem) => [reason, code && `(${code})`].filter(Boolean).join(' ') },
+const itemColumns: readonly Column<JobItem>[] = [
+  { title: 'OUTCOME', cell: ({ outcome }) => outcome ?? '' },
+  { title: 'SIZE', align: 'right', cell: ({ totalBytes, bytes }) => prettyBytes(totalBytes ?? bytes) },
+  { title: 'ITEM', cell: ({ item }) => item },
+  { title: 'REASON', cell: ({ reason, code }) => [reason, code && `(${code})`].filter(Boolean).join(' ') },
 ]
 
 /** `terramirror jobs`: background work. */
@@ -66,7 +58,7 @@ function defineList(command: Command): void {
     const { json, all } = options
     const client = await openAdminClient(command, options)
     const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobPage })
-    await printPages(pages, { json, all, table: new Table(jobColumns), empty: 'there are no jobs' })
+    await printPages(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
   })
 }
 
@@ -95,7 +87,7 @@ async function show(command: Command, id: string, options: ShowOptions): Promise
     await print(`${formatJob(job)}${formatCoverage(job.coverage)}\n`)
   }
   const pages = client.pages({ path: ['jobs', id], query, schema: JobWithItems })
-  await printPages(pages, { json, all, table: new Table(itemColumns), empty: 'it has no such items' })
+  await printPages(pages, { json, all, columns: itemColumns, empty: 'it has no such items' })
 }
 
 function formatJob(job: Job): string {

@@ -14,7 +14,7 @@ import {
 import { wrongUse } from '../command-line/command-error.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
 import { note } from '../command-line/terminal/output.ts'
-import { type Column, Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import type { AdminClient } from './api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { pagesWithPublished } from './cached-items.ts'
@@ -115,13 +115,13 @@ async function list(command: Command, text: string | undefined, options: Options
   }
   if (options.repositories) {
     const pages = client.pages({ path: ['repositories'], query, schema: RepositoryPage })
-    await printPages(pages, { json, all, table: new Table(repositoryColumns), empty: 'no such repository is cached' })
+    await printPages(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
   } else if (modules) {
     const pages = pagesWithPublished(client, { path: ['modules'], query, schema: ModulePage })
-    await printPages(pages, { json, all, table: new Table(moduleColumns), empty: 'no such module is cached' })
+    await printPages(pages, { json, all, columns: moduleColumns, empty: 'no such module is cached' })
   } else {
     const pages = pagesWithPublished(client, { path: ['packages'], query, schema: PackagePage })
-    await printPages(pages, { json, all, table: new Table(packageColumns), empty: 'no such package is cached' })
+    await printPages(pages, { json, all, columns: packageColumns, empty: 'no such package is cached' })
     if (!json) await noteOtherKinds(client, options)
   }
 }

@@ -1,14 +1,7 @@
-import type { Command } from 'commander'
+import type { LazyCommand } from '../command-line/lazy-commands.ts'
 
-/** One command that speaks to the admin API. */
-interface OperatorCommand {
-  readonly name: string
-  readonly description: string
-  /** What defines its arguments, options and action. */
-  readonly load: () => Promise<(command: Command) => void>
-}
-
-const COMMANDS: readonly OperatorCommand[] = [
+/** The commands that call the admin API. */
+export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
   {
     name: 'warm',
     description: 'fetch providers and modules before clients request them',
@@ -95,14 +88,3 @@ const COMMANDS: readonly OperatorCommand[] = [
     load: async () => (await import('./origins.ts')).defineOrigins,
   },
 ]
-
-/**
- * Adds the commands that speak to the admin API. Only those that `words`, the arguments of the program, may mean are
- * loaded; the others tell their name and description for the list in `--help`.
- */
-export async function addOperatorCommands(program: Command, words: readonly string[]): Promise<void> {
-  for (const { name, description, load } of COMMANDS) {
-    const command = program.command(name).description(description)
-    if (words.includes(name)) (await load())(command)
-  }
-}

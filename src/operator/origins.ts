@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { OriginList, type OriginState } from '../admin-api/stock.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
-import { type Column, Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { printPages } from './pages.ts'
 
@@ -23,7 +23,7 @@ export function defineOrigins(command: Command): void {
     const { json } = options
     const client = await openAdminClient(command, options)
     const pages = client.pages({ path: ['origins'], schema: OriginList })
-    await printPages(pages, { json, all: true, table: new Table(columns), empty: 'no origin is configured' })
+    await printPages(pages, { json, all: true, columns, empty: 'no origin is configured' })
   })
 }
 

@@ -1,5 +1,5 @@
 import { note, print, printRaw } from '../command-line/terminal/output.ts'
-import type { Table } from '../command-line/terminal/table.ts'
+import { type Column, Table } from '../command-line/terminal/table.ts'
 import type { Page } from './api/client.ts'
 import { noteIndexAge } from './fleet-option.ts'
 
@@ -9,7 +9,7 @@ export interface PageOptions<Item> {
   readonly json: boolean
   /** Every page, not only the first. */
   readonly all: boolean
-  readonly table: Table<Item>
+  readonly columns: readonly Column<Item>[]
   /** Told on standard error where there is nothing. */
   readonly empty: string
 }
@@ -19,7 +19,8 @@ export interface PageOptions<Item> {
  * @throws CommandError as `print`, and what the pages throw
  */
 export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options: PageOptions<Item>): Promise<void> {
-  const { json, all, table, empty } = options
+  const { json, all, columns, empty } = options
+  const table = new Table(columns)
   let count = 0
   let next: string | null = null
   for await (const page of pages) {

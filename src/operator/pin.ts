@@ -7,9 +7,7 @@ import { wrongUse } from '../command-line/command-error.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
 import { formatFacts } from '../command-line/terminal/facts.ts'
 import { note, print, printJson } from '../command-line/terminal/output.ts'
-import { Table } from '../command-line/terminal/table.ts'
 import { collect, readTextFile } from '../command-line/text-files.ts'
-import type { AdminClient } from './api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatItem, parseItem } from './item.ts'
 import { printPages } from './pages.ts'
@@ -63,22 +61,10 @@ async function setPins(
     lockFiles,
     jobs,
   }
-  const set = await putPins(await openAdminClient(command, options), name, body)
+  const client = await openAdminClient(command, options)
+  const set = await client.ask({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
   if (set.held === 0) note('none of these items is cached yet; they are protected once they are cached')
-}
-
-/** Makes or replaces a set of pins. @throws CommandError */
-export function putPins(
-  client: AdminClient,
-  name: string,
-  body: {
-    readonly items?: readonly string[]
-    readonly lockFiles?: readonly string[]
-    readonly jobs?: readonly string[]
-  },
-): Promise<PinSet> {
-  return client.ask({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
 }
 
 function defineShow(command: Command): void {
@@ -103,7 +89,7 @@ function defineList(command: Command): void {
       const client = await openAdminClient(command, options)
       const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinPage })
       const { json } = options
-      await printPages(pages, { json, all: true, table: new Table(columns), empty: 'nothing is pinned' })
+      await printPages(pages, { json, all: true, columns, empty: 'nothing is pinned' })
     },
   )
 }

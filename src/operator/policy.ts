@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { type HiddenItem, HiddenPage } from '../admin-api/policy.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
-import { type Column, Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { printPages } from './pages.ts'
 
@@ -28,7 +28,7 @@ export function definePolicy(command: Command): void {
       const client = await openAdminClient(command, options)
       const pages = client.pages({ path: ['policy'], query: { policy, days, limit: 500 }, schema: HiddenPage })
       const empty = `the policy hides nothing that clients requested in the last ${days} days`
-      await printPages(pages, { json, all: true, table: new Table(columns), empty })
+      await printPages(pages, { json, all: true, columns, empty })
     },
   )
 }

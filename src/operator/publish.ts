@@ -11,12 +11,11 @@ import { assertItemVersion, parseFullAddress } from '../terraform/protocol/item-
 import type { AdminClient, Query } from './api/client.ts'
 import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
-import { Interruption } from './job/interruption.ts'
 import { readModuleRelease } from './publish/module-release.ts'
 import type { Patterns } from './publish/module-selection.ts'
 import { readProviderRelease } from './publish/provider-release.ts'
-import { type LeftOut, packRelease, type Release } from './publish/release.ts'
-import { TransferProgress } from './transfer-progress.ts'
+import { packRelease, type Release } from './publish/release.ts'
+import { withProgress } from './transfer-progress.ts'
 
 const EXAMPLES = [
   'terramirror publish dist tf.acme.example/team/tool',
@@ -101,20 +100,20 @@ async function upload(
   release: Release,
   { query, isModule, quiet }: { query: Query; isModule: boolean; quiet: boolean },
 ): Promise<PublishResult> {
-  using interruption = new Interruption()
-  const { signal } = interruption
-  using progress = new TransferProgress({ what: 'publishing', total: sizeOf(release), quiet })
   const tar = packRelease(release)
-  const watched = Readable.from(progress.watch(tar), { objectMode: false })
-  const source = isModule ? pipeline(watched, createGzip(), () => undefined) : watched
-  try {
-    return await client.upload({ path: ['publish'], query, schema: PublishResult }, { source, size: undefined, signal })
-  } catch (cause) {
-    if (signal.aborted) throw new CommandError('interrupted; it is safe to publish again', { exitCode: 130, cause })
-    // Otherwise it looks as if the mirror had closed the connection.
-    const isUnreadable = tar.errored !== null && ('path' in tar.errored || tar.errored.message === 'Size mismatch')
-    throw isUnreadable ? new CommandError(`cannot read the files: ${tar.errored?.message}`, { cause }) : cause
-  }
+  const request = { path: ['publish'], query, schema: PublishResult }
+  return await withProgress(
+    { what: 'publishing', quiet, ifInterrupted: 'it is safe to publish again' },
+    (watch, signal) => {
+      const watched = Readable.from(watch(tar, sizeOf(release)), { objectMode: false })
+      const source = isModule ? pipeline(watched, createGzip(), () => undefined) : watched
+      return client.upload(request, { source, size: undefined, signal }).catch((cause: unknown) => {
+        // Otherwise it looks as if the mirror had closed the connection.
+        const isUnreadable = tar.errored !== null && ('path' in tar.errored || tar.errored.message === 'Size mismatch')
+        throw isUnreadable ? new CommandError(`cannot read the files: ${tar.errored?.message}`, { cause }) : cause
+      })
+    },
+  )
 }
 
 function parseArguments(words: readonly string[]) {
@@ -149,7 +148,7 @@ function formatListing(release: Release, warnings: readonly string[], { quiet, j
   const leftOut = release.leftOut.filter(({ isRoutine }) => !(quiet && isRoutine))
   const lines = [
     ...(quiet || json ? [] : formatFiles(release)),
-    ...(leftOut.length === 0 ? [] : ['Left out:', ...leftOut.map(formatLeftOut)]),
+    ...(leftOut.length === 0 ? [] : ['Left out:', ...leftOut.map(({ path, reason }) => `  ${path} (${reason})`)]),
     ...warnings.map((text) => `Warning: ${text}`),
   ]
   return lines.map((line) => `${line}\n`).join('')
@@ -158,10 +157,6 @@ function formatListing(release: Release, warnings: readonly string[], { quiet, j
 function formatFiles(release: Release): string[] {
   const rows = [...release.files].map(([path, { size }]) => `${prettyBytes(size).padStart(9)}  ${path}`)
   return [`Files (${rows.length}, ${prettyBytes(sizeOf(release))}):`, ...rows]
-}
-
-function formatLeftOut({ path, reason }: LeftOut): string {
-  return `  ${path} (${reason})`
 }
 
 function formatResult({ address, version, outcome, platforms, warnings }: PublishResult): string {

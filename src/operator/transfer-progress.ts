@@ -1,4 +1,6 @@
+import { CommandError } from '../command-line/command-error.ts'
 import { note } from '../command-line/terminal/output.ts'
+import { Interruption } from './job/interruption.ts'
 import { formatBytes, formatPace } from './job/progress-text.ts'
 import { Rate } from './job/rate.ts'
 
@@ -6,52 +8,54 @@ const REDRAW_MS = 200
 const LINE_MS = 10_000
 const TO_START_OF_LINE = '\r\u001b[K'
 
-/** How to tell of something large that comes or goes. */
-export interface TransferProgressOptions {
-  /** What is done, as `exporting`. */
+interface TransferOptions {
+  /** Such as `exporting`. */
   readonly what: string
-  /** In bytes, as far as it is known. */
-  readonly total: number | undefined
-  /** Say nothing. */
   readonly quiet: boolean
+  /** What the user is told after Ctrl-C. */
+  readonly ifInterrupted: string
 }
 
-/** Shows the progress of a transfer on standard error: one line that is redrawn on a terminal, else a line every ten seconds. */
-export class TransferProgress implements Disposable {
-  readonly #options: TransferProgressOptions
-  readonly #rate = new Rate()
-  readonly #redraws = process.stderr.isTTY && process.env.TERM !== 'dumb'
-  #bytes = 0
-  #toldAt = performance.now()
+/** Passes bytes on and shows their progress. `total` is their number, if it is known. */
+type Watch = (bytes: AsyncIterable<Uint8Array>, total: number | undefined) => AsyncIterable<Uint8Array>
 
-  constructor(options: TransferProgressOptions) {
-    this.#options = options
-  }
-
-  /** Hands on what comes or goes, and tells of it. @throws what `bytes` throws */
-  async *watch(bytes: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array, void, undefined> {
-    for await (const piece of bytes) {
-      this.#bytes += piece.length
-      this.#tell()
+/**
+ * Runs an upload or a download, whose `signal` fires at Ctrl-C. Its progress goes to standard error: one line that is redrawn on
+ * a terminal, and elsewhere a line every ten seconds.
+ * @throws CommandError with exit code 130 after Ctrl-C; what `transfer` throws
+ */
+export async function withProgress<T>(
+  { what, quiet, ifInterrupted }: TransferOptions,
+  transfer: (watch: Watch, signal: AbortSignal) => Promise<T>,
+): Promise<T> {
+  const redraws = process.stderr.isTTY && process.env.TERM !== 'dumb'
+  const watch: Watch = async function* (pieces, total) {
+    const rate = new Rate()
+    let bytes = 0
+    let shownAt = performance.now()
+    for await (const piece of pieces) {
+      const now = performance.now()
+      bytes += piece.length
+      rate.add(bytes, now)
+      if (!quiet && now - shownAt >= (redraws ? REDRAW_MS : LINE_MS)) {
+        shownAt = now
+        // The headers of a tar make it a little larger than its files.
+        const progress = { bytes, totalBytes: total === undefined ? null : Math.max(total, bytes) }
+        const line = `${what}: ${[formatBytes(progress), formatPace(progress, rate.perSecond(now))].filter(Boolean).join(', ')}`
+        if (redraws) process.stderr.write(`${TO_START_OF_LINE}${line}`)
+        else note(line)
+      }
       yield piece
     }
   }
-
-  #tell(): void {
-    const now = performance.now()
-    this.#rate.add(this.#bytes, now)
-    if (this.#options.quiet || now - this.#toldAt < (this.#redraws ? REDRAW_MS : LINE_MS)) return
-    this.#toldAt = now
-    const { what, total } = this.#options
-    // What a tar adds makes it a little more than the whole.
-    const progress = { bytes: this.#bytes, totalBytes: total === undefined ? null : Math.max(total, this.#bytes) }
-    const parts = [formatBytes(progress), formatPace(progress, this.#rate.perSecond(now))]
-    const line = `${what}: ${parts.filter((part) => part !== '').join(', ')}`
-    if (this.#redraws) process.stderr.write(`${TO_START_OF_LINE}${line}`)
-    else note(line)
-  }
-
-  [Symbol.dispose](): void {
-    if (this.#redraws && !this.#options.quiet) process.stderr.write(TO_START_OF_LINE)
+  using interruption = new Interruption()
+  try {
+    return await transfer(watch, interruption.signal)
+  } catch (cause) {
+    throw interruption.signal.aborted
+      ? new CommandError(`interrupted; ${ifInterrupted}`, { exitCode: 130, cause })
+      : cause
+  } finally {
+    if (redraws && !quiet) process.stderr.write(TO_START_OF_LINE)
   }
 }

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { type Fetch, UsagePage } from '../admin-api/usage.ts'
 import { CommandError } from '../command-line/command-error.ts'
 import { formatAge } from '../command-line/terminal/age.ts'
-import { type Column, Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { printPages } from './pages.ts'
 
@@ -37,7 +37,7 @@ export function defineUsage(command: Command): void {
         query: { address, version, caller, limit: 500 },
         schema: UsagePage,
       })
-      await printPages(pages, { json, all: true, table: new Table(columns), empty: 'no recorded fetch matches' })
+      await printPages(pages, { json, all: true, columns, empty: 'no recorded fetch matches' })
     },
   )
 }

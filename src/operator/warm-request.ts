@@ -40,17 +40,8 @@ export async function readWarmRequest(selection: WarmSelection): Promise<WarmReq
 }
 
 async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
-  const {
-    words,
-    module: modules,
-    lockFile,
-    fromFile,
-    followModules,
-    dryRun,
-    recursive = true,
-    exclude = [],
-    env = [],
-  } = selection
+  const { words, module: modules, lockFile, fromFile, followModules, dryRun } = selection
+  const { recursive = true, exclude = [], env = [] } = selection
   const clients = [...new Set(selection.for)]
   const folders = words.filter(isFolder)
   const [folder] = folders

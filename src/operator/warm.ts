@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
+import { PinSet } from '../admin-api/changes.ts'
 import { type Coverage, type Job, JobWithItems } from '../admin-api/jobs.ts'
 import { type PlannedItem, WarmPlan, type WarmRequest, WarmStarted } from '../admin-api/warm.ts'
 import { type ExitCode, wrongUse } from '../command-line/command-error.ts'
@@ -13,7 +14,6 @@ import { formatItemResult } from './job/progress-text.ts'
 import { printResult } from './job/result.ts'
 import { printStarted } from './job/started.ts'
 import { watchJob } from './job/watch.ts'
-import { putPins } from './pin.ts'
 import { readWarmRequest, type WarmSelection } from './warm-request.ts'
 
 /** Many origins may have to be asked for sizes. */
@@ -120,7 +120,7 @@ async function warm(command: Command, words: readonly string[], options: Options
   const exitCode = await printResult(finished, { ...options, details })
   process.exitCode = exitCode || strictExitCode(finished.job.coverage, options)
   if (pin === undefined || finished.job.state !== 'done') return
-  const set = await putPins(client, pin, { jobs: [job.id] })
+  const set = await client.ask({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
   note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
 }
 

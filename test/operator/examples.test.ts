@@ -3,11 +3,12 @@ import { Command, CommanderError } from 'commander'
 import { beforeAll, describe, expect, test } from 'vitest'
 import { addClientConfig } from '../../src/client/commands/client-config.ts'
 import { addConfigOptions } from '../../src/command-line/config-options.ts'
+import { addLazyCommands } from '../../src/command-line/lazy-commands.ts'
 import { addDoctor } from '../../src/doctor/command.ts'
 import { addGateway } from '../../src/gateway/command.ts'
 import { addCompletion } from '../../src/operator/completion.ts'
 import { addConfig } from '../../src/operator/config.ts'
-import { addOperatorCommands } from '../../src/operator/operator-commands.ts'
+import { OPERATOR_COMMANDS } from '../../src/operator/operator-commands.ts'
 import { addToken } from '../../src/operator/token.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 
@@ -61,7 +62,7 @@ async function parse(words: readonly string[]): Promise<string> {
   addDoctor(program)
   addGateway(program)
   addToken(program)
-  await addOperatorCommands(program, words)
+  await addLazyCommands(program, OPERATOR_COMMANDS, words)
   await addCompletion(program, words.slice(1))
   const disarm = (command: Command): void => {
     for (const child of command.commands) {

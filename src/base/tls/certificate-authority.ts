@@ -1,6 +1,6 @@
 import { createPrivateKey, KeyObject, X509Certificate } from 'node:crypto'
 import type * as x509 from '@peculiar/x509'
-import { NAME_CONSTRAINTS, readPermittedNames } from './certificate-extensions.ts'
+import { loadAsn1, NAME_CONSTRAINTS, readPermittedNames } from './certificate-extensions.ts'
 import { isPermitted, type PermittedNames, permitNames } from './certificate-names.ts'
 import { DAY_MS, exportKeyPem, generateKeys, issuingParameters, loadX509 } from './x509-library.ts'
 
@@ -65,8 +65,8 @@ export function mayIssueFor(authority: CertificateAuthority, name: string): bool
 
 async function createNameConstraints({ domains, networks }: PermittedNames): Promise<x509.Extension> {
   const { Extension } = await loadX509()
-  const { AsnConvert } = await import('@peculiar/asn1-schema')
-  const { GeneralName, GeneralSubtree, GeneralSubtrees, NameConstraints } = await import('@peculiar/asn1-x509')
+  const { AsnConvert, asn1X509 } = await loadAsn1()
+  const { GeneralName, GeneralSubtree, GeneralSubtrees, NameConstraints } = asn1X509
   const bases = [
     ...domains.map((dNSName) => new GeneralName({ dNSName })),
     // With a mask, the library encodes address and mask, which is the format of constraints.

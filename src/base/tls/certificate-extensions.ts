@@ -38,7 +38,7 @@ async function findExtension(certificate: X509Certificate, id: string) {
   return [...extensions].find(({ extnID }) => extnID === id)?.extnValue.buffer
 }
 
-async function loadAsn1() {
+export async function loadAsn1() {
   const { AsnConvert } = await import('@peculiar/asn1-schema')
   return { AsnConvert, asn1X509: await import('@peculiar/asn1-x509') }
 }

@@ -1,7 +1,7 @@
 import { type KeyObject, randomBytes } from 'node:crypto'
 
 /** ECDSA with P-256: every TLS client of the last decade accepts it, and a key takes a millisecond. */
-export const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
+const KEY_ALGORITHM = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
 
 export const DAY_MS = 86_400_000
 

@@ -1,14 +1,7 @@
-import type { Command } from 'commander'
+import type { LazyCommand } from '../../command-line/lazy-commands.ts'
 
-/** One command for the machine on which Terraform runs. */
-interface ClientCommand {
-  readonly name: string
-  /** Undefined for a command that only Terramirror itself calls. */
-  readonly description?: string
-  readonly load: () => Promise<(command: Command) => void>
-}
-
-const COMMANDS: readonly ClientCommand[] = [
+/** The commands for the machine on which Terraform runs. */
+export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   {
     name: 'exec',
     description: 'run terraform, tofu or any other command through a mirror, with no setup',
@@ -36,11 +29,3 @@ const COMMANDS: readonly ClientCommand[] = [
     load: async () => (await import('./local.ts')).defineLocal,
   },
 ]
-
-/** Adds the commands for clients' machines. Only those that `words`, the arguments of the program, may mean are loaded. */
-export async function addClientCommands(program: Command, words: readonly string[]): Promise<void> {
-  for (const { name, description, load } of COMMANDS) {
-    const command = program.command(name, { hidden: description === undefined }).description(description ?? '')
-    if (words.includes(name)) (await load())(command)
-  }
-}

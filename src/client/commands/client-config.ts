@@ -26,6 +26,7 @@ import {
 } from '../../terraform/protocol/job-client-configuration.ts'
 import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
+import { openMirror } from '../open-mirror.ts'
 import { addTrustOptions } from './connection-options.ts'
 
 const EXAMPLES = `
@@ -155,7 +156,6 @@ async function readFacts(options: Options): Promise<MirrorFacts> {
 async function fetchFacts(text: string, options: Options): Promise<MirrorFacts> {
   const { caFile, caFingerprint, token } = options
   const baseUrl = readBaseUrl(text, '--mirror', options)
-  const { openMirror } = await import('../open-mirror.ts')
   const credentials = {
     token: token === true ? undefined : token,
     tokenFile: process.env.TERRAMIRROR_TOKEN_FILE || undefined,

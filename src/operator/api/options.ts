@@ -2,6 +2,7 @@ import type { Agent } from 'node:http'
 import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
 import { createAgent, selectProxy, sendHttp } from '../../base/net/http-transport.ts'
+import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
 import { note } from '../../command-line/terminal/output.ts'
 import { withWaitNotice } from '../../command-line/wait-notice.ts'
@@ -54,7 +55,6 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
 export async function openAdminClient(command: Command, options: AdminOptions): Promise<AdminClient> {
   const { server, local, token, tokenFile, caFile } = options
   if (local) {
-    const { ensureMainLocalMirror } = await import('../../client/built-in-mirror/local-mirror.ts')
     const notice = 'Waiting for the built-in mirror to finish the work of other commands…'
     const mirror = await withWaitNotice(notice, ensureMainLocalMirror())
     return new AdminClient({

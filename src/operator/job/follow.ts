@@ -24,7 +24,7 @@ export interface FollowOptions {
 }
 
 /** True if nothing will happen to the job any more. */
-export function isFinished({ state }: Job): boolean {
+function isFinished({ state }: Job): boolean {
   return state === 'done' || state === 'failed' || state === 'cancelled'
 }
 

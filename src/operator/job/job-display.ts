@@ -1,13 +1,10 @@
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 
-/** Shows the progress of a job on standard error. Close it before something else is written to the terminal. */
+/** Shows the progress of a job on standard error. Dispose of it before something else is written to the terminal. */
 export interface JobDisplay extends Disposable {
   /** The job's newest state. */
   update(job: Job): void
   /** The result of one item. Failures and repairs are shown at once. */
   item(item: JobItem): void
-  /** A word between. */
   say(text: string): void
-  /** May be called twice. */
-  close(): void
 }

@@ -8,7 +8,7 @@ import { Rate } from './rate.ts'
 const WIDTH = 30
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
-/** A job as two bars, items and bytes, that stay at the bottom of the terminal; they are gone when it is closed. */
+/** A job as two bars, items and bytes, that stay at the bottom of the terminal; they are gone once it is disposed of. */
 export class ProgressBars implements JobDisplay {
   readonly #bars: MultiBar
   readonly #both: readonly SingleBar[]
@@ -48,15 +48,11 @@ export class ProgressBars implements JobDisplay {
     this.#bars.update()
   }
 
-  close(): void {
+  [Symbol.dispose](): void {
     if (!this.#isOpen) return
     this.#isOpen = false
     for (const bar of this.#both) bar.stop()
     this.#bars.stop()
-  }
-
-  [Symbol.dispose](): void {
-    this.close()
   }
 
   #formatItems(): string {

@@ -52,11 +52,7 @@ export class ProgressLines implements JobDisplay {
     this.#write(text)
   }
 
-  close(): void {}
-
-  [Symbol.dispose](): void {
-    this.close()
-  }
+  [Symbol.dispose](): void {}
 
   #format({ kind, state, progress }: Job, now: number): string {
     if (state === 'queued') return `${kind}: waiting for other jobs to finish`

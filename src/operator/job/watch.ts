@@ -1,10 +1,12 @@
 import { Job, type JobItem, JobWithItems } from '../../admin-api/jobs.ts'
 import { CommandError } from '../../command-line/command-error.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import type { AdminClient } from '../api/client.ts'
-import { openDisplay } from './display.ts'
 import { followJob } from './follow.ts'
 import { Interruption } from './interruption.ts'
 import type { JobDisplay } from './job-display.ts'
+import { ProgressBars } from './progress-bars.ts'
+import { ProgressLines } from './progress-lines.ts'
 
 /** How a job is watched. */
 export interface WatchOptions {
@@ -27,7 +29,7 @@ export interface FinishedJob {
  * @throws CommandError as `followJob`; with exit code 130 if it is left before its end
  */
 export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {
-  using display = await openDisplay(options)
+  using display = openDisplay(options)
   const cancel = () => {
     display.say(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
     client
@@ -38,7 +40,7 @@ export async function watchJob(client: AdminClient, id: string, options: WatchOp
   // Only the command that started a job cancels it.
   const isStarted = options.onInterrupt === 'cancel'
   const job = await showJob(client, id, { display, signal: interruption.signal, isStarted })
-  display.close()
+  display[Symbol.dispose]()
   return { job, bad: await listBad(client, id), isInterrupted: interruption.hasCome && job.state === 'cancelled' }
 }
 
@@ -71,4 +73,10 @@ async function listBad(client: AdminClient, id: string): Promise<JobItem[]> {
   const query = { outcome: 'failed', limit: 500 }
   for await (const page of client.pages({ path: ['jobs', id], query, schema: JobWithItems })) items.push(...page.items)
   return items
+}
+
+/** Bars on a terminal, and plain lines elsewhere. A quiet display shows only messages. */
+function openDisplay({ quiet }: WatchOptions): JobDisplay {
+  if (quiet) return { update: () => undefined, item: () => undefined, say: note, [Symbol.dispose]: () => undefined }
+  return process.stderr.isTTY && process.env.TERM !== 'dumb' ? new ProgressBars(process.stderr) : new ProgressLines()
 }

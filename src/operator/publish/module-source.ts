@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join, posix } from 'node:path'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import type { SourceEntry } from '../../terraform/module-archive/tree-layout.ts'
+import { unpackArchive } from '../../terraform/module-archive/unpack.ts'
 import { findEnclosingPath, isWorkingFile } from '../../terraform/protocol/release-files.ts'
 import { type ReleaseContent, reading } from './release.ts'
 
@@ -58,7 +59,6 @@ async function listEntry(root: string, path: string): Promise<ModuleEntry[]> {
 }
 
 async function openArchive(path: string, resources: AsyncDisposableStack): Promise<ModuleSource> {
-  const { unpackArchive } = await import('../../terraform/module-archive/unpack.ts')
   const temporary = await mkdtemp(join(tmpdir(), 'terramirror-publish-'))
   const spoolPath = join(temporary, 'spool')
   try {

@@ -3,7 +3,6 @@ import { CLIENTS } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddress } from '../protocol/provider-address.ts'
 
-const DEFAULT_REGISTRY = CLIENTS.terraform.registry
 const DEFAULT_NAMESPACE = 'hashicorp'
 const MAX_LENGTH = 600
 
@@ -12,7 +11,7 @@ const MAX_LENGTH = 600
  * case.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function parseProviderSource(text: string, registry: Hostname = DEFAULT_REGISTRY): ProviderAddress {
+export function parseProviderSource(text: string, registry: Hostname = CLIENTS.terraform.registry): ProviderAddress {
   if (text.length > MAX_LENGTH) throw invalid(text, `it is longer than ${MAX_LENGTH} characters`)
   const [type, namespace = DEFAULT_NAMESPACE, hostname = registry, ...rest] = text.split('/').reverse()
   if (rest.length > 0 || type === undefined || text === '') {

@@ -18,7 +18,7 @@ export interface ZipLimits {
 }
 
 /** Far above every known provider. */
-export const defaultZipLimits: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
+const DEFAULT_LIMITS: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
 
 /** The `h1:` hashes of a zip; none, and a reason for the log, if they could not be had. */
 export interface PackageHashes {
@@ -52,7 +52,7 @@ const DEFLATED = 8
  * clients on encrypted, duplicate and uncounted entries and on paths that are not clean; as strict on CRC-32, sizes and
  * newlines in names. Memory does not grow with the archive. The work is heavy: call it through `PackageHasher`.
  */
-export async function hashPackageZip(path: string, limits: ZipLimits = defaultZipLimits): Promise<PackageHashes> {
+export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<PackageHashes> {
   try {
     const contents = await readContents(path, limits)
     const everyEntry = hash1([...contents.keys()], contents)
