@@ -1,22 +1,21 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
+import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
 import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { isProxyUrl } from './address-kinds.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { withHostMaps } from './host-list.ts'
-import { interpolate } from './interpolation.ts'
+import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
-import { proxyFromEnvironment } from './proxy-environment.ts'
 import { type Config, createSchema, createSections } from './schema.ts'
-import { formatKeyPath, type KeyPath } from './schema-path.ts'
+import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
-import { listShellVariables } from './shell-variables.ts'
-import { withSingleValuesListed } from './single-values.ts'
 import { token } from './value-kinds.ts'
 
 /** The one variable that is read without being named in the configuration. */
@@ -50,7 +49,7 @@ export interface LoadOptions {
 /**
  * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
  * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
- * proxy variables of the environment apply (`proxyFromEnvironment`), without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
+ * proxy variables of the environment apply, without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
  * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; values never appear
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
@@ -107,11 +106,20 @@ function pickKeys(settings: unknown, only: LoadOptions['only']): unknown {
   return Object.fromEntries(Object.entries(Object(settings)).filter(([key]) => only.some((wanted) => wanted === key)))
 }
 
+/** Empty means not set. A value without a scheme is an http proxy, as in curl and Go. @throws MirrorError `CONFIGURATION` */
 function withProxyOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config {
-  const { proxy, ...upstream } = config.upstream
-  if (proxy === 'off') return { ...config, upstream }
-  if (proxy !== undefined) return config
-  return { ...config, upstream: { ...proxyFromEnvironment(env), ...upstream } }
+  const { proxy: configured, ...upstream } = config.upstream
+  if (configured === 'off') return { ...config, upstream }
+  if (configured !== undefined) return config
+  const name = ['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY'].find((variable) => env[variable])
+  const value = name && env[name]
+  const proxy = value && (value.includes('://') ? value : `http://${value}`)
+  if (proxy && !isProxyUrl(proxy)) {
+    const message = `environment variable ${name}: expected the URL of an http, https or socks5 proxy`
+    throw new MirrorError('CONFIGURATION', message, { key: 'upstream.proxy' })
+  }
+  const noProxy = env.NO_PROXY || env.no_proxy
+  return { ...config, upstream: { ...(proxy && { proxy }), ...(noProxy && { noProxy }), ...upstream } }
 }
 
 interface Source {
@@ -152,4 +160,14 @@ function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath)
   })
   const distinct = [...new Set(lines)]
   throw new MirrorError('CONFIGURATION', distinct.join('\n'), { key: formatKeyPath(first.path), problems: distinct })
+}
+
+/** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */
+function withSingleValuesListed(value: unknown, schema: z.core.$ZodType | undefined): unknown {
+  if (schema === undefined || value === null || value === undefined) return value
+  if (Array.isArray(value)) return value.map((item) => withSingleValuesListed(item, findSchema(schema, [0])))
+  if (typeof value !== 'object') return unwrapSchema(schema) instanceof z.ZodArray ? [value] : value
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [key, withSingleValuesListed(item, findSchema(schema, [key]))]),
+  )
 }

@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { isJsonObject } from '../base/json.ts'
 import { type KeyPath, recordValue, schemaBranches, schemaKeys } from './schema-path.ts'
-import { describeUnknownKey } from './unknown-keys.ts'
+import { describeUnknownKey } from './schema-problems.ts'
 
 /** One `--set KEY=VALUE`. */
 export interface Override {

@@ -1,6 +1,7 @@
 import { lstat, readFile, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { z } from 'zod'
 import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { sendHttp } from '../base/net/http-transport.ts'
@@ -9,8 +10,11 @@ import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
 import { locateOwnListener } from '../server/startup/health-check.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { judgeLastReload } from './last-reload.ts'
 import { judgePort } from './public-listener.ts'
+
+const WithReload = z.object({
+  reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
+})
 
 /** Whether the admin API accepts its token and nothing else, or could listen while the mirror is stopped. Adds the last reload. */
 export async function checkAdmin(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
@@ -95,4 +99,21 @@ async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Fi
   const found = await lstat(path).catch(() => undefined)
   if (found === undefined || found.isSocket()) return undefined
   return about.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
+}
+
+/** What the answer to `/stats` says about the last reload. Nothing before the first one. */
+function judgeLastReload(statistics: unknown): Finding[] {
+  const about = findingsAbout('reload')
+  const reload = WithReload.safeParse(statistics).data?.reload
+  if (reload === undefined) return []
+  const { at, error, needsRestart } = reload
+  const result =
+    error === null
+      ? about.ok(`the mirror reloaded its configuration at ${at}`)
+      : about.problem(
+          `the mirror rejected its configuration at ${at}, and still uses the previous tokens and policies: ${error}`,
+          'Correct that, then send SIGHUP or restart the mirror.',
+        )
+  if (needsRestart.length === 0) return [result]
+  return [result, about.warning(`changes to ${needsRestart.join(', ')} are not in effect yet`, 'Restart the mirror.')]
 }

@@ -8,13 +8,12 @@ import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { bareHostname } from '../base/net/authority.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
 import { trustFolderOf } from '../base/tls/tls-identity.ts'
-import { createLogin } from './access/login.ts'
 import { basicAuthorization, withoutCredentials } from './access/url-credentials.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeChain } from './go-certificate.ts'
 import { readGoRoots } from './go-roots.ts'
-import { askMirror, type MirrorAnswer } from './mirror-question.ts'
+import { askMirror, createLogin, type MirrorAnswer } from './mirror-question.ts'
 
 /** What was found at the address of a mirror. */
 export interface View {

@@ -1,9 +1,14 @@
 import { X509Certificate } from 'node:crypto'
 import type { IncomingHttpHeaders } from 'node:http'
+import { join } from 'node:path'
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
+import { readCertificates } from '../base/net/ca-certificates.ts'
 import { createAgent, readWhole, selectProxy, sendHttp } from '../base/net/http-transport.ts'
+import { trustFolderOf } from '../base/tls/tls-identity.ts'
 import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
+import type { CheckContext } from './check-context.ts'
+import { readGoRoots } from './go-roots.ts'
 
 const MAX_BYTES = 8_000_000
 /** A client waits ten seconds for a document. */
@@ -78,4 +83,11 @@ function readChain(socket: TLSSocket): X509Certificate[] {
     current = current.issuerCertificate
   }
   return chain
+}
+
+/** Credentials for a server that clients on this machine trust, or that the mirror's own authority vouches for. */
+export async function createLogin(authorization: string, { config, env }: CheckContext): Promise<Login> {
+  const { certificates } = await readGoRoots(env)
+  const own = await readCertificates(join(trustFolderOf(config), 'ca.pem'))
+  return { authorization, roots: [...certificates, ...own].map(String) }
 }

@@ -2,9 +2,8 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { Job } from '../admin-api/jobs.ts'
 import { parseSize } from '../config/units.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
-import { findPrefix } from './cached-prefix.ts'
-import { printResult } from './job/result.ts'
-import { printStarted } from './job/started.ts'
+import { findPrefix } from './cached-items.ts'
+import { printResult, printStarted } from './job/result.ts'
 import { watchJob } from './job/watch.ts'
 
 const EXAMPLES = [

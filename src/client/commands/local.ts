@@ -1,8 +1,7 @@
 import { existsSync } from 'node:fs'
 import type { Command } from 'commander'
 import prettyBytes from 'pretty-bytes'
-import { print } from '../../command-line/terminal/output.ts'
-import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { print, withWaitNotice } from '../../command-line/terminal/output.ts'
 import {
   findInstance,
   findLocalConfigFile,

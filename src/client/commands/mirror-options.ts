@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { Session } from '../exec/session.ts'
 import { type OpenMirror, openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'

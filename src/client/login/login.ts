@@ -1,3 +1,4 @@
+import { spawn } from 'node:child_process'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
@@ -6,10 +7,15 @@ import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
 import { assertEncrypted, reachMirror } from '../open-mirror.ts'
-import { openBrowser } from './browser.ts'
 import { OidcProvider } from './oidc-provider.ts'
 import { listenForRedirect } from './redirect-listener.ts'
 import { LoginFile, type Tokens } from './stored-login.ts'
+
+const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
+  darwin: ['open'],
+  // Unlike `start`, this needs no shell, which would split the URL at each `&`.
+  win32: ['rundll32', 'url.dll,FileProtocolHandler'],
+}
 
 export interface LoginOptions extends TrustOptions {
   /** False for the device flow. */
@@ -96,4 +102,14 @@ async function signIn(
       tell(`The provider has no device flow. Forward the port (ssh -L ${port}:127.0.0.1:${port}), and go to:\n${url}`)
     }
   })
+}
+
+/** Opens a URL with `$BROWSER` or the system's default, and does not wait. Calls `onFailure` if that does not work. */
+function openBrowser(url: URL, onFailure: () => void): void {
+  const { BROWSER } = process.env
+  const [program = 'xdg-open', ...args] = BROWSER ? [BROWSER] : (OPENERS[process.platform] ?? [])
+  spawn(program, [...args, url.href], { stdio: 'ignore', detached: true })
+    .on('error', onFailure)
+    .on('exit', (code) => code && onFailure())
+    .unref()
 }

@@ -1,6 +1,16 @@
+import { styleText } from 'node:util'
 import { CommandError } from '../command-error.ts'
-import { colorize } from './color.ts'
 import { printable } from './printable.ts'
+
+const NOTICE_AFTER_MS = 5_000
+
+/** What stands out in a command's output: marks at the start of a line, and the titles of a table. */
+const STYLES = [
+  { pattern: /^(?:WRONG|!|failed|refused|notPublished)(?= )/gm, style: 'red' },
+  { pattern: /^warning(?= )/gm, style: 'yellow' },
+  { pattern: /^ok(?= )/gm, style: 'green' },
+  { pattern: /^[A-Z]+(?: [A-Z]+)*(?: {2,}[A-Z]+(?: [A-Z]+)*)+$/gm, style: 'bold' },
+] as const
 
 /**
  * Writes text to standard output and waits until it is taken. A reader that has gone (`| head`) ends the command with exit code 0.
@@ -32,4 +42,19 @@ export function printRaw(text: string): Promise<void> {
       reject(new CommandError(message, { exitCode: isGone ? 0 : 1, cause: error }))
     })
   })
+}
+
+/** Colors text for standard output, where that is a terminal that shows colors, and `NO_COLOR` is not set. */
+function colorize(text: string): string {
+  const { stdout } = process
+  return STYLES.reduce(
+    (colored, { pattern, style }) => colored.replace(pattern, (mark) => styleText(style, mark, { stream: stdout })),
+    text,
+  )
+}
+
+/** Awaits `work`, and tells the user what the command is waiting for if that takes long. */
+export async function withWaitNotice<T>(text: string, work: Promise<T>): Promise<T> {
+  using _notice = setTimeout(note, NOTICE_AFTER_MS, text)
+  return await work
 }

@@ -4,9 +4,8 @@ import { isBearerToken } from '../../terraform/protocol/client-configuration.ts'
 import type { CheckContext } from '../check-context.ts'
 import { errorOf } from '../client-view.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
-import { askMirror, type Login, type MirrorAnswer } from '../mirror-question.ts'
+import { askMirror, createLogin, type Login, type MirrorAnswer } from '../mirror-question.ts'
 import type { ClientToken } from './client-token.ts'
-import { createLogin } from './login.ts'
 
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */
 export type AuthMode = 'none' | 'optional' | 'required'

@@ -1,13 +1,28 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { TLSSocket } from 'node:tls'
 import type { Log } from '../../base/log.ts'
-import type { GatewayPort } from '../routing-table.ts'
+import type { Redirect } from '../kubernetes/gateway-api.ts'
+import type { GatewayPort, Match } from '../routing-table.ts'
 import type { BackendAgent } from './backend-agent.ts'
 import { forward, RouteTimeoutError } from './forward.ts'
 import { backendHeaders } from './headers.ts'
+import type { Target } from './matching.ts'
 import { findListener, findMatch, parseTarget, pickBackend } from './matching.ts'
-import { redirectLocation } from './redirect.ts'
-import { type Refusal, refuse } from './refusals.ts'
+
+const REFUSALS = {
+  badRequest: [400, 'The request needs one valid Host header, and a path without dot segments.'],
+  noRoute: [404, 'No route matches this host and path.'],
+  misdirected: [421, 'This connection was opened for another host. Open a new connection.'],
+  invalidRoute: [500, 'The route is not valid. Check the status of the HTTPRoute and of its BackendTLSPolicy.'],
+  backendFailed: [502, "The backend did not respond. The gateway's log has the reason."],
+  noEndpoints: [503, 'The backend has no ready pod.'],
+  timedOut: [504, 'The backend did not respond within the `timeouts` of the HTTPRoute.'],
+} as const
+
+/** Why the gateway answers a request itself. */
+type Refusal = keyof typeof REFUSALS
+
+const DEFAULT_PORTS = { http: 80, https: 443 }
 
 /** What all ports share. */
 export interface HandlerParts {
@@ -65,4 +80,22 @@ async function route(
     if (!request.socket.destroyed) log.warn(facts, 'a request to a backend failed')
     return error instanceof RouteTimeoutError ? 'timedOut' : 'backendFailed'
   }
+}
+
+/** The `Location` for a RequestRedirect filter. What the filter leaves out comes from the request and its listener. */
+function redirectLocation(redirect: Redirect, target: Target, match: Match, listener: GatewayPort): string {
+  const scheme = redirect.scheme ?? listener.scheme
+  const port = redirect.port ?? (redirect.scheme ? DEFAULT_PORTS[scheme] : listener.port)
+  const authority = `${redirect.hostname ?? target.host}${port === DEFAULT_PORTS[scheme] ? '' : `:${port}`}`
+  const { replaceFullPath, replacePrefixMatch = match.path } = redirect.path ?? {}
+  const replaced = replaceFullPath ?? replacePrefixMatch.replace(/\/$/, '') + target.path.slice(match.path.length)
+  const path = redirect.path ? replaced : target.path
+  return `${scheme}://${authority}${path.startsWith('/') ? '' : '/'}${path}${target.query}`
+}
+
+/** Answers with the status of the refusal and one line of text. */
+function refuse(response: ServerResponse, refusal: Refusal): void {
+  const [status, text] = REFUSALS[refusal]
+  response.writeHead(status, { 'content-type': 'text/plain', 'cache-control': 'no-store' })
+  response.end(`Terramirror gateway: ${text}\n`)
 }

@@ -2,7 +2,7 @@ import prettyBytes from 'pretty-bytes'
 import type { Job } from '../../admin-api/jobs.ts'
 import type { ExitCode } from '../../command-line/command-error.ts'
 import { formatSeconds } from '../../command-line/terminal/age.ts'
-import { print, printJson } from '../../command-line/terminal/output.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { formatCoverage } from './coverage-text.ts'
 import { countBad, formatItemResult, formatOutcomes } from './progress-text.ts'
 import type { FinishedJob } from './watch.ts'
@@ -46,4 +46,11 @@ function formatResult({ job, bad: failures }: FinishedJob): string {
     lines.push(`  and ${bad.length - MOST_SHOWN} more: terramirror jobs show ${id} --outcome failed --all`)
   }
   return `${lines.join('\n')}\n`
+}
+
+/** Prints a job that is left to itself: its id alone for scripts, or the job as JSON. @throws CommandError as `print` */
+export async function printStarted(job: Job, { json }: { readonly json: boolean }): Promise<void> {
+  if (json) return printJson(job)
+  await print(`${job.id}\n`)
+  note(`the job runs in the background: terramirror jobs watch ${job.id}`)
 }
