@@ -12,7 +12,7 @@ import { listInheritedDescriptors } from './base/runtime/inheritance.ts'
 
 const OLDEST_NODE = 24
 /**
- * Threads for files and names. A name that no resolver answers for occupies one for many seconds, and names may use half
+ * Threads for files and names. A name that no resolver responds to occupies one for many seconds, and names may use half
  * of them. The number counts when the first thread starts, so it is set before anything else is loaded.
  */
 const THREADS = '32'

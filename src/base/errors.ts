@@ -52,19 +52,19 @@ export interface ErrorFields {
   UPSTREAM_UNREACHABLE: { host: string; upstreamUrl: string }
   /** The origin's certificate is not trusted or does not match its name. */
   UPSTREAM_TLS: { host: string; upstreamUrl: string }
-  /** No answer, or no complete answer, within the time limit. */
+  /** No response, or no complete response, within the time limit. */
   UPSTREAM_TIMEOUT: { host?: string; upstreamUrl?: string }
   /** A status that means neither success nor absence (401, 403, 5xx, an unexpected one). */
   UPSTREAM_STATUS: { host: string; upstreamUrl: string; upstreamStatus: number; detail?: string }
   /** 429, or 403 with an exhausted rate limit, or our own waiting time after one. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }
-  /** An answer that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
+  /** A response that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
   UPSTREAM_INVALID: { host: string; upstreamUrl: string; reason: string }
-  /** An answer larger than its limit. */
+  /** A response larger than its limit. */
   UPSTREAM_TOO_LARGE: { host: string; upstreamUrl: string; maxBytes: number }
   /** The connection guard refused: a private address, a host that is not allowed, a scheme that is not allowed. */
   UPSTREAM_REFUSED: { host: string; upstreamUrl: string; reason: string }
-  /** Service discovery: the host answers, but offers no `providers.v1`. */
+  /** Service discovery: the host responds, but offers no `providers.v1`. */
   NO_PROVIDER_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
   /** The same for `modules.v1`. */
   NO_MODULE_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
@@ -74,7 +74,7 @@ export interface ErrorFields {
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
   /** This machine could not start git, or killed it. */
   GIT_UNAVAILABLE: { reason: string }
-  /** Mirrors that ask each other in a circle. */
+  /** Mirrors that are chained in a loop. */
   MIRROR_LOOP: { hops: readonly string[] }
 
   /** SHA256SUMS is missing, unreadable, or contradicts itself. */
@@ -173,7 +173,6 @@ export class MirrorError<C extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
-/** True for our own errors, whatever the code. */
 export function isMirrorError(error: unknown): error is MirrorError {
   return error instanceof MirrorError
 }

@@ -8,7 +8,6 @@ export type Log = Logger
 /** Text that needs no quotes in a line. */
 const PLAIN = /^[\p{L}\p{N}_.,:;/+@()[\]{}<>*~%-]+$/u
 
-/** How to log. */
 export interface LogOptions {
   readonly level: 'trace' | 'debug' | 'info' | 'warn' | 'error' | 'silent'
   /** `json`: one object a line. `text`: one readable line. `auto`: text on a terminal, else json. */
@@ -48,7 +47,7 @@ const GATHER_MS = 50
 const GATHER_CHARACTERS = 64 * 1024
 
 /**
- * Writes the first line at once, and those that follow within 50 ms together: a busy mirror answers far more requests in
+ * Writes the first line at once, and those that follow within 50 ms together: a busy mirror serves far more requests in
  * a second than it could make system calls. What still waits is written when the process exits; `kill -9` loses at most
  * the last 50 ms.
  */
@@ -77,7 +76,6 @@ export function gatherLines(sink: LogSink): LogSink {
   }
 }
 
-/** A log that drops everything. */
 export function silentLog(): Log {
   return pino({ level: 'silent' })
 }

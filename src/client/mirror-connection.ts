@@ -16,7 +16,6 @@ const LINK_SIGNATURE = /^((?:providers|v1)\/[^?~]*\/)~[^/?]*\//
 /** The user agent of the requests that the commands make themselves. */
 export const OWN_USER_AGENT = 'Terramirror-Client'
 
-/** How to reach a mirror. */
 export interface MirrorEndpoint {
   /** Ends with `/`. */
   readonly url: URL

@@ -14,7 +14,6 @@ export class CommandError extends Error {
   }
 }
 
-/** The error for a command line that cannot be meant so. */
 export function wrongUse(message: string): CommandError {
   return new CommandError(message, { exitCode: 2 })
 }

@@ -3,13 +3,11 @@ import { type LoadOptions, loadConfig } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
 import { collect } from './text-files.ts'
 
-/** What `addConfigOptions` gives a command's action. */
 export interface ConfigOptions {
   readonly config?: string
   readonly set: readonly string[]
 }
 
-/** Adds the options by which a command finds its configuration. */
 export function addConfigOptions(command: Command): Command {
   return command
     .option('--config <file>', 'configuration file; default: config.yaml or config.yml here, if there is one')

@@ -7,7 +7,6 @@ const TOOL_DIRECTORIES =
   /^(?:\.git|\.hg|\.terraform(?:\..*)?|\.terragrunt-(?:cache|stack)|\.external_modules|\.cache|\.venv|node_modules)$/
 const MAX_DIRECTORIES = 100_000
 
-/** Which directories to visit. */
 export interface WalkOptions {
   readonly recursive: boolean
   /** Globs for paths from the top. One without a slash matches a name at any depth. */

@@ -45,7 +45,6 @@ export function publishPattern() {
   })
 }
 
-/** The name of an operator. */
 export function operatorName() {
   return tokenName().refine((name) => !/^admin[.-]token$/.test(name), {
     error: 'the audit log uses this name for the main token; choose another',
@@ -113,7 +112,6 @@ type Settings = z.output<ReturnType<typeof admin>>
 /** Where the admin API listens: a host and a port, or a Unix socket. */
 export type AdminAddress = { readonly host: string; readonly port: number } | { readonly socket: string }
 
-/** The admin API's part of the configuration. */
 export type AdminConfig =
   | 'off'
   | { readonly listen: AdminAddress; readonly token?: string; readonly tokens?: z.output<ReturnType<typeof operators>> }

@@ -3,7 +3,7 @@ import { hostAndPort } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
 import { entry, filled, flag, type Path, time, wholeNumber } from './value-kinds.ts'
 
-/** Who may ask. */
+/** Which clients may use the mirror. */
 export type AuthConfig = z.output<ReturnType<typeof auth>>
 
 /** One kind of JWT that is accepted. */

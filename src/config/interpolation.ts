@@ -17,7 +17,6 @@ export interface ShellVariable {
 const MAX_FILE_BYTES = 1_000_000
 const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g
 
-/** Where placeholders take their values from. */
 export interface InterpolationSource {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */

@@ -24,7 +24,6 @@ const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 const CR = 13
 const LF = 10
 
-/** Where the configuration comes from. */
 export interface LoadOptions {
   /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
   readonly file?: string | undefined

@@ -3,7 +3,7 @@ import { entry, time, wholeNumber } from './value-kinds.ts'
 
 const DAY = 86_400_000
 
-/** Which new versions are fetched before a client asks for them. */
+/** Which new versions are fetched before a client requests them. */
 export function prefetch() {
   return entry(
     z.strictObject({

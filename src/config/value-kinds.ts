@@ -37,10 +37,8 @@ export function file(folder: string) {
     .meta({ kind: 'path' })
 }
 
-/** The schema of a path. */
 export type Path = ReturnType<typeof file>
 
-/** Any text. */
 export function text() {
   return z.string().meta({ kind: 'text' })
 }

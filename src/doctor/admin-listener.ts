@@ -101,7 +101,7 @@ async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Fi
   return about.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-/** What the answer to `/stats` says about the last reload. Nothing before the first one. */
+/** What the response of `/stats` says about the last reload. Nothing before the first one. */
 function judgeLastReload(statistics: unknown): Finding[] {
   const about = findingsAbout('reload')
   const reload = WithReload.safeParse(statistics).data?.reload

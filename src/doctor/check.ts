@@ -2,7 +2,6 @@ import { settledWithin } from '../base/concurrency/deadline.ts'
 import { isMirrorError } from '../base/errors.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** One thing to check. */
 export interface Check {
   readonly name: string
   /** Changes nothing, and stops when the signal fires. */

@@ -106,7 +106,7 @@ function judgeOrder(methods: readonly InstallationMethod[], { place }: ClientFil
   })
 }
 
-/** Whether clients find every provider that the mirror serves, and ask nobody else for it. */
+/** Whether clients find every provider that the mirror serves, and request it nowhere else. */
 function judgeDirect(methods: readonly InstallationMethod[], file: ClientFile): Finding[] {
   const network = methods.find(({ kind }) => kind === 'network_mirror')
   const direct = methods.find(({ kind }) => kind === 'direct')
@@ -130,7 +130,7 @@ function judgeDirect(methods: readonly InstallationMethod[], file: ClientFile): 
   return [about.warning(text, `Write direct { exclude = [${list}] }.`)]
 }
 
-/** Hosts with a port cannot be asked of a network mirror; patterns name no host. */
+/** A network mirror cannot serve hosts with a port; patterns name no host. */
 function servedOrigins({ context: { config } }: ClientFile): string[] {
   return Object.keys(config.origins).filter((host) => !host.startsWith('*.') && !host.includes(':'))
 }

@@ -15,7 +15,6 @@ export interface ClientFile {
   readonly context: CheckContext
 }
 
-/** What rules have found out. */
 export interface ClientFileFindings {
   readonly findings: readonly Finding[]
   /** Base URLs of mirrors that the file leads to. */

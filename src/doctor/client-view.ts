@@ -18,11 +18,11 @@ import { askMirror, createLogin, type MirrorAnswer } from './mirror-question.ts'
 /** What was found at the address of a mirror. */
 export interface View {
   readonly findings: readonly Finding[]
-  /** A Terramirror answers there, so more can be asked of it. */
+  /** A Terramirror responds there, so further checks can use it. */
   readonly isOurs: boolean
 }
 
-/** Whether a mirror answers at a base URL, and whether clients of this machine would trust what it shows. */
+/** Whether a mirror responds at a base URL, and whether clients of this machine would trust what it shows. */
 export async function viewMirror(url: URL, name: string, context: CheckContext, signal: AbortSignal): Promise<View> {
   const about = findingsAbout(name)
   const baseUrl = withoutCredentials(url)
@@ -46,7 +46,7 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
   return { findings: [...trust, about.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
 }
 
-/** The mirror answers without credentials, but a proxy in front of it may want those in the URL. */
+/** The mirror responds without credentials, but a proxy in front of it may want those in the URL. */
 async function askHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorAnswer> {
   const health = new URL('healthz', withoutCredentials(url))
   const answer = await askMirror(health, {}, signal)
@@ -54,7 +54,7 @@ async function askHealth(url: URL, context: CheckContext, signal: AbortSignal): 
   return askMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(() => answer)
 }
 
-/** A gateway may answer 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
+/** A gateway may return 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
 async function isPublished(health: MirrorAnswer, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
   if (health.status !== 404 || errorOf(health).code !== undefined) return false
   const answer = await askMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
@@ -153,7 +153,7 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
   )
 }
 
-/** Whether this is what a mirror answers at `/healthz`. */
+/** Whether this is what a mirror returns at `/healthz`. */
 export function isHealthy(answer: MirrorAnswer): boolean {
   return answer.status === 200 && jsonOf(answer)?.status === 'ok'
 }
@@ -168,7 +168,7 @@ export function jsonOf(answer: MirrorAnswer): JsonObject | undefined {
   return parseJsonObject(decode(answer))
 }
 
-/** What an error answer says; it has a `code` only if it comes from the mirror. */
+/** What an error response says; it has a `code` only if it comes from the mirror. */
 export function errorOf(answer: MirrorAnswer): { code: string | undefined; text: string } {
   const { code, error } = jsonOf(answer) ?? {}
   return {

@@ -4,7 +4,7 @@ import { attempt } from '../base/errors.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
-/** The header counts whole seconds, and an answer takes time. */
+/** The header counts whole seconds, and a response takes time. */
 const TOLERANCE_MS = 30_000
 /** From here on, certificates and signatures of today are refused. */
 const DANGER_MS = 10 * 60_000

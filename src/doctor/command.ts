@@ -82,7 +82,6 @@ const MARKS: Readonly<Record<Finding['verdict'], string>> = {
   problem: 'WRONG  ',
 }
 
-/** One line for each finding, and a last one with the sum. */
 export function formatFindings(findings: readonly Finding[]): string {
   const lines = findings.map(({ check, verdict, text, remedy }) => {
     const oneLine = (remedy === undefined ? text : `${text.replace(/\.$/, '')}. ${remedy}`).replaceAll(/\s*\n\s*/g, ' ')

@@ -30,7 +30,6 @@ import { checkSpace } from './space.ts'
 /** The time limit of each check. */
 const LIMIT_MS = 30_000
 
-/** What to examine. */
 export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | 'cwd' | 'env'> {
   /** A CLI configuration of a client. */
   readonly clientFile?: string | undefined
@@ -38,9 +37,9 @@ export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | '
   readonly tokenFile?: string | undefined
   /** Where clients reach the mirror, ending with `/`; default `publicUrl`. */
   readonly baseUrl?: URL | undefined
-  /** No origin is asked. */
+  /** No origin is contacted. */
   readonly isOffline: boolean
-  /** `HOST/NAMESPACE/TYPE`, to ask their origins for, and the mirror. */
+  /** `HOST/NAMESPACE/TYPE`, to request from their origins and from the mirror. */
   readonly providers: readonly string[]
   /** Default: the clock. */
   readonly now?: () => Date

@@ -12,7 +12,6 @@ export interface Finding {
   readonly remedy?: string
 }
 
-/** Makes findings about one thing. */
 export interface FindingsAbout {
   ok(text: string): Finding
   skipped(text: string): Finding
@@ -22,7 +21,6 @@ export interface FindingsAbout {
   problem(text: string, remedy: string): Finding
 }
 
-/** Makes findings about one thing, by its name. */
 export function findingsAbout(check: string): FindingsAbout {
   return {
     ok: (text) => ({ check, verdict: 'ok', text }),

@@ -17,7 +17,7 @@ const SOME_REPOSITORY = 'owner/name.git'
 
 type Git = (...args: string[]) => Promise<string>
 
-/** Whether git is there for the repositories that are served, and whether git on this machine asks the mirror for them. */
+/** Whether git is there for the repositories that are served, and whether git on this machine fetches them from the mirror. */
 export async function checkGitClient(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>

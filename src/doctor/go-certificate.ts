@@ -16,7 +16,6 @@ const WISE_RSA_BITS = 2048
 const MAX_RSA_BITS = 8192
 const MAX_DEPTH = 8
 
-/** What a certificate chain must satisfy. */
 export interface ChainDemands {
   /** Names and addresses that clients use. */
   readonly names: readonly string[]
@@ -177,7 +176,6 @@ function hasIssued(issuer: X509Certificate, certificate: X509Certificate): boole
   return attempt(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) ?? false
 }
 
-/** The name of a certificate in messages. */
 function nameOf({ subject, subjectAltName }: X509Certificate): string {
   return `the certificate "${oneLine(subject ?? '') || subjectAltName}"`
 }

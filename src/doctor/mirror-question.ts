@@ -16,7 +16,7 @@ const LIMIT_MS = 10_000
 /** Leaves time for a direct connection. */
 const PROXY_LIMIT_MS = 3_000
 
-/** Credentials, which are sent only over TLS to a server that one of the roots vouches for. */
+/** Credentials, which are sent only over TLS to a server that one of the roots has signed. */
 export interface Login {
   readonly authorization: string
   /** In PEM. */
@@ -32,7 +32,7 @@ export interface Question {
   readonly login?: Login | undefined
 }
 
-/** An answer as a client gets it. */
+/** A response as a client gets it. */
 export interface MirrorAnswer {
   readonly status: number
   readonly headers: IncomingHttpHeaders
@@ -42,7 +42,7 @@ export interface MirrorAnswer {
   readonly chain: readonly X509Certificate[]
 }
 
-/** Asks as Terraform does: gzip, no cookies, no redirects. Without a login, it accepts any certificate: the caller judges the chain. */
+/** Sends a request as Terraform does: gzip, no cookies, no redirects. Without a login, any certificate is accepted: the caller checks it. */
 export async function askMirror(url: URL, question: Question, signal: AbortSignal): Promise<MirrorAnswer> {
   const { method = 'GET', headersOnly } = question
   const isSecure = url.protocol === 'https:'
@@ -85,7 +85,7 @@ function readChain(socket: TLSSocket): X509Certificate[] {
   return chain
 }
 
-/** Credentials for a server that clients on this machine trust, or that the mirror's own authority vouches for. */
+/** Credentials for a server that clients on this machine trust, or whose certificate is from the mirror's own CA. */
 export async function createLogin(authorization: string, { config, env }: CheckContext): Promise<Login> {
   const { certificates } = await readGoRoots(env)
   const own = await readCertificates(join(trustFolderOf(config), 'ca.pem'))

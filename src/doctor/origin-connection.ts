@@ -224,7 +224,7 @@ function describeTlsFault(
   return about.problem(text, remedy)
 }
 
-/** The clock of the other side, by the header of any answer. */
+/** The clock of the other side, by the header of any response. */
 async function readDate(socket: TLSSocket, hostname: Hostname, signal: AbortSignal): Promise<number | undefined> {
   const { promise, resolve } = Promise.withResolvers<number | undefined>()
   const head = request(

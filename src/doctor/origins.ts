@@ -17,7 +17,7 @@ import { judgeRegistry } from './registry.ts'
 /** The time limit of a connection. */
 const CONNECT_MS = 8_000
 
-/** A provider of each public registry that every mirror may ask for. */
+/** A provider of each public registry that every mirror may request. */
 const WELL_KNOWN: Readonly<Record<string, string>> = {
   'registry.terraform.io': 'hashicorp/null',
   'registry.opentofu.org': 'hashicorp/null',

@@ -8,7 +8,7 @@ import { isHealthy } from './client-view.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { askMirror } from './mirror-question.ts'
 
-/** Whether the mirror answers on its port, or, while it does not run, could listen there. */
+/** Whether the mirror responds on its port, or, while it does not run, could listen there. */
 export async function checkListener(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, isRunning, otherUser } = context
   const about = findingsAbout('listener')
@@ -22,7 +22,7 @@ export async function checkListener(context: CheckContext, signal: AbortSignal):
   return [about.problem(`the mirror is running, but ${problem}`, remedy)]
 }
 
-/** Without the files of the mirror, only its answer tells whether it is one. */
+/** Without the files of the mirror, only its response shows whether it is one. */
 async function judgeFromOutside({ listen }: Config, otherUser: string, signal: AbortSignal): Promise<Finding> {
   const about = findingsAbout('listener')
   const place = `${listen.host} port ${listen.port}`
@@ -34,7 +34,6 @@ async function judgeFromOutside({ listen }: Config, otherUser: string, signal: A
   return about.skipped(`cannot tell whether the mirror responds on ${place}; run as ${otherUser}`)
 }
 
-/** A port that should be free. */
 export interface WantedPort {
   readonly check: string
   /** The key of the configuration that names it. */

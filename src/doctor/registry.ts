@@ -12,7 +12,7 @@ import type { NamedOrigin } from './origin-connection.ts'
 const USUAL_PLATFORM: Platform = { os: 'linux', arch: 'amd64' }
 const PRERELEASE = /^\d+\.\d+\.\d+-/
 
-/** An origin that can be reached, and what to ask it for. */
+/** An origin that can be reached, and what to request from it. */
 export interface RegistryQuestion {
   readonly origin: NamedOrigin
   readonly upstream: ProviderUpstream
@@ -26,7 +26,7 @@ export async function judgeRegistry(question: RegistryQuestion, signal: AbortSig
   const { origin, upstream, provider, now } = question
   const { hostname } = origin
   const list = findingsAbout(`origin ${hostname}: versions`)
-  // Without a provider of its own, the answer to this one tells at least whether there is a registry.
+  // Without a provider of its own, the response for this one shows at least whether there is a registry.
   const address = parseProviderAddressText(`${hostname}/${provider ?? 'hashicorp/null'}`)
   const name = `${address.namespace}/${address.type}`
   let listed: ListedVersion | undefined

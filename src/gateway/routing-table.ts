@@ -34,7 +34,7 @@ export interface Match {
   readonly rule: Rule
 }
 
-/** What happens to a request. Without a redirect and without backends, the answer is 500. */
+/** What happens to a request. Without a redirect and without backends, the response is 500. */
 export interface Rule {
   /** `NAMESPACE/NAME`. */
   readonly route: string

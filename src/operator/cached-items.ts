@@ -39,7 +39,7 @@ export async function* pagesWithPublished<Cached extends Named, Uncached extends
   }
 }
 
-/** Asks the mirror for everything it has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
+/** Requests everything that the mirror has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
 export async function findCached(
   client: AdminClient,
   { kind, origin, path, version, platform }: Item,

@@ -41,7 +41,7 @@ export async function addCompletion(program: Command, words: readonly string[]):
     if (shell === 'bash') process.stdout.write(BASH_FILES)
   })
   if (name !== 'complete') return
-  // The library forbids file names in each answer.
+  // The library forbids file names in each response.
   Object.defineProperty(completion, 'directive', {
     get: () => ShellCompDirective.ShellCompDirectiveDefault,
     set: () => undefined,

@@ -19,7 +19,7 @@ const EXAMPLES = [
   'terramirror explain git::https://github.com/acme/net v1.0.0',
 ]
 
-/** `terramirror explain`: why clients see what they see, with the facts behind it. Asks no origin. */
+/** `terramirror explain`: why clients see what they see, with the facts behind it. Contacts no origin. */
 export function defineExplain(command: Command): void {
   command.option(
     '--policy <name>',

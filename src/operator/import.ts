@@ -51,7 +51,6 @@ async function importAll(command: Command, files: readonly string[], options: Op
   if (items.some(({ outcome }) => isBad(outcome))) process.exitCode = 1
 }
 
-/** Something to import. */
 interface Upload {
   readonly file: string
   readonly layout: 'export' | 'mirror'

@@ -3,7 +3,6 @@ import { type Column, Table } from '../command-line/terminal/table.ts'
 import type { Page } from './api/client.ts'
 import { noteIndexAge } from './fleet-option.ts'
 
-/** How a list is printed. */
 export interface PageOptions<Item> {
   /** One JSON document, `{ "items": […], "next": … }`, instead of a table. */
   readonly json: boolean

@@ -17,7 +17,7 @@ const columns: readonly Column<HiddenItem>[] = [
   { title: 'REASON', cell: ({ reasons }) => reasons.join('; ') },
 ]
 
-/** `terramirror policy`: what a policy hides, or would hide, of all that clients asked for lately. */
+/** `terramirror policy`: what a policy hides, or would hide, of all that clients requested lately. */
 export function definePolicy(command: Command): void {
   command
     .argument('[name]', 'the name of a policy under "policies"')

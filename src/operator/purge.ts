@@ -74,7 +74,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
   if (result.pinned.length > 0) process.exitCode = 1
 }
 
-/** Where to send the request: asks whether that is meant, and which origin where none was named. */
+/** The path of the request. Gets the user's confirmation, and finds the origin if none was named. */
 async function choosePath(
   item: Item,
   { forget, yes }: Options,

@@ -21,7 +21,7 @@ interface Options extends AdminOptions {
   readonly accept: boolean
 }
 
-/** `terramirror refresh`: asks the origin again; the only way to replace a version that was published again with other content. */
+/** `terramirror refresh`: queries the origin again; the only way to replace a version that was published again with other content. */
 export function defineRefresh(command: Command): void {
   addAdminOptions(
     command

@@ -15,7 +15,7 @@ import { printResult, printStarted } from './job/result.ts'
 import { watchJob } from './job/watch.ts'
 import { readWarmRequest, type WarmSelection } from './warm-request.ts'
 
-/** Many origins may have to be asked for sizes. */
+/** The sizes may have to be requested from many origins. */
 const PLAN_LIMIT_MS = 1_200_000
 
 /** Longer lists hide the summary above them. */
@@ -53,7 +53,7 @@ interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
   readonly strict: boolean
 }
 
-/** `terramirror warm`: a job that fetches things before anybody asks for them. */
+/** `terramirror warm`: a job that fetches things before anyone requests them. */
 export function defineWarm(command: Command): void {
   addAdminOptions(
     command

@@ -1,4 +1,4 @@
-/** A moment by which an answer must be there, as a signal and as time left. */
+/** A moment by which work must be done, as a signal and as time left. */
 export interface Deadline {
   readonly signal: AbortSignal
   remainingMs(): number

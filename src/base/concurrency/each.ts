@@ -1,4 +1,3 @@
-/** How to run `each`. */
 export interface EachOptions {
   /** How many items are worked on in parallel. */
   readonly atOnce: number

@@ -5,7 +5,7 @@ const GRACE_MS = 5_000
 
 /** What a thread gets as its `workerData`. */
 interface StopLine {
-  /** Any message asks the thread to exit. */
+  /** Any message tells the thread to exit. */
   readonly requests: MessagePort
   /** The thread sets this to 1 when it exits. An exiting process can wait for shared memory, but not for events. */
   readonly exited: Int32Array

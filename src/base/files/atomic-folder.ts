@@ -10,7 +10,6 @@ const TEMPORARY = '.tmp'
 /** Readable by the owner only, or by everyone. */
 export type FileMode = 0o600 | 0o644
 
-/** How an `AtomicFolder` is used. */
 export interface AtomicFolderOptions {
   /** Whether only its owner can open the directory, or everyone. */
   readonly mode: 0o700 | 0o755

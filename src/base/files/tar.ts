@@ -5,7 +5,6 @@ import { isMirrorError } from '../errors.ts'
 
 const NO_TIME = new Date(0)
 
-/** A file to add to a tar. */
 export interface TarFile {
   readonly name: string
   /** Bytes. `content` must have exactly this size. */

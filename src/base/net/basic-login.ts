@@ -11,7 +11,6 @@ export function findLogin({ username, password }: URL): BasicLogin | undefined {
   return password === '' ? undefined : { user: decodePercent(username), password: decodePercent(password) }
 }
 
-/** The same URL without a login. */
 export function withoutLogin(url: URL): URL {
   const plain = new URL(url)
   plain.username = ''

@@ -22,10 +22,8 @@ export interface HttpProxy {
   readonly authorization: string | undefined
 }
 
-/** A proxy of any kind. */
 export type Proxy = HttpProxy | SocksProxy
 
-/** Decides which proxy a URL uses. */
 export interface ProxySelector {
   find(url: URL): Proxy | undefined
 }

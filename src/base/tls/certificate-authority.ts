@@ -58,7 +58,6 @@ export async function parseCertificateAuthority(keyPem: string, pem: string): Pr
   return { certificate, signingKey, permitted: await readPermittedNames(certificate) }
 }
 
-/** True if the authority may sign for the name. */
 export function mayIssueFor(authority: CertificateAuthority, name: string): boolean {
   return authority.permitted === undefined || isPermitted(name, authority.permitted)
 }

@@ -46,7 +46,6 @@ export function permitNames(names: readonly string[]): PermittedNames {
   }
 }
 
-/** True if the authority may sign for the name. */
 export function isPermitted(name: string, permitted: PermittedNames): boolean {
   if (isIP(name) === 0) return permitted.domains.some((domain) => name === domain || name.endsWith(`.${domain}`))
   const address = ipaddr.parse(name)

@@ -48,7 +48,6 @@ export async function issueServerCertificate(
   return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
 }
 
-/** What a server certificate must fit. */
 export interface Requirements {
   readonly authority: CertificateAuthority
   readonly names: readonly string[]

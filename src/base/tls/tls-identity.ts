@@ -17,7 +17,6 @@ export type TlsSettings =
   | { readonly auto: true; readonly names: readonly string[] }
   | { readonly certFile: string; readonly keyFile: string; readonly clientCaFile?: string }
 
-/** What the server's identity depends on. */
 export interface TlsIdentityOptions {
   readonly tls: TlsSettings
   /** The keys of `auto` are in its directory `tls`. */

@@ -5,7 +5,6 @@ import { Session } from '../exec/session.ts'
 import { type OpenMirror, openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
 
-/** What `addMirrorOptions` gives a command's action. */
 export interface MirrorFlags {
   readonly mirror?: string
   readonly local?: boolean

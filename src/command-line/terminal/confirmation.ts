@@ -12,7 +12,7 @@ export function assertCanAsk(): void {
 export async function confirm(question: string): Promise<boolean> {
   const terminal = createInterface({ input: process.stdin, output: process.stderr })
   try {
-    // Ctrl-D and Ctrl-C are no yes: the question then never gets its answer.
+    // Ctrl-D and Ctrl-C are no yes: the prompt then never resolves.
     const closed = new Promise<string>((resolve) => terminal.once('close', () => resolve('')))
     const answer = await Promise.race([terminal.question(`${printable(question)} [y/N] `), closed])
     return /^y(es)?$/i.test(answer.trim())

@@ -1,4 +1,3 @@
-/** A column of a table. */
 export interface Column<Row> {
   readonly title: string
   /** Numbers stand at the right. */

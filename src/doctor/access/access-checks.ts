@@ -8,7 +8,6 @@ import { checkPolicies } from './policies.ts'
 import { type Attempt, findAuthMode, signIn } from './sign-in.ts'
 import { checkExpiry, isRefused, judgeToken } from './tokens.ts'
 
-/** The credentials to examine. */
 export interface AccessSubject {
   /** From a file or the environment. */
   readonly given: ClientToken | undefined
@@ -19,7 +18,7 @@ export interface AccessSubject {
 }
 
 interface AccessContext extends CheckContext {
-  /** Asks the issuers once for all checks. */
+  /** Queries the issuers once for all checks. */
   readonly identities: () => Promise<readonly CheckedIdentity[]>
 }
 

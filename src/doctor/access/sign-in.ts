@@ -26,7 +26,7 @@ export interface SignIn {
   readonly login?: Login
 }
 
-/** Asks without credentials. Undefined if nothing answers over https, which other checks report. */
+/** Sends requests without credentials. Undefined if nothing responds over https, which other checks report. */
 export async function findAuthMode(mirror: URL, signal: AbortSignal): Promise<AuthMode | undefined> {
   if (mirror.protocol !== 'https:') return undefined
   try {

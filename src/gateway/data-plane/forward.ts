@@ -23,9 +23,9 @@ export interface Exchange {
 }
 
 /**
- * Streams the request to the backend and the answer to the client. A GET or HEAD that gets no answer is sent again, to the
+ * Streams the request to the backend and the response to the client. A GET or HEAD that gets no response is sent again, to the
  * next endpoint. If the client leaves, the request to the backend is aborted.
- * @throws RouteTimeoutError, without another attempt; Error if no endpoint answers, or if the answer breaks off
+ * @throws RouteTimeoutError, without another attempt; Error if no endpoint responds, or if the response breaks off
  */
 export async function forward(exchange: Exchange): Promise<void> {
   const { request, response, backend } = exchange

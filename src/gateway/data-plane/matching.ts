@@ -7,7 +7,7 @@ const HOST = /^([\w.-]{1,254}|\[[\da-f:.]{2,45}\])(?::\d{0,5})?$/i
 const DOT_SEGMENT = /(?:[/\\]|%2f|%5c)(?:\.|%2e){1,2}(?:$|[/\\;#]|%2f|%5c)/i
 const GOLDEN_RATIO = (Math.sqrt(5) - 1) / 2
 
-/** What a request asks for. */
+/** The parts of a request that routing uses. */
 export interface Target {
   /** In lower case, without a port. */
   readonly host: string

@@ -19,18 +19,17 @@ const REFUSALS = {
   timedOut: [504, 'The backend did not respond within the `timeouts` of the HTTPRoute.'],
 } as const
 
-/** Why the gateway answers a request itself. */
+/** Why the gateway responds to a request itself. */
 type Refusal = keyof typeof REFUSALS
 
 const DEFAULT_PORTS = { http: 80, https: 443 }
 
-/** What all ports share. */
 export interface HandlerParts {
   readonly agent: BackendAgent
   readonly log: Log
 }
 
-/** Answers one request. Never rejects, and never logs the path, which can contain a token. */
+/** Responds to one request. Never rejects, and never logs the path, which can contain a token. */
 export async function handleRequest(
   request: IncomingMessage,
   response: ServerResponse,
@@ -93,7 +92,7 @@ function redirectLocation(redirect: Redirect, target: Target, match: Match, list
   return `${scheme}://${authority}${path.startsWith('/') ? '' : '/'}${path}${target.query}`
 }
 
-/** Answers with the status of the refusal and one line of text. */
+/** Responds with the status of the refusal and one line of text. */
 function refuse(response: ServerResponse, refusal: Refusal): void {
   const [status, text] = REFUSALS[refusal]
   response.writeHead(status, { 'content-type': 'text/plain', 'cache-control': 'no-store' })

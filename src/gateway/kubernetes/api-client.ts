@@ -17,7 +17,6 @@ export class ApiError extends Error {
   }
 }
 
-/** True if the API server returned with one of these statuses. */
 export function hasStatus(error: unknown, ...statuses: number[]): boolean {
   return error instanceof ApiError && statuses.includes(error.status)
 }
@@ -45,7 +44,7 @@ export class ApiClient implements AsyncDisposable {
     this.#agent = new Agent({ connect: access.tls, allowH2: false, headersTimeout: REQUEST_TIMEOUT_MS })
   }
 
-  /** The parsed answer. @throws ApiError, or the error of the connection */
+  /** The parsed response. @throws ApiError, or the error of the connection */
   async send<T>(apiRequest: ApiRequest): Promise<T> {
     const body = await this.#open(apiRequest, { bodyTimeout: REQUEST_TIMEOUT_MS })
     return (await body.json()) as T

@@ -17,7 +17,6 @@ export interface Selection {
   readonly name?: string
 }
 
-/** What all reflectors share. */
 export interface ReflectorParts {
   readonly client: ApiClient
   readonly log: Log

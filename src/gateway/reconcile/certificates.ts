@@ -13,7 +13,7 @@ export const INVALID_TLS_CONFIG = 'InvalidTLSConfig'
 /** A Secret that changes is a new object, so an entry is never out of date. */
 const parsedSecrets = new WeakMap<DataObject, ListenerCertificate | Problem>()
 
-/** The hostnames of all listeners that ask for a generated certificate. */
+/** The hostnames of all listeners that request a generated certificate. */
 export function listGeneratedHostnames(gateways: readonly Gateway[]): string[] {
   return gateways.flatMap(({ spec }) => spec.listeners.flatMap((listener) => generatedHostnameOf(listener) ?? []))
 }

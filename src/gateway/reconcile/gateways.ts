@@ -10,7 +10,6 @@ import { condition, mergeConditions, type Problem, writeStatus } from './status.
 /** The limit of `status.addresses` in the CRD. */
 const MAX_ADDRESSES = 16
 
-/** A Gateway after validation. */
 export interface ResolvedGateway {
   readonly object: Gateway
   /** Why it is refused as a whole. */
@@ -24,7 +23,6 @@ export interface Reachability {
   readonly pending: Problem | undefined
 }
 
-/** Validates a Gateway and its listeners. */
 export function resolveGateway(round: Round, object: Gateway): ResolvedGateway {
   const problem = findUnsupportedField(object)
   const listeners = object.spec.listeners.map((listener) => resolveListener(round, object, listener, problem))

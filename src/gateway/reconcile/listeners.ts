@@ -9,7 +9,6 @@ import { condition, isProblem, type Problem, warning } from './status.ts'
 const PROTOCOLS = ['HTTP', 'HTTPS']
 const HTTP_ROUTE = { group: GATEWAY_GROUP, kind: 'HTTPRoute' }
 
-/** A listener after validation. */
 export interface ResolvedListener {
   readonly spec: Listener
   /** Its hostname pattern. */

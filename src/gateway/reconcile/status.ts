@@ -21,7 +21,7 @@ export interface Problem {
   readonly message: string
 }
 
-/** Tells a problem from the value that was asked for. */
+/** Tells a problem from the requested value. */
 export function isProblem(value: object | undefined): value is Problem {
   return value !== undefined && 'reason' in value
 }

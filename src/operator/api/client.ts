@@ -22,7 +22,6 @@ const MAX_BODY_BYTES = 64_000_000
 /** Values of a query; undefined ones are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>
 
-/** One request to the admin API. */
 export interface AdminRequest<Schema extends z.ZodType> {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /** Parts of the path below `admin/api/v1/`, as they are. */
@@ -30,11 +29,11 @@ export interface AdminRequest<Schema extends z.ZodType> {
   readonly query?: Query
   /** Sent as JSON. */
   readonly body?: unknown
-  /** What a good answer looks like. */
+  /** The schema of a successful response. */
   readonly schema: Schema
   /** A status other than 2xx that comes with the same document. */
   readonly alsoStatus?: number
-  /** Milliseconds until the answer is complete; default 60 seconds. */
+  /** Milliseconds until the response is complete; default 60 seconds. */
   readonly limitMs?: number
 }
 
@@ -45,7 +44,6 @@ interface Sending {
   readonly upload?: { readonly source: Readable; readonly size: number | undefined }
 }
 
-/** A page of a list of the API. */
 export interface Page<Item> {
   /** Set if the list covers only this replica of a fleet. */
   readonly replica?: string | undefined
@@ -55,7 +53,6 @@ export interface Page<Item> {
   readonly next: string | null
 }
 
-/** What an admin client is made from. */
 export interface AdminClientParts {
   readonly endpoint: Endpoint
   readonly token: FoundToken
@@ -67,7 +64,7 @@ export interface AdminClientParts {
 }
 
 /**
- * Speaks to the admin API of one mirror. Every answer is parsed by its schema.
+ * Calls the admin API of one mirror. Every response is parsed by its schema.
  * All methods throw CommandError with words for people: `Unreachable` if the connection failed, `Refusal` for a problem
  * that the API tells, `TooOld` for a request that it does not know.
  */
@@ -85,13 +82,13 @@ export class AdminClient {
     return this.#parts.endpoint.name
   }
 
-  /** Asks once. */
+  /** Sends one request, without retries. */
   async ask<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
     const signal = AbortSignal.timeout(request.limitMs ?? ANSWER_LIMIT_MS)
     return await this.#read(await this.#send(request, { signal }), request)
   }
 
-  /** Asks for something large that is no JSON. Its body is to be read to its end, or left; breaks throw `Unreachable`. */
+  /** Requests a large response that is not JSON. The caller reads its body or aborts. A broken connection throws `Unreachable`. */
   async download(
     { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
     signal: AbortSignal,
@@ -144,7 +141,7 @@ export class AdminClient {
     throw this.#refusal(status, body)
   }
 
-  /** Asks for the pages of a list, one after the other, up to the end. */
+  /** Requests all pages of a list, one after the other. */
   async *pages<Item>(request: AdminRequest<z.ZodType<Page<Item>>>): AsyncGenerator<Page<Item>, void, undefined> {
     const seen = new Set<string>()
     let cursor: string | undefined
@@ -230,7 +227,7 @@ export class AdminClient {
       : explainForeignAnswer(endpoint, status, body)
   }
 
-  /** An answer that is good by its status and no document that we know: mostly of another version. */
+  /** A successful response that does not match its schema, usually from another version. */
   async #explainOddAnswer(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
     const { endpoint, version } = this.#parts
     if (typeof body !== 'object') return explainForeignAnswer(endpoint, status, body)

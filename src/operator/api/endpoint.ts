@@ -14,7 +14,7 @@ export interface Endpoint {
   readonly target: { readonly host: string; readonly port: number } | { readonly socketPath: string }
   /** The name that the certificate must have. */
   readonly serverName: string
-  /** What stands before `admin/api/v1/`: `/`, or the path of a front. */
+  /** What stands before `admin/api/v1/`: `/`, or the path of a reverse proxy. */
   readonly basePath: string
   /** It is the mirror of the configuration, or another process of this machine. */
   readonly isOurs: boolean

@@ -1,7 +1,6 @@
 import type { Readable } from 'node:stream'
 import { createParser } from 'eventsource-parser'
 
-/** One message of a stream of server-sent events. */
 export interface ServerSentEvent {
   /** `message` where the stream names none. */
   readonly event: string

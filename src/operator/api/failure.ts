@@ -114,7 +114,7 @@ function explainCertificate(code: string, message: string, name: string, trusted
   return `the certificate of ${name} is not trusted (${code}); trusted CAs: ${trusted}. Is this the configuration of the running mirror (--config FILE)? Otherwise pass --ca-file FILE; the mirror's own CA is tls/ca.pem in its stateDir`
 }
 
-/** Explains an answer that did not come from the admin API; `status` and `body` as they came. */
+/** Explains a response that did not come from the admin API; `status` and `body` as they came. */
 export function explainForeignAnswer({ name }: Endpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)

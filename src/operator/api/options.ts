@@ -15,7 +15,6 @@ import { findTrust } from './trust.ts'
 
 const PROBE_LIMIT_MS = 5_000
 
-/** What `addAdminOptions` gives a command's action. */
 export interface AdminOptions extends ConfigOptions, TokenOptions {
   readonly server?: string
   readonly local?: boolean

@@ -11,7 +11,6 @@ const LONGEST_PAUSE_MS = 5_000
 /** A mirror that restarts is back within this time. */
 const GIVE_UP_MS = 300_000
 
-/** How a job is followed. */
 export interface FollowOptions {
   /** Ends it with its reason. */
   readonly signal: AbortSignal
@@ -23,14 +22,13 @@ export interface FollowOptions {
   readonly isStarted?: boolean
 }
 
-/** True if nothing will happen to the job any more. */
 function isFinished({ state }: Job): boolean {
   return state === 'done' || state === 'failed' || state === 'cancelled'
 }
 
 /**
  * What happens to a job until it is finished; the last event is the job in its final state. When the stream breaks or
- * falls silent it is asked for again: the job continues without us, and it survives a restart of the mirror.
+ * falls silent it is requested again: the job continues without us, and it survives a restart of the mirror.
  * @throws CommandError if the first connection fails (unless `isStarted`), the API refuses, or an outage lasts too long
  */
 export async function* followJob(
@@ -60,7 +58,7 @@ export async function* followJob(
     if (performance.now() - lastEventAt > giveUpMs) {
       throw new CommandError(`${reason}; the job continues when the mirror is back: terramirror jobs watch ${id}`)
     }
-    // The first break alone is no outage: fronts end long streams.
+    // The first break alone is no outage: reverse proxies end long streams.
     if (pause === FIRST_PAUSE_MS) onLost(reason)
     pause = Math.min(Math.max(2 * pause, FIRST_PAUSE_MS), LONGEST_PAUSE_MS)
     await sleep(pause, undefined, { signal }).catch(() => signal.throwIfAborted())

@@ -40,7 +40,6 @@ export function isTelling({ outcome, reason }: JobItem): boolean {
   return isBad(outcome) || (outcome === 'done' && reason !== undefined)
 }
 
-/** How many items of a job failed. */
 export function countBad({ outcomes }: Job): number {
   const bad = ['notPublished', 'refused', 'failed'] as const
   return bad.reduce((sum, outcome) => sum + outcomes[outcome], 0)

@@ -8,7 +8,6 @@ import type { JobDisplay } from './job-display.ts'
 import { ProgressBars } from './progress-bars.ts'
 import { ProgressLines } from './progress-lines.ts'
 
-/** How a job is watched. */
 export interface WatchOptions {
   /** No progress. */
   readonly quiet: boolean
@@ -25,7 +24,7 @@ export interface FinishedJob {
 }
 
 /**
- * Shows a job on standard error until it is finished, and then asks for the items that failed.
+ * Shows a job on standard error until it is finished, and then requests the items that failed.
  * @throws CommandError as `followJob`; with exit code 130 if it is left before its end
  */
 export async function watchJob(client: AdminClient, id: string, options: WatchOptions): Promise<FinishedJob> {

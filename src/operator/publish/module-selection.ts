@@ -55,7 +55,7 @@ const SECRET = new RegExp(
 )
 const MAX_NAMED = 10
 
-/** Reads the ignore files of a source, and asks git about a directory. @throws CommandError */
+/** Reads the ignore files of a source, and queries git about a directory. @throws CommandError */
 export async function selectFiles(source: ModuleSource, { include, exclude }: Patterns): Promise<Selection> {
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = terraformignoreMatcher(rules)

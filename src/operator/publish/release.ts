@@ -3,7 +3,6 @@ import { packTar, type TarFile } from '../../base/files/tar.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Findings } from '../../terraform/hcl/module-check.ts'
 
-/** A file to upload. */
 export interface ReleaseContent {
   readonly size: number
   readonly executable: boolean
@@ -25,7 +24,6 @@ export interface Release extends Findings {
   readonly leftOut: readonly LeftOut[]
 }
 
-/** A tar of the files. */
 export function packRelease({ files }: Release): Readable {
   function* list(): Generator<TarFile> {
     for (const [name, { size, executable, read }] of files)

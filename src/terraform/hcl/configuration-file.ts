@@ -5,7 +5,6 @@ import type { JsonSchema } from './json-syntax.ts'
 import { evaluateString } from './needs.ts'
 import { NotConstant } from './value.ts'
 
-/** A constant string, and its line. */
 export interface StaticText {
   readonly text: string
   readonly line: number

@@ -56,7 +56,6 @@ export interface ForExpression {
   readonly groups?: boolean
 }
 
-/** True if the expression is of this kind. */
 export function isKind<Kind extends CompoundExpression['kind']>(
   expression: Expression,
   kind: Kind,
@@ -64,7 +63,6 @@ export function isKind<Kind extends CompoundExpression['kind']>(
   return typeof expression === 'object' && expression?.kind === kind
 }
 
-/** The nested blocks of one type. */
 export function blocksOf({ blocks }: HclBody, type: string): HclBlock[] {
   return blocks.filter((block) => block.type === type)
 }

@@ -7,7 +7,6 @@ export function formatHcl1(items: readonly Hcl1Item[]): string {
     .join('')
 }
 
-/** A block with these names and items. */
 export function createBlock(keys: readonly string[], items: readonly Hcl1Item[]): Hcl1Item {
   return { keys, line: 0, isAssigned: false, value: { kind: 'object', items, line: 0 } }
 }

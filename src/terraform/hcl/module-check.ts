@@ -19,7 +19,6 @@ export interface Findings {
   readonly warnings: readonly string[]
 }
 
-/** Circumstances of a check. */
 export interface CheckOptions {
   /** Files that the author has, but the package lacks. */
   readonly leftOut?: readonly string[]

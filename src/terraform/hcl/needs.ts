@@ -79,7 +79,6 @@ export interface Reading {
   readonly signal?: AbortSignal | undefined
 }
 
-/** Begins the reading of a root. */
 export function startReading(options: Pick<Reading, 'client' | 'defaultOrigin'> & Partial<Reading>): Reading {
   return { optional: false, ...options, needs: new Needs(), visits: { count: 0 } }
 }

@@ -70,7 +70,7 @@ export class SourceRules {
     })
   }
 
-  /** Whether the client asks this source for the provider. `*` in `provider` is a name that no pattern mentions. */
+  /** Whether the client looks for the provider in this source. `*` in `provider` is a name that no pattern mentions. */
   asks({ include, exclude }: InstallationMethod, provider: ProviderPattern): boolean {
     const isNamed = (texts: InstallationMethod['include']) => this.#parse(texts).some((each) => covers(each, provider))
     return !isNamed(exclude) && (include.length === 0 || isNamed(include))

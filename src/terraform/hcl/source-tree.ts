@@ -42,7 +42,6 @@ export interface CheckoutLocation {
   readonly workTree?: string | undefined
 }
 
-/** A directory of a tree. */
 export interface Directory {
   readonly tree: SourceTree
   readonly path: string
@@ -153,13 +152,11 @@ export function filesInMemory(texts: ReadonlyMap<string, string | undefined>): S
   }
 }
 
-/** Joins and normalizes relative paths. */
 export function joinPath(directory: string, path: string): string {
   const joined = posix.join(directory, path).replace(/\/$/, '')
   return joined === '.' ? '' : joined
 }
 
-/** The directory of a file. */
 export function parentOf(path: string): string {
   return joinPath(path, '..')
 }

@@ -48,7 +48,6 @@ export function attempt<T>(compute: () => T): T | NotConstant {
   }
 }
 
-/** An object with these members. */
 export function objectOf(members: Readonly<Record<string, () => Value>>): ObjectValue {
   return new Map(Object.entries(members))
 }

@@ -3,7 +3,6 @@ import type { ArchiveFormat } from '../protocol/module-source.ts'
 /** How many bytes from the start of a file `detectFormat` needs. */
 export const HEAD_BYTES = 512
 
-/** The outermost format of an archive. */
 export type OuterFormat = 'zip' | 'gzip' | 'bzip2' | 'xz' | 'zstd' | 'tar'
 
 /**

@@ -1,4 +1,3 @@
-/** One file of a module. */
 export interface ModuleFile {
   readonly size: number
   readonly executable: boolean
@@ -33,7 +32,6 @@ export interface ModuleTree extends AsyncDisposable {
   readonly notes: readonly string[]
 }
 
-/** Size limits of a module. */
 export interface ModuleLimits {
   /** Bytes received over the network. */
   readonly downloadBytes: number

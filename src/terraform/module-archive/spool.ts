@@ -6,7 +6,6 @@ export interface SpoolPlace {
   readonly offset: number
 }
 
-/** Limits for what an archive may contain. */
 export interface UnpackLimits {
   readonly unpackedBytes: number
   readonly files: number

@@ -4,7 +4,7 @@ import { isMirrorError } from '../../base/errors.ts'
 import { type UnpackJob, unpackArchive } from './unpack.ts'
 
 /*
- * The thread that `unpackInThread` starts for one archive. It answers the job with the entries or the failure.
+ * The thread that `unpackInThread` starts for one archive. It responds to the job with the entries or the failure.
  */
 exitWhenAsked()
 parentPort?.once('message', async (job: UnpackJob) => {

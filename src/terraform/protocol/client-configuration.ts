@@ -10,7 +10,6 @@ export type Client = 'terraform' | 'tofu'
  */
 export type Door = 'mirror' | 'host' | 'both'
 
-/** What a client configuration is made for. */
 export interface ClientConfigurationOptions {
   readonly client: Client
   readonly door: Door
@@ -109,9 +108,9 @@ export function formatShellSetup(configuration: string): string[] {
 }
 
 interface Origins {
-  /** Can be asked of a network mirror. */
+  /** A network mirror can serve these. */
   readonly plain: readonly Hostname[]
-  /** Clients cannot build the URL to ask a network mirror for these. */
+  /** Clients cannot build the URL to request these from a network mirror. */
   readonly withPort: readonly Hostname[]
   /** `*.domain`: no client takes such a pattern. */
   readonly patterns: readonly string[]
@@ -129,7 +128,7 @@ function sortOrigins(origins: readonly string[]): Origins {
 function formatProviderInstallation(options: ClientConfigurationOptions, origins: Origins): string[] {
   const { client, door, direct, baseUrl } = options
   const { plain, withPort, patterns } = origins
-  // By a host block, what is asked "directly" is asked of the mirror; without it, only the origin itself is left.
+  // With a host block, "direct" requests go to the mirror; without it, only the origin itself is left.
   const aroundMirror = withPort.length > 0 && (direct || door === 'both')
   const lines = ['provider_installation {', '  network_mirror {', `    url = ${quote(networkMirrorUrl(baseUrl))}`]
   if (aroundMirror) lines.push(`    exclude = ${formatList(withPort)}`)
@@ -149,7 +148,7 @@ function formatProviderInstallation(options: ClientConfigurationOptions, origins
   return [...(withPort.length > 0 ? explainPorts(withPort, door) : []), ...lines]
 }
 
-/** Without `exclude`, clients ask the origin of every provider, also of one that the mirror has cached. */
+/** Without `exclude`, clients query the origin of every provider, also of one that the mirror has cached. */
 function formatDirect(plain: readonly Hostname[], patterns: readonly string[]): string[] {
   const lines = patterns.map(
     (pattern) =>

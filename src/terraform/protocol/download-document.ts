@@ -12,7 +12,7 @@ export interface DownloadDocument extends Omit<PublishedPlatform, 'checksums'> {
   readonly signatureUrl: string | undefined
 }
 
-/** Where the document comes from: its final URL, after redirects, and the platform that was asked for. */
+/** Where the document comes from: its final URL, after redirects, and the requested platform. */
 interface Source {
   readonly documentUrl: string
   readonly platform: Platform

@@ -6,7 +6,6 @@ import { GITHUB_SECRET, JOB_SYSTEMS, POD_SECRET, SECRET_HINTS } from './job-syst
 export const GIT_TARGETS = ['gitconfig', ...JOB_SYSTEMS] as const
 export type GitTarget = (typeof GIT_TARGETS)[number]
 
-/** What the configuration depends on. */
 export interface GitClientOptions {
   readonly target: GitTarget
   readonly client: Client

@@ -1,6 +1,6 @@
 /**
  * Request header that names the instances of Terramirror that a request has passed, nearest last. An instance that
- * finds itself in the list stops: mirrors must not ask each other in a circle.
+ * finds itself in the list stops: mirrors must not be chained in a loop.
  */
 export const HOPS_HEADER = 'Terramirror-Hops'
 

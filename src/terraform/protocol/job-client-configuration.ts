@@ -12,11 +12,10 @@ import { GITHUB_SECRET, type JobSystem, POD_SECRET, SECRET_HINTS } from './job-s
 /** How a job authenticates: with a static token from its secrets, or with a JWT that its system issues. */
 export type JobCredentials = { readonly kind: 'token' } | { readonly kind: 'jwt'; readonly audience: string }
 
-/** What a job is made for. */
 export interface JobOptions extends Omit<ClientConfigurationOptions, 'token'> {
   readonly system: JobSystem
   readonly credentials: JobCredentials | undefined
-  /** The hosts for which git asks the mirror, too. */
+  /** The hosts that git also fetches through the mirror. */
   readonly gitHosts: GitHosts
   /** The mirror has a private certificate authority. */
   readonly hasOwnAuthority: boolean

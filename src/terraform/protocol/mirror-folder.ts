@@ -20,7 +20,6 @@ export function mirrorFileName({ address, version, platform }: MirrorFolderArchi
   return `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
 }
 
-/** The path of the archive. */
 export function mirrorFolderPath(archive: MirrorFolderArchive): string {
   return `${formatProviderAddress(archive.address)}/${mirrorFileName(archive)}`
 }

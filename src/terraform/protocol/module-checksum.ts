@@ -1,7 +1,6 @@
 import { posix } from 'node:path'
 import { withoutLogin } from '../../base/net/basic-login.ts'
 
-/** The digest of an archive. */
 export interface ArchiveDigest {
   readonly algorithm: 'md5' | 'sha1' | 'sha256' | 'sha512'
   /** Lower-case hexadecimal. */

@@ -3,7 +3,7 @@ import { goField, parseJsonObject } from '../../base/json.ts'
 import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
 import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
 
-/** The parts of the answer of an origin's `download` endpoint that can name a location. */
+/** The parts of the response of an origin's `download` endpoint that can name a location. */
 export interface ModuleDownloadAnswer {
   /** 200 or 204. */
   readonly status: number

@@ -1,5 +1,5 @@
 /**
- * The parts of a module source, as go-getter splits it: `git::https://host/repo.git//sub/folder?ref=v1`. They stay as
+ * The parts of a module source, as go-getter splits it: `git::https://host/repo.git//sub/directory?ref=v1`. They stay as
  * written: escapes are neither decoded nor added.
  */
 export interface SourceParts {

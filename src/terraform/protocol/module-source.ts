@@ -17,7 +17,6 @@ import {
 /** Archive formats that clients unpack. */
 export type ArchiveFormat = 'zip' | 'tar' | 'tar.gz' | 'tar.bz2' | 'tar.xz' | 'tar.zst'
 
-/** A git repository. */
 export interface GitSource {
   readonly kind: 'git'
   /** `https:`, `ssh:` or (for tests) `file:`; without query, fragment and password. */

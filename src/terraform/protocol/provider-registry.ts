@@ -3,7 +3,7 @@ import type { Platform } from './platform.ts'
 import type { Version } from './version.ts'
 
 /*
- * The documents of the provider registry protocol as this mirror answers them. What clients and origins say in it is
+ * The documents of the provider registry protocol as this mirror serves them. What clients and origins say in it is
  * read in `provider-versions.ts` and `download-document.ts`.
  */
 

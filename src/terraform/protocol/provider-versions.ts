@@ -12,7 +12,7 @@ import {
 /** One version of an origin's list. */
 export interface ListedVersion {
   readonly version: Version
-  /** As the origin writes it; this is what the origin must be asked for. */
+  /** As the origin writes it; requests to the origin need this spelling. */
   readonly spelling: string
   /** Milliseconds since 1970, if the list says so. */
   readonly publishedAt?: number | undefined

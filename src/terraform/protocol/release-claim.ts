@@ -45,14 +45,14 @@ export interface PublishedPlatform {
   readonly documentUrl: string
 }
 
-/** What the origin answered for one platform. */
+/** The origin's response for one platform. */
 export type PlatformClaim =
   | PublishedPlatform
   /** A true 404: this platform is not published. `detail` is the origin's own text, shortened. */
   | { readonly kind: 'absent'; readonly platform: Platform; readonly upstreamUrl: string; readonly detail?: string }
   /**
-   * No usable answer (in time). Says nothing about whether the platform exists. `isDeferred`: the origin was not asked for
-   * this platform yet. `isLeftOut`: the other platforms are served without it.
+   * No usable response (in time). Says nothing about whether the platform exists. `isDeferred`: this platform was not
+   * requested yet. `isLeftOut`: the other platforms are served without it.
    */
   | {
       readonly kind: 'failed'
@@ -73,7 +73,7 @@ export interface ChecksumsClaim {
 
 /** All that an upstream says about one version, as of one moment. */
 export interface ReleaseClaim {
-  /** One entry for each platform that was asked, in the order asked. */
+  /** One entry for each requested platform, in the order of the query. */
   readonly platforms: readonly PlatformClaim[]
   /** Each distinct pair of sums and signature URL once. */
   readonly checksums: readonly ChecksumsClaim[]

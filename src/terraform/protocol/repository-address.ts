@@ -2,7 +2,6 @@ import { MirrorError, redactInput, unlessInvalid } from '../../base/errors.ts'
 import { decodePercent } from '../../base/net/basic-login.ts'
 import { parseRemoteSource } from './module-source.ts'
 
-/** A git repository of a host. */
 export interface RepositoryAddress {
   /** `host[:port]`, lower case. */
   readonly host: string

@@ -21,7 +21,7 @@ export type DiscoveryDocument = z.infer<typeof DiscoveryDocument>
 const UNUSABLE = 'invalid:'
 
 /**
- * Where the document comes from: the host that was asked, the final URL after redirects, the media type without
+ * Where the document comes from: the requested host, the final URL after redirects, the media type without
  * parameters.
  */
 interface Source {
@@ -34,7 +34,7 @@ interface Source {
  * Reads `/.well-known/terraform.json` as the clients do: exactly `application/json`, one JSON object and nothing after
  * it, relative URLs resolved against the final URL. Unknown services are ignored, and a value that is not a string does
  * not offer its service.
- * @throws MirrorError `UPSTREAM_INVALID` if the host answered with something else
+ * @throws MirrorError `UPSTREAM_INVALID` if the host responded with something else
  */
 export function parseDiscoveryDocument(body: Buffer, source: Source): DiscoveryDocument {
   if (source.mediaType !== 'application/json') {

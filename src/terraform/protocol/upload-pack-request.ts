@@ -1,4 +1,4 @@
-/** A checkout asks for one commit or ref. A longer list is a clone, which asks for branches and tags. */
+/** A checkout requests one commit or ref. A longer list is a clone, which requests branches and tags. */
 const MAX_NAMED = 8
 /** Such requests name what they want at their start, before what the client has. */
 const HEAD_BYTES = 4_096
@@ -8,7 +8,7 @@ export function asksForPack(body: Uint8Array): boolean {
   return toBuffer(body).includes('want ')
 }
 
-/** The commits that a request asks for by id. Empty for a clone of many branches and tags. */
+/** The commits that a request names by id. Empty for a clone of many branches and tags. */
 export function findWantedCommits(body: Uint8Array): string[] {
   return findNamed(body, /want ([0-9a-f]{64}(?=\s)|[0-9a-f]{40})/g)
 }

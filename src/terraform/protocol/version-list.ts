@@ -1,7 +1,7 @@
 import { MirrorError, redactUrl } from '../../base/errors.ts'
 import type { JsonObject } from '../../base/json.ts'
 
-/** Where a list came from: the origin's host, and the URL that was asked. */
+/** Where a list came from: the origin's host, and the requested URL. */
 export interface VersionListSource {
   readonly host: string
   readonly upstreamUrl: string

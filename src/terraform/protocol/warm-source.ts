@@ -12,7 +12,6 @@ export interface WarmSource {
   readonly platforms?: readonly string[]
 }
 
-/** Sources by their kind. */
 export interface WarmSources {
   readonly providers: readonly WarmSource[]
   readonly modules: readonly WarmSource[]

@@ -36,13 +36,13 @@ export interface InferredPackage {
   readonly authentication: Authentication
 }
 
-/** A platform that the origin gave no usable answer about. */
+/** A platform that the origin gave no usable response for. */
 export interface UnansweredPlatform {
   readonly platform: Platform
   readonly error: MirrorError
   /** Its package, if exactly one line of the accepted SHA256SUMS ends in `_OS_ARCH.zip`. */
   readonly inferred?: InferredPackage
-  /** The origin was not asked for this platform yet. */
+  /** This platform was not requested yet. */
   readonly isDeferred?: true
   /** The other platforms are served without it. */
   readonly isLeftOut?: true
@@ -54,7 +54,7 @@ export interface VerificationNote {
   readonly text: string
 }
 
-/** A release claim after the checks. Each asked platform is in exactly one of the first four lists. */
+/** A release claim after the checks. Each requested platform is in exactly one of the first four lists. */
 export interface AuthenticatedRelease {
   readonly packages: readonly AuthenticatedPackage[]
   readonly refused: readonly RefusedPlatform[]
@@ -86,7 +86,7 @@ const PLAIN_NAME = /^[^/\\\p{Cc}]{1,255}$/u
  * if any evidence of the release is signed, unsigned packages of it are refused. Two accepted SHA256SUMS that
  * contradict each other are both refused.
  *
- * No input or output. What the origin got wrong is part of the answer, never thrown.
+ * No input or output. What the origin got wrong is part of the result, never thrown.
  */
 export async function authenticateRelease(
   claim: ReleaseClaim,

@@ -53,7 +53,7 @@ export class ChecksumsJudge {
    * The checksums to compare the platform's file with, by the keys that its own document lists.
    *
    * @throws MirrorError `CHECKSUMS_INVALID`, `CHECKSUM_MISSING`, `SIGNATURE_*`, `KEY_UNREADABLE`, and the `UPSTREAM_*`
-   *   error of an origin that could not be asked for SHA256SUMS or the signature
+   *   error of a failed request for SHA256SUMS or the signature
    */
   async accept(published: PublishedPlatform): Promise<AcceptedChecksums> {
     const checksums = published.checksums === undefined ? undefined : this.#claims[published.checksums]

@@ -8,7 +8,7 @@ export interface PackageHasherOptions {
   readonly jobTimeoutMs?: number
   /** How long a worker without a job stays. Default 30 seconds. */
   readonly idleMs?: number
-  /** The thread to start; answers each path with its `PackageHashes`. Default `package-h1-worker`. */
+  /** The thread to start; responds to each path with its `PackageHashes`. Default `package-h1-worker`. */
   readonly worker?: URL
 }
 

@@ -4,7 +4,7 @@ import { exitWhenAsked } from '../../base/concurrency/stoppable-thread.ts'
 import { hashPackageZip } from './package-h1.ts'
 
 /*
- * The thread that `PackageHasher` starts. Each message is the path of a zip; the answer is its `PackageHashes`.
+ * The thread that `PackageHasher` starts. Each message is the path of a zip; the response is its `PackageHashes`.
  */
 
 /** Background work: requests for the same archive go first. */

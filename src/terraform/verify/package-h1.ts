@@ -8,7 +8,6 @@ import { messageOf } from '../../base/errors.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
 import { hasHiddenEntries } from './hidden-entries.ts'
 
-/** How much one zip may cost. */
 export interface ZipLimits {
   readonly maxEntries: number
   /** Of all names together; they are what is kept in memory. */

@@ -21,7 +21,7 @@ const DIRECTORY = 0o040000
  * central directory only, as the clients do, whatever the size of the archive. Throws the system errors of a disk that
  * cannot be read, and nothing for a bad zip.
  *
- * Signed archives are not asked: their publisher vouches for them, and clients check them again.
+ * Signed archives are not examined: their publisher is responsible for them, and clients check them again.
  */
 export async function findUnsafety(path: string): Promise<string | undefined> {
   try {

@@ -5,7 +5,6 @@ import type { SigningKey } from '../protocol/release-claim.ts'
 import { loadOpenPgp } from './openpgp-config.ts'
 import { readSigningKeys } from './signing-keys.ts'
 
-/** How to judge a signature. */
 export interface SignatureRules {
   readonly now: Date
   /** What to do with a key that was valid when it signed and has expired since. */

@@ -2,7 +2,7 @@ import { type Directory, parentOf, SourceTree } from '../source-tree.ts'
 
 /**
  * The files that the functions of a unit or stack see. The command sends the files that it needs itself, but it fetches no
- * module. So a file that the mirror only asks for after a fetch may exist without having been sent.
+ * module. So a file that the mirror only reads after a fetch may exist without having been sent.
  */
 export class VisibleFiles {
   readonly tree: SourceTree
