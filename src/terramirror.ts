@@ -23,14 +23,14 @@ const IS_WRAPPER = process.argv[2]?.startsWith('exec') ?? false
  * Where Node.js may keep compiled code of this user, unless NODE_COMPILE_CACHE names a place. Anybody who can write there
  * can make us run their code, and the directory for temporary files is everybody's: so one that is ours alone.
  */
-function findCacheFolder(): string | undefined {
+function findCacheDirectory(): string | undefined {
   const uid = process.geteuid?.()
-  const folder = join(tmpdir(), `terramirror-${uid}`)
+  const directory = join(tmpdir(), `terramirror-${uid}`)
   try {
-    mkdirSync(folder, { recursive: true, mode: 0o700 })
-    const facts = lstatSync(folder)
+    mkdirSync(directory, { recursive: true, mode: 0o700 })
+    const facts = lstatSync(directory)
     const isOurs = facts.isDirectory() && facts.uid === uid && (facts.mode & 0o022) === 0
-    return isOurs ? folder : undefined
+    return isOurs ? directory : undefined
   } catch {
     return undefined
   }
@@ -41,8 +41,8 @@ async function start(): Promise<void> {
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
   if (process.connected) (await import('./base/runtime/packed-node.ts')).followLauncher()
   if (process.env.NODE_COMPILE_CACHE === undefined) {
-    const folder = findCacheFolder()
-    if (folder !== undefined) nodeModule.enableCompileCache(folder)
+    const directory = findCacheDirectory()
+    if (directory !== undefined) nodeModule.enableCompileCache(directory)
   }
   await import('./main.ts')
 }

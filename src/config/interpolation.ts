@@ -20,7 +20,7 @@ const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g
 export interface InterpolationSource {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */
-  readonly folder: string
+  readonly directory: string
   /** Called for each placeholder without a value. */
   readonly report: (path: KeyPath, problem: string) => void
 }
@@ -69,7 +69,7 @@ async function resolvePlaceholder(name: string, source: InterpolationSource, pat
 }
 
 async function readPlaceholderFile(name: string, source: InterpolationSource, path: KeyPath): Promise<string> {
-  const file = resolve(source.folder, name)
+  const file = resolve(source.directory, name)
   try {
     const bytes = await readFile(file)
     const decoded = decodeText(bytes)

@@ -53,7 +53,7 @@ export interface LoadOptions {
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
   const source = await openDocument(options)
-  const sections = createSections(source.folder)
+  const sections = createSections(source.directory)
   let settings = withHostMaps(options.adjust?.(Object(source.document.settings)) ?? source.document.settings)
   const overrides: Override[] = []
   for (const text of options.set) {
@@ -64,7 +64,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   settings = pickKeys(settings, options.only)
   const problems: Problem[] = []
   const report = (path: KeyPath, message: string) => problems.push({ path, message, namesKey: false })
-  const filled = await interpolate(settings, { env: options.env, folder: source.folder, report })
+  const filled = await interpolate(settings, { env: options.env, directory: source.directory, report })
   const placeOf = (path: KeyPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
     return isOverride ? '--set' : source.document.place(path)
@@ -123,11 +123,11 @@ function withProxyOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config 
 
 interface Source {
   readonly document: ConfigDocument
-  readonly folder: string
+  readonly directory: string
 }
 
 async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
-  const defaults = { document: parseConfigDocument('', 'defaults'), folder: cwd }
+  const defaults = { document: parseConfigDocument('', 'defaults'), directory: cwd }
   if (skipsFile) return defaults
   const name = file ?? findConfigFile(cwd, isForServer)
   const path = resolve(cwd, name)
@@ -141,7 +141,7 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
     const decoded = decodeText(bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)))
     if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${name} ${decoded.problem}`, {})
-    return { document: parseConfigDocument(decoded.text, name), folder: dirname(path) }
+    return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
     if (file === undefined && errnoOf(error) === 'ENOENT') return defaults

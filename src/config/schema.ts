@@ -78,11 +78,11 @@ function onlyHost([origin, ...others]: readonly string[]): string | undefined {
 }
 
 /**
- * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `folder`.
+ * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `directory`.
  * Descriptions and examples are the source of docs/configuration.md (`npm run docs`).
  */
-export function createSections(folder: string) {
-  const path = file(folder)
+export function createSections(directory: string) {
+  const path = file(directory)
   return z.strictObject({
     listen: listen(path).describe('Where clients connect.'),
     publicUrl: mirrorUrl().exactOptional().meta({

@@ -27,13 +27,13 @@ export function filled<Schema extends z.ZodType>(schema: Schema, expected: strin
   }, schema)
 }
 
-/** A path, made absolute against `folder`. */
-export function file(folder: string) {
+/** A path, made absolute against `directory`. */
+export function file(directory: string) {
   return z
     .string()
     .min(1, { error: 'expected a path' })
     .regex(/^(?!~(\/|$))/, { error: '~ is expanded only by shells; write the full path' })
-    .transform((path) => resolve(folder, path))
+    .transform((path) => resolve(directory, path))
     .meta({ kind: 'path' })
 }
 

@@ -22,8 +22,8 @@ export async function checkAdmin(context: CheckContext, signal: AbortSignal): Pr
   const { admin } = context.config
   if (admin === 'off') return [about.ok('admin is off')]
   if (context.otherUser !== undefined) return [about.closed(context.config.stateDir, context.otherUser)]
-  const folder = 'socket' in admin.listen ? await judgeSocketFolder(admin.listen.socket, about) : undefined
-  if (folder !== undefined) return [folder]
+  const directory = 'socket' in admin.listen ? await judgeSocketDirectory(admin.listen.socket, about) : undefined
+  if (directory !== undefined) return [directory]
   if ('port' in admin.listen && admin.listen.port === 0)
     return [about.ok('admin.listen.port is 0: the system chooses a free port')]
   if (!context.isRunning) return [await judgeFree(admin.listen, about)]
@@ -87,13 +87,13 @@ async function judgeRunning(
 }
 
 /** The mirror itself demands the same. */
-async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Finding | undefined> {
-  const folder = dirname(path)
-  const facts = await stat(folder).catch(() => undefined)
+async function judgeSocketDirectory(path: string, about: FindingsAbout): Promise<Finding | undefined> {
+  const directory = dirname(path)
+  const facts = await stat(directory).catch(() => undefined)
   if (facts !== undefined && (facts.mode & 0o022) !== 0) {
     return about.problem(
-      `other users can write to ${folder}, the directory of admin.listen.socket`,
-      `Use a subdirectory: ${join(folder, 'terramirror', 'admin.sock')}.`,
+      `other users can write to ${directory}, the directory of admin.listen.socket`,
+      `Use a subdirectory: ${join(directory, 'terramirror', 'admin.sock')}.`,
     )
   }
   const found = await lstat(path).catch(() => undefined)

@@ -79,21 +79,21 @@ function clientNames({ config, baseUrl }: CheckContext): string[] {
 
 async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
   const { config, baseUrl, now } = context
-  const folder = join(config.stateDir, 'tls')
+  const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
   const more = typeof tls === 'object' && 'names' in tls ? tls.names : []
   const publicUrl = config.publicUrl === undefined || behindTlsProxy ? {} : { publicUrl: config.publicUrl }
   const configured = listConfiguredNames({ listenHost, ...publicUrl, names: more })
-  const asked = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
-  const unknown = asked.filter((name) => !configured.includes(name))
+  const used = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
+  const unknown = used.filter((name) => !configured.includes(name))
   const findings = unknown.map((name) =>
     about.problem(
       `clients use ${name}, and the certificate that the mirror creates does not have this name`,
       `Set publicUrl to their address, or listen.tls to { auto: true, names: [${name}] }, and restart the mirror.`,
     ),
   )
-  const pem = await readFile(join(folder, 'ca.pem'), 'utf8').catch(() => undefined)
-  const server = await readFile(join(folder, 'server.pem'), 'utf8').catch(() => undefined)
+  const pem = await readFile(join(directory, 'ca.pem'), 'utf8').catch(() => undefined)
+  const server = await readFile(join(directory, 'server.pem'), 'utf8').catch(() => undefined)
   if (pem === undefined) {
     return [
       ...findings,
@@ -102,11 +102,11 @@ async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Prom
   }
   const authority = parseCertificates(pem)[0]
   if (authority === undefined || server === undefined) {
-    const file = join(folder, authority === undefined ? 'ca.pem' : 'server.pem')
+    const file = join(directory, authority === undefined ? 'ca.pem' : 'server.pem')
     return [
       about.problem(
         `${file} is missing or not a certificate`,
-        `Restore ${folder} from a backup. Without one, delete the directory and give every client the new CA.`,
+        `Restore ${directory} from a backup. Without one, delete the directory and give every client the new CA.`,
       ),
     ]
   }

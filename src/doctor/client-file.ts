@@ -8,7 +8,7 @@ import { CLIENTS } from '../terraform/protocol/client-configuration.ts'
 import { findRoutes, judgeCredentials } from './access/client-credentials.ts'
 import { withoutCredentials } from './access/url-credentials.ts'
 import type { CheckContext } from './check-context.ts'
-import { judgeFolders } from './client-folders.ts'
+import { judgeDirectories } from './client-directories.ts'
 import { judgeHosts } from './client-hosts.ts'
 import { judgeInstallation } from './client-installation.ts'
 import type { ClientFile } from './client-rule.ts'
@@ -30,7 +30,7 @@ export async function checkClientFile(read: ClientFile | Finding, signal: AbortS
     ...settings.faults.map(({ line, message }) =>
       about.problem(`${place(line)}: ${message}`, 'Correct it: clients ignore this part.'),
     ),
-    ...(await judgeFolders(read)),
+    ...(await judgeDirectories(read)),
     ...installation.findings,
     ...hosts.findings,
     ...judgeCredentials(read),

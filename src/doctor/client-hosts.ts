@@ -25,19 +25,19 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
   }
   const findings: Finding[] = []
   const mirrors: URL[] = []
-  for (const [name, folder] of Object.entries(SERVICES)) {
+  for (const [name, kind] of Object.entries(SERVICES)) {
     const text = services.get(name)?.text
     if (text === undefined) {
       if (services.size === 0) continue
       findings.push(
         about.warning(
-          `${where}: the host block of ${displayHostname(host)} lacks ${name}; it replaces service discovery, so ${folder} of that host cannot be found`,
-          `Add "${name}" = "https://MIRROR/v1/${folder}/${host}/".`,
+          `${where}: the host block of ${displayHostname(host)} lacks ${name}; it replaces service discovery, so ${kind} of that host cannot be found`,
+          `Add "${name}" = "https://MIRROR/v1/${kind}/${host}/".`,
         ),
       )
       continue
     }
-    const judged = judgeService(text, { name, folder, host, where })
+    const judged = judgeService(text, { name, kind, host, where })
     if (judged instanceof URL) mirrors.push(judged)
     else if (judged !== undefined) findings.push(judged)
   }
@@ -55,13 +55,12 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
 /** The base URL of the mirror that a service leads to, or what is wrong. Undefined if it leads somewhere else. */
 function judgeService(
   text: string,
-  { name, folder, host, where }: { name: string; folder: string; host: string; where: string },
+  { name, kind, host, where }: { name: string; kind: string; host: string; where: string },
 ): URL | Finding | undefined {
   const url = URL.parse(text)
   const isHttp = url !== null && /^https?:$/.test(url.protocol)
-  if (!isHttp)
-    return about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${folder}/${host}/.`)
-  const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${folder}/([^/]+)(/?)$`).exec(url.pathname) ?? []
+  if (!isHttp) return about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${kind}/${host}/.`)
+  const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${kind}/([^/]+)(/?)$`).exec(url.pathname) ?? []
   if (base === undefined) return undefined
   if (slash === '') {
     return about.problem(
@@ -72,7 +71,7 @@ function judgeService(
   if (servedHost !== host) {
     return about.problem(
       `${where}: ${name} of ${host} leads to ${servedHost}`,
-      `Write https://${url.host}${base}v1/${folder}/${host}/; one block for each registry.`,
+      `Write https://${url.host}${base}v1/${kind}/${host}/; one block for each registry.`,
     )
   }
   return new URL(base, url)

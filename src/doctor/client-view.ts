@@ -7,13 +7,13 @@ import { errnoOf } from '../base/files/storage-error.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { bareHostname } from '../base/net/authority.ts'
 import { parseCertificates } from '../base/net/ca-certificates.ts'
-import { trustFolderOf } from '../base/tls/tls-identity.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
 import { basicAuthorization, withoutCredentials } from './access/url-credentials.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeChain } from './go-certificate.ts'
 import { readGoRoots } from './go-roots.ts'
-import { askMirror, createLogin, type MirrorAnswer } from './mirror-question.ts'
+import { createLogin, type MirrorResponse, requestMirror } from './mirror-request.ts'
 
 /** What was found at the address of a mirror. */
 export interface View {
@@ -33,32 +33,34 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
       isOurs: false,
     }
   }
-  let answer: MirrorAnswer
+  let response: MirrorResponse
   try {
-    answer = await askHealth(url, context, signal)
+    response = await requestHealth(url, context, signal)
   } catch (error) {
     return { findings: [describeSilence(error, baseUrl, about)], isOurs: false }
   }
-  const trust = await judgeTrust(baseUrl, answer, context, findingsAbout(`${name}: certificate`))
-  const fault = describeAnswer(answer, baseUrl, about)
-  if (fault !== undefined && !(await isPublished(answer, baseUrl, signal)))
+  const trust = await judgeTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
+  const fault = describeResponse(response, baseUrl, about)
+  if (fault !== undefined && !(await isPublished(response, baseUrl, signal)))
     return { findings: [...trust, fault], isOurs: false }
   return { findings: [...trust, about.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
 }
 
 /** The mirror responds without credentials, but a proxy in front of it may want those in the URL. */
-async function askHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorAnswer> {
+async function requestHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorResponse> {
   const health = new URL('healthz', withoutCredentials(url))
-  const answer = await askMirror(health, {}, signal)
-  if (answer.status === 200 || url.username + url.password === '') return answer
-  return askMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(() => answer)
+  const response = await requestMirror(health, {}, signal)
+  if (response.status === 200 || url.username + url.password === '') return response
+  return requestMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(
+    () => response,
+  )
 }
 
 /** A gateway may return 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
-async function isPublished(health: MirrorAnswer, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+async function isPublished(health: MirrorResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
   if (health.status !== 404 || errorOf(health).code !== undefined) return false
-  const answer = await askMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
-  return answer !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(answer).code ?? '')
+  const response = await requestMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
+  return response !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(response).code ?? '')
 }
 
 function describeSilence(error: unknown, { href, hostname, port }: URL, about: FindingsAbout): Finding {
@@ -89,7 +91,7 @@ function describeSilence(error: unknown, { href, hostname, port }: URL, about: F
 
 async function judgeTrust(
   baseUrl: URL,
-  { chain }: MirrorAnswer,
+  { chain }: MirrorResponse,
   context: CheckContext,
   about: FindingsAbout,
 ): Promise<readonly Finding[]> {
@@ -99,7 +101,7 @@ async function judgeTrust(
   // Behind another mirror's certificate, ours would be the wrong thing to trust.
   const own = authority.filter((each) => chain.some((shown) => shown.checkIssued(each)))
   const name = bareHostname(baseUrl)
-  const bundle = join(trustFolderOf(config), 'ca-bundle.pem')
+  const bundle = join(trustDirectoryOf(config), 'ca-bundle.pem')
   const setting =
     own.length > 0 && existsSync(bundle)
       ? `export SSL_CERT_FILE=${bundle}`
@@ -119,22 +121,26 @@ async function judgeTrust(
 
 /** The authority of this mirror, in PEM: from its file, or from the mirror itself if the file is closed to this user. */
 async function readAuthority(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
-  const ask = () => askMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
-  const answer = otherUser === undefined ? undefined : await ask().catch(() => undefined)
-  if (answer !== undefined) return decode(answer)
+  const request = () => requestMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
+  const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
+  if (response !== undefined) return decode(response)
   return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
 }
 
-function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: FindingsAbout): Finding | undefined {
-  const { status, headers } = answer
-  if (isHealthy(answer)) return undefined
+function describeResponse(
+  response: MirrorResponse,
+  { href, pathname }: URL,
+  about: FindingsAbout,
+): Finding | undefined {
+  const { status, headers } = response
+  if (isHealthy(response)) return undefined
   if (status >= 300 && status < 400) {
     return about.problem(
       `${href} redirects to ${redacted(headers.location)}`,
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  if (headers['x-request-id'] !== undefined && errorOf(answer).code === 'ROUTE_NOT_FOUND') {
+  if (headers['x-request-id'] !== undefined && errorOf(response).code === 'ROUTE_NOT_FOUND') {
     return about.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
@@ -154,26 +160,26 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
 }
 
 /** Whether this is what a mirror returns at `/healthz`. */
-export function isHealthy(answer: MirrorAnswer): boolean {
-  return answer.status === 200 && jsonOf(answer)?.status === 'ok'
+export function isHealthy(response: MirrorResponse): boolean {
+  return response.status === 200 && jsonOf(response)?.status === 'ok'
 }
 
 /** Undoes gzip, as clients do. */
-function decode({ headers, body }: MirrorAnswer): string {
+function decode({ headers, body }: MirrorResponse): string {
   return attempt(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
 }
 
 /** Undefined if the body is not a JSON object. */
-export function jsonOf(answer: MirrorAnswer): JsonObject | undefined {
-  return parseJsonObject(decode(answer))
+export function jsonOf(response: MirrorResponse): JsonObject | undefined {
+  return parseJsonObject(decode(response))
 }
 
 /** What an error response says; it has a `code` only if it comes from the mirror. */
-export function errorOf(answer: MirrorAnswer): { code: string | undefined; text: string } {
-  const { code, error } = jsonOf(answer) ?? {}
+export function errorOf(response: MirrorResponse): { code: string | undefined; text: string } {
+  const { code, error } = jsonOf(response) ?? {}
   return {
     code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
-    text: typeof error === 'string' ? error.slice(0, 300) : (answer.headers['content-type'] ?? 'no body'),
+    text: typeof error === 'string' ? error.slice(0, 300) : (response.headers['content-type'] ?? 'no body'),
   }
 }
 

@@ -9,14 +9,14 @@ import { findRoutes } from './access/client-credentials.ts'
 import { readGivenToken } from './access/client-token.ts'
 import { redactUrls } from './access/url-credentials.ts'
 import { checkAdmin } from './admin-listener.ts'
+import { checkBaseUrl, findClientUrl } from './base-url.ts'
 import { checkCertificate } from './certificate.ts'
 import { type Check, runChecks } from './check.ts'
 import type { CheckContext } from './check-context.ts'
 import { checkClientFile, readClientFile } from './client-file.ts'
 import { readConfigured } from './configuration.ts'
+import { checkDirectories } from './directories.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { checkFolders } from './folders.ts'
-import { checkFront, findFrontUrl } from './front.ts'
 import { checkGitClient } from './git-client.ts'
 import { findLockState, judgeLock } from './lock.ts'
 import { createOriginChecks } from './origins.ts'
@@ -76,7 +76,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
   }
   const checks: readonly Check[] = [
     { name: 'secret files', run: () => checkSecretFiles(context, file, cwd) },
-    { name: 'folders', run: () => checkFolders(context) },
+    { name: 'folders', run: () => checkDirectories(context) },
     { name: 'space', run: () => checkSpace(config) },
     { name: 'lock', run: async () => [judgeLock(lock, context)] },
     { name: 'listener', run: (signal) => checkListener(context, signal) },
@@ -111,10 +111,10 @@ async function createClientChecks(options: ExaminationOptions, context: CheckCon
   const subject = {
     given: token && 'value' in token ? token : undefined,
     routes: client && 'settings' in client ? findRoutes(client) : [],
-    frontUrl: findFrontUrl(context),
+    clientUrl: findClientUrl(context),
   }
   return [
-    { name: 'base URL', run: (signal) => checkFront(subject, context, signal) },
+    { name: 'base URL', run: (signal) => checkBaseUrl(subject, context, signal) },
     { name: 'client file', run: async (signal) => (client ? checkClientFile(client, signal) : []) },
     ...createAccessChecks(subject, context),
     { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },

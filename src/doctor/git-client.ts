@@ -4,13 +4,13 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { errnoOf } from '../base/files/storage-error.ts'
 import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
-import { trustFolderOf } from '../base/tls/tls-identity.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
 import { checksOutLfsFiles, LIST_LFS_FILTERS } from '../terraform/protocol/git-lfs.ts'
 import { listGitPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { askMirror } from './mirror-question.ts'
+import { requestMirror } from './mirror-request.ts'
 
 /** A repository that stands for all of a host. */
 const SOME_REPOSITORY = 'owner/name.git'
@@ -34,8 +34,8 @@ export async function checkGitClient(context: CheckContext, signal: AbortSignal)
   const mirror = baseUrl?.href ?? `https://localhost:${config.listen.port}/`
   const findings: Finding[] = []
   for (const host of Object.keys(config.git)) findings.push(await checkHost(git, host, { mirror, signal }, context))
-  const asksMirror = findings.some(({ verdict }) => verdict !== 'skipped')
-  if (asksMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
+  const usesMirror = findings.some(({ verdict }) => verdict !== 'skipped')
+  if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
     findings.push(about.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
@@ -92,11 +92,11 @@ async function findTrustFault(
   if (file === '') return hasOwnAuthority ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
   if (pem instanceof Error) return `names ${file}, which cannot be read (${errnoOf(pem)})`
-  const [own] = await readCertificates(join(trustFolderOf(config), 'ca.pem'))
+  const [own] = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
   if (!hasOwnAuthority || own === undefined) return undefined
   if (parseCertificates(pem).some(({ raw }) => raw.equals(own.raw))) return undefined
   // A proxy in front of the mirror may show a certificate of another authority.
-  const shown = baseUrl && (await askMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
+  const shown = baseUrl && (await requestMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
   return shown?.chain[0]?.checkIssued(own) === false ? undefined : `names ${file}, which lacks the mirror's CA`
 }
 

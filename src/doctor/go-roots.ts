@@ -12,7 +12,7 @@ const FILES = [
   '/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem',
   '/etc/ssl/cert.pem',
 ]
-const FOLDERS = ['/etc/ssl/certs', '/etc/pki/tls/certs']
+const DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
 const MAX_FILES = 2_000
 
 /** What a Go program trusts here, and what is wrong with `SSL_CERT_FILE`, if anything is. */
@@ -38,15 +38,15 @@ export async function readGoRoots(env: NodeJS.ProcessEnv): Promise<GoRoots> {
   if (given && texts.length === 0) problem = `SSL_CERT_FILE names ${given}, which cannot be read`
   else if (given && parseCertificates(texts[0] ?? '').length === 0)
     problem = `SSL_CERT_FILE names ${given}, which contains no certificate`
-  for (const folder of env.SSL_CERT_DIR ? env.SSL_CERT_DIR.split(':') : FOLDERS)
-    texts.push(...(await readFolder(folder)))
+  for (const directory of env.SSL_CERT_DIR ? env.SSL_CERT_DIR.split(':') : DIRECTORIES)
+    texts.push(...(await readDirectory(directory)))
   const all = texts.flatMap(parseCertificates)
   return { certificates: [...new Map(all.map((each) => [each.fingerprint256, each])).values()], problem }
 }
 
-async function readFolder(folder: string): Promise<string[]> {
-  const names = await readdir(folder).catch(() => [])
+async function readDirectory(directory: string): Promise<string[]> {
+  const names = await readdir(directory).catch(() => [])
   // The system's file stands in its directory, too; links by hash repeat what is there.
   const files = names.filter((name) => /\.(pem|crt)$/.test(name) && name !== 'ca-certificates.crt').slice(0, MAX_FILES)
-  return Promise.all(files.map((name) => readFile(join(folder, name), 'utf8').catch(() => '')))
+  return Promise.all(files.map((name) => readFile(join(directory, name), 'utf8').catch(() => '')))
 }

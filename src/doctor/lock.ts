@@ -4,7 +4,7 @@ import { SILENT_MS } from '../base/files/folder-lock.ts'
 import {
   describeThisProcess,
   isAlive,
-  isOfOtherFolder,
+  isOfOtherDirectory,
   isOnThisMachine,
   parseLockHolder,
 } from '../base/files/lock-holder.ts'
@@ -26,7 +26,7 @@ export async function findLockState(dataDir: string): Promise<LockState> {
   if (holder === undefined) return { kind: 'stale', holder: `an unknown process (${file} is damaged)` }
   const name = `process ${holder.pid} on ${holder.hostname}, since ${holder.since}`
   const us = await describeThisProcess('', dataDir)
-  if (isOnThisMachine(holder, us) && !isOfOtherFolder(holder, us))
+  if (isOnThisMachine(holder, us) && !isOfOtherDirectory(holder, us))
     return { kind: (await isAlive(holder, us)) ? 'running' : 'stale', holder: name }
   return { kind: Date.now() - facts.mtimeMs > SILENT_MS ? 'stale' : 'elsewhere', holder: name }
 }

@@ -103,9 +103,9 @@ async function judgeOrigin(
   const provider = await chooseProvider(origin.hostname, context)
   await using upstreams = await openUpstreams(context)
   try {
-    const question = { origin, upstream: upstreams.for(origin.hostname), provider, now: context.now() }
+    const probe = { origin, upstream: upstreams.for(origin.hostname), provider, now: context.now() }
     // Awaited here: the upstreams are closed behind it.
-    return await judgeRegistry(question, signal)
+    return await judgeRegistry(probe, signal)
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [about.problem(error.message, 'See docs/troubleshooting.md.')]

@@ -6,7 +6,7 @@ import { findHealthProblem } from '../server/startup/health-check.ts'
 import type { CheckContext } from './check-context.ts'
 import { isHealthy } from './client-view.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { askMirror } from './mirror-question.ts'
+import { requestMirror } from './mirror-request.ts'
 
 /** Whether the mirror responds on its port, or, while it does not run, could listen there. */
 export async function checkListener(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
@@ -29,8 +29,8 @@ async function judgeFromOutside({ listen }: Config, otherUser: string, signal: A
   const address = localAddress(listen.host)
   const host = address.includes(':') ? `[${address}]` : address
   const url = new URL(`${listen.tls === 'off' ? 'http' : 'https'}://${host}:${listen.port}/healthz`)
-  const answer = await askMirror(url, {}, signal).catch(() => undefined)
-  if (answer !== undefined && isHealthy(answer)) return about.ok(`a mirror responds on ${place}`)
+  const response = await requestMirror(url, {}, signal).catch(() => undefined)
+  if (response !== undefined && isHealthy(response)) return about.ok(`a mirror responds on ${place}`)
   return about.skipped(`cannot tell whether the mirror responds on ${place}; run as ${otherUser}`)
 }
 

@@ -13,7 +13,7 @@ const USUAL_PLATFORM: Platform = { os: 'linux', arch: 'amd64' }
 const PRERELEASE = /^\d+\.\d+\.\d+-/
 
 /** An origin that can be reached, and what to request from it. */
-export interface RegistryQuestion {
+export interface RegistryProbe {
   readonly origin: NamedOrigin
   readonly upstream: ProviderUpstream
   /** `NAMESPACE/TYPE`; without one only discovery is looked at. */
@@ -22,8 +22,8 @@ export interface RegistryQuestion {
 }
 
 /** Discovery, a list of versions, one download document, SHA256SUMS and its signature, as the mirror itself judges them. */
-export async function judgeRegistry(question: RegistryQuestion, signal: AbortSignal): Promise<readonly Finding[]> {
-  const { origin, upstream, provider, now } = question
+export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): Promise<readonly Finding[]> {
+  const { origin, upstream, provider, now } = probe
   const { hostname } = origin
   const list = findingsAbout(`origin ${hostname}: versions`)
   // Without a provider of its own, the response for this one shows at least whether there is a registry.
@@ -55,11 +55,11 @@ export async function judgeRegistry(question: RegistryQuestion, signal: AbortSig
     return [list.problem(messageOf(error), remedyFor(error, hostname))]
   }
   const found = list.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
-  return [found, await judgeRelease(question, { address, listed, now }, signal)]
+  return [found, await judgeRelease(probe, { address, listed, now }, signal)]
 }
 
 async function judgeRelease(
-  { origin, upstream }: RegistryQuestion,
+  { origin, upstream }: RegistryProbe,
   { address, listed, now }: { address: ProviderAddress; listed: ListedVersion; now: Date },
   signal: AbortSignal,
 ): Promise<Finding> {

@@ -18,9 +18,9 @@ export async function checkSecretFiles(
   const about = findingsAbout('secret files')
   const source = resolve(cwd, file ?? findConfigFile(cwd))
   const text = await readFile(source, 'utf8').catch(() => '')
-  const folder = dirname(source)
+  const directory = dirname(source)
   const { tls } = config.listen
-  const named = [...text.matchAll(FILE_PLACEHOLDER)].map(([, path = '']) => resolve(folder, path))
+  const named = [...text.matchAll(FILE_PLACEHOLDER)].map(([, path = '']) => resolve(directory, path))
   const keys = [
     typeof tls === 'object' && 'keyFile' in tls ? tls.keyFile : undefined,
     ...Object.values(config.hosts).map(({ sshKeyFile }) => sshKeyFile),

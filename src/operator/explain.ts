@@ -33,7 +33,7 @@ export function defineExplain(command: Command): void {
 async function explain(command: Command, words: readonly string[], options: Options): Promise<void> {
   const query = { ...(parseRepository(words) ?? parseWords(words)), policy: options.policy }
   const client = await openAdminClient(command, options)
-  const explanation = await client.ask({ path: ['explain'], query, schema: Explanation })
+  const explanation = await client.request({ path: ['explain'], query, schema: Explanation })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }
 

@@ -11,7 +11,7 @@ import type { AdminClient, Query } from './api/client.ts'
 import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { findPrefix } from './cached-items.ts'
-import { unpackMirrorFolder } from './mirror-folder.ts'
+import { unpackMirrorDirectory } from './mirror-directory.ts'
 import { openOutput, type Write } from './output-file.ts'
 import { withProgress } from './transfer-progress.ts'
 
@@ -67,7 +67,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
   if (isPiped && json) throw wrongUse('--json uses standard output, so write the tar to a file')
   if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
-  const write: Write = layout ? (bytes) => unpackMirrorFolder(file, bytes) : await openOutput(file)
+  const write: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(file)
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
@@ -111,7 +111,7 @@ async function download(client: AdminClient, { scope, ...query }: Query, signal:
     return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
   } catch (error) {
     if (!(error instanceof TooOld) || error.unknown.join() !== 'query.scope') throw error
-    if (scope === 'fleet' && (await client.ask({ path: ['stats'], schema: Statistics })).replica !== undefined) {
+    if (scope === 'fleet' && (await client.request({ path: ['stats'], schema: Statistics })).replica !== undefined) {
       const advice = 'upgrade it, or pass --replica to export only what this replica has'
       throw new CommandError(`the mirror at ${client.name} is too old to export its whole fleet; ${advice}`)
     }

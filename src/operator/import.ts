@@ -11,7 +11,7 @@ import type { AdminClient } from './api/client.ts'
 import { Refusal } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatItemResult, formatOutcomes, isBad } from './job/progress-text.ts'
-import { packMirrorFolder, readMirrorFolder } from './mirror-folder.ts'
+import { packMirrorDirectory, readMirrorDirectory } from './mirror-directory.ts'
 import { withProgress } from './transfer-progress.ts'
 
 const EXAMPLES = [
@@ -67,9 +67,9 @@ async function openUpload(file: string, lockFiles: readonly string[]): Promise<U
     throw new CommandError(`cannot read ${file}: ${error.message}`, { cause: error })
   })
   if (facts.isDirectory()) {
-    const folder = await readMirrorFolder(file)
-    const open = () => packMirrorFolder(folder, lockFiles)
-    return { file, layout: 'mirror', open, size: folder.bytes, length: undefined }
+    const directory = await readMirrorDirectory(file)
+    const open = () => packMirrorDirectory(directory, lockFiles)
+    return { file, layout: 'mirror', open, size: directory.bytes, length: undefined }
   }
   const size = facts.isFile() ? facts.size : undefined
   return { file, layout: 'export', open: () => createReadStream(file), size, length: size }

@@ -33,8 +33,8 @@ export async function offerItems(program: Command, completion: RootCommand, type
 async function listAddresses(client: AdminClient, start: string): Promise<string[]> {
   const query = { q: start, limit: 500 }
   const [packages, modules] = await Promise.all([
-    client.ask({ path: ['packages'], query, schema: PackagePage, limitMs: LIMIT_MS }),
-    client.ask({ path: ['modules'], query, schema: ModulePage, limitMs: LIMIT_MS }),
+    client.request({ path: ['packages'], query, schema: PackagePage, limitMs: LIMIT_MS }),
+    client.request({ path: ['modules'], query, schema: ModulePage, limitMs: LIMIT_MS }),
   ])
   const addresses = [...packages.items, ...modules.items].map(({ item }) => item.split(' ', 1).join())
   return start === '' ? addresses : [...addresses, ...addresses.map((address) => address.replace(/^[^/]+\//, ''))]

@@ -81,9 +81,9 @@ async function show(command: Command, id: string, options: ShowOptions): Promise
   const { json, all, outcome } = options
   const client = await openAdminClient(command, options)
   const query = { outcome, limit: all ? 500 : 100 }
-  if (json && !all) return printJson(await client.ask({ path: ['jobs', id], query, schema: JobWithItems }))
+  if (json && !all) return printJson(await client.request({ path: ['jobs', id], query, schema: JobWithItems }))
   if (!json) {
-    const job = await client.ask({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
+    const job = await client.request({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
     await print(`${formatJob(job)}${formatCoverage(job.coverage)}\n`)
   }
   const pages = client.pages({ path: ['jobs', id], query, schema: JobWithItems })
@@ -134,7 +134,7 @@ function defineCancel(command: Command): void {
     ['terramirror jobs cancel JOB'],
   ).action(async (id: string, options: AdminOptions) => {
     const client = await openAdminClient(command, options)
-    const job = await client.ask({ method: 'DELETE', path: ['jobs', id], schema: Job })
+    const job = await client.request({ method: 'DELETE', path: ['jobs', id], schema: Job })
     await (options.json ? printJson(job) : print(formatJob(job)))
   })
 }

@@ -129,7 +129,7 @@ async function list(command: Command, text: string | undefined, options: Options
 async function noteOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
   const query = { scope: scopeOf(options) }
   // The list is complete without this hint.
-  const statistics = await client.ask({ path: ['stats'], query, schema: Statistics }).catch(() => undefined)
+  const statistics = await client.request({ path: ['stats'], query, schema: Statistics }).catch(() => undefined)
   for (const kind of ['modules', 'repositories'] as const) {
     const count = (statistics?.fleet ?? statistics)?.[kind]?.count
     if (count) note(`cached ${kind}: ${count}; --${kind} lists them`)

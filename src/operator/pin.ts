@@ -62,7 +62,7 @@ async function setPins(
     jobs,
   }
   const client = await openAdminClient(command, options)
-  const set = await client.ask({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
+  const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
   if (set.held === 0) note('none of these items is cached yet; they are protected once they are cached')
 }
@@ -72,7 +72,7 @@ function defineShow(command: Command): void {
     'terramirror pin show prod',
   ]).action(async (name: string, options: AdminOptions) => {
     const client = await openAdminClient(command, options)
-    const set = await client.ask({ path: ['pins', name], schema: PinSet })
+    const set = await client.request({ path: ['pins', name], schema: PinSet })
     const facts = formatFacts([
       ['name', set.name],
       ['updated', `${set.updatedAt} (${formatAge(set.updatedAt)})`],
@@ -100,7 +100,7 @@ function defineDelete(command: Command): void {
     ['terramirror pin delete prod'],
   ).action(async (name: string, options: AdminOptions) => {
     const client = await openAdminClient(command, options)
-    await client.ask({ method: 'DELETE', path: ['pins', name], schema: z.unknown() })
+    await client.request({ method: 'DELETE', path: ['pins', name], schema: z.unknown() })
     if (options.json) return printJson({ deleted: name })
     note(`${name} is deleted; its items may be evicted now`)
   })

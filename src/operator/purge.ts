@@ -51,7 +51,7 @@ async function purge(command: Command, words: readonly string[], options: Option
   const client = await openAdminClient(command, options)
   const path = await choosePath(item, options, () => findCached(client, item))
   const query = { forget: String(forget) }
-  const result = await client.ask({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
+  const result = await client.request({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
   await (json ? printJson(result) : print(formatResult(result)))
   // With --forget there may have been evidence alone, which is not counted.
   if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCached(item)
@@ -69,7 +69,7 @@ async function purgeRepository(command: Command, address: string, options: Optio
     if (!(await confirm(`Remove ${address}, ${size}${also}?`))) throw new CommandError('nothing was removed')
   }
   const target = { path: ['repositories'], query: { address, forget: String(forget) } }
-  const result = await client.ask({ method: 'DELETE', ...target, schema: PurgeResult, limitMs: LIMIT_MS })
+  const result = await client.request({ method: 'DELETE', ...target, schema: PurgeResult, limitMs: LIMIT_MS })
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.pinned.length > 0) process.exitCode = 1
 }

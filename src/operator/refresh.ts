@@ -37,7 +37,7 @@ async function refresh(command: Command, words: readonly string[], options: Opti
   if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await openAdminClient(command, options)
-  const result = await client.ask({
+  const result = await client.request({
     method: 'POST',
     path: ['refresh'],
     body,

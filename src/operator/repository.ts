@@ -36,5 +36,5 @@ export async function findCachedRepository(
   address: string,
   scope?: 'fleet',
 ): Promise<CachedRepository | undefined> {
-  return (await client.ask({ path: ['repositories'], query: { address, scope }, schema: RepositoryPage })).items[0]
+  return (await client.request({ path: ['repositories'], query: { address, scope }, schema: RepositoryPage })).items[0]
 }

@@ -14,7 +14,7 @@ const EXAMPLES = ['terramirror stats', 'terramirror stats --json | jq .hitRatio'
 export function defineStats(command: Command): void {
   addAdminOptions(command.addOption(fleetOption()), EXAMPLES).action(async (options: AdminOptions & FleetOption) => {
     const client = await openAdminClient(command, options)
-    const statistics = await client.ask({ path: ['stats'], query: { scope: scopeOf(options) }, schema: Statistics })
+    const statistics = await client.request({ path: ['stats'], query: { scope: scopeOf(options) }, schema: Statistics })
     await (options.json
       ? printJson(statistics)
       : print(statistics.fleet ? formatFleet(statistics.fleet) : formatStatistics(statistics)))

@@ -50,7 +50,7 @@ async function unpublish(command: Command, words: readonly string[], options: Op
   if (!yes && !dryRun) assertCanAsk()
   const client = await openAdminClient(command, options)
   const request = { path: ['unpublish'], limitMs: LIMIT_MS }
-  const preview = await client.ask({ ...request, query, schema: UnpublishPreview })
+  const preview = await client.request({ ...request, query, schema: UnpublishPreview })
   if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
   if (!json) await print(formatPreview(preview))
   else if (!yes) process.stderr.write(printable(formatPreview(preview)))
@@ -63,7 +63,7 @@ async function unpublish(command: Command, words: readonly string[], options: Op
     throw new CommandError('nothing was unpublished')
   }
   const change = { method: 'POST', query: { ...query, forget: String(forget) }, schema: UnpublishResult } as const
-  const result = await client.ask({ ...request, ...change }).catch((error: unknown) => {
+  const result = await client.request({ ...request, ...change }).catch((error: unknown) => {
     if (!(error instanceof Refusal) || error.status >= 500) note('it may not have finished; run this command again')
     throw error
   })

@@ -29,7 +29,7 @@ export function defineUsage(command: Command): void {
     async (address: string | undefined, version: string | undefined, options: AdminOptions & { caller?: string }) => {
       const { json, caller } = options
       const client = await openAdminClient(command, options)
-      const { recording } = await client.ask({ path: ['usage'], query: { limit: 1 }, schema: UsagePage })
+      const { recording } = await client.request({ path: ['usage'], query: { limit: 1 }, schema: UsagePage })
       if (!recording)
         throw new CommandError('this mirror does not record callers; set history.callers to true and restart it')
       const pages = client.pages({

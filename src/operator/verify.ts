@@ -39,7 +39,7 @@ async function verify(command: Command, words: readonly string[], options: Optio
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await client.ask({ method: 'POST', path: ['verify'], body, schema: Job })
+  const job = await client.request({ method: 'POST', path: ['verify'], body, schema: Job })
   if (detach) return printStarted(job, options)
   process.exitCode = await printResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
 }

@@ -7,7 +7,7 @@ import { isTofuFile, kindOfFile } from '../terraform/hcl/file-names.ts'
 import type { Client } from '../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../terraform/protocol/platform.ts'
 import { parseWarmList, parseWarmSource, parseWarmWords } from '../terraform/protocol/warm-source.ts'
-import { readConfigurationFolder } from './configuration-folder.ts'
+import { readConfigurationDirectory } from './configuration-directory.ts'
 
 /** What the command line says is to be warmed. */
 export interface WarmSelection {
@@ -43,17 +43,17 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
   const { words, module: modules, lockFile, fromFile, followModules, dryRun } = selection
   const { recursive = true, exclude = [], env = [] } = selection
   const clients = [...new Set(selection.for)]
-  const folders = words.filter(isFolder)
-  const [folder] = folders
-  if (folders.length > 1) throw wrongUse('name one directory at a time, or their parent directory')
-  if (folder === undefined && (!recursive || exclude.length + env.length > 0))
+  const directories = words.filter(isDirectory)
+  const [directory] = directories
+  if (directories.length > 1) throw wrongUse('name one directory at a time, or their parent directory')
+  if (directory === undefined && (!recursive || exclude.length + env.length > 0))
     throw wrongUse('--no-recursive, --exclude and --env need a directory')
   const configuration =
-    folder === undefined
+    directory === undefined
       ? {}
-      : await readConfigurationFolder(folder, { recursive, exclude, environment: readEnvironment(env) })
+      : await readConfigurationDirectory(directory, { recursive, exclude, environment: readEnvironment(env) })
   const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFile(file), file)))
-  const named = [parseWarmWords(words.filter((word) => !isFolder(word))), ...lists]
+  const named = [parseWarmWords(words.filter((word) => !isDirectory(word))), ...lists]
   const request = {
     providers: named.flatMap((each) => each.providers),
     modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
@@ -65,7 +65,7 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
     dryRun,
   }
   const isEmpty = [request.providers, request.modules, request.lockFiles].every((list) => list.length === 0)
-  if (isEmpty && folder === undefined) {
+  if (isEmpty && directory === undefined) {
     throw wrongUse('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
   }
   const parsed = WarmRequest.safeParse(request)
@@ -94,7 +94,7 @@ function guardAgainstOlderMirrors(
 }
 
 /** As Terraform tells local modules from others. */
-function isFolder(word: string): boolean {
+function isDirectory(word: string): boolean {
   return /^(?:\.{1,2}(?:\/|$)|\/)/.test(word)
 }
 

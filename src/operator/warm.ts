@@ -112,14 +112,14 @@ async function warm(command: Command, words: readonly string[], options: Options
     process.exitCode = await printPlan(client, request, options)
     return
   }
-  const job = await client.ask({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
+  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
   if (detach) return printStarted(job, options)
   const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
   const details = options.json ? '' : await formatCached(client, finished.job)
   const exitCode = await printResult(finished, { ...options, details })
   process.exitCode = exitCode || strictExitCode(finished.job.coverage, options)
   if (pin === undefined || finished.job.state !== 'done') return
-  const set = await client.ask({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
+  const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
   note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
 }
 
@@ -127,7 +127,7 @@ async function warm(command: Command, words: readonly string[], options: Options
 async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise<string> {
   const count = outcomes.done + outcomes.held
   if (count === 0) return ''
-  const page = await client.ask({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
+  const page = await client.request({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
   const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MOST_SHOWN)
   const lines = items.map((item) => `  ${formatItemResult('warm', item)}\n`)
   const isCut = items.length > 0 && count > items.length
@@ -146,7 +146,7 @@ const planColumns: readonly Column<PlannedItem>[] = [
 ]
 
 async function printPlan(client: AdminClient, body: WarmRequest, options: Options): Promise<ExitCode> {
-  const plan = await client.ask({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
+  const plan = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
   const { items, coverage } = plan
   await (options.json ? printJson(plan) : print(formatPlan(plan) + formatCoverage(coverage)))
   const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held').length

@@ -1,7 +1,7 @@
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { afterEach, beforeEach, describe, expect, test } from 'vitest'
-import { readConfigurationFolder } from '../../src/operator/configuration-folder.ts'
+import { readConfigurationDirectory } from '../../src/operator/configuration-directory.ts'
 import { readConfigurations } from '../../src/server/operations/warm/configuration-tree.ts'
 import { DEFAULT_REGISTRIES } from '../../src/terraform/protocol/default-registry.ts'
 import { request } from '../server/operations/warm/warm-fixture.ts'
@@ -28,8 +28,8 @@ async function write(files: Files): Promise<void> {
 }
 
 /** What is sent, and what the mirror finds in it. */
-async function read(path = '', options: Partial<Parameters<typeof readConfigurationFolder>[1]> = {}) {
-  const sent = await readConfigurationFolder(join(folder.path, path), {
+async function read(path = '', options: Partial<Parameters<typeof readConfigurationDirectory>[1]> = {}) {
+  const sent = await readConfigurationDirectory(join(folder.path, path), {
     recursive: true,
     exclude: [],
     environment: {},

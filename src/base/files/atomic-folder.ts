@@ -77,8 +77,8 @@ export class AtomicFolder {
     }
     // Windows cannot sync a directory.
     if (process.platform === 'win32') return
-    await using folder = await open(this.path)
-    await folder.sync()
+    await using directory = await open(this.path)
+    await directory.sync()
   }
 
   #guard<T>(operation: string, work: () => Promise<T>): Promise<T> {

@@ -7,7 +7,7 @@ import type { Log } from '../log.ts'
 import {
   describeThisProcess,
   isAlive,
-  isOfOtherFolder,
+  isOfOtherDirectory,
   isOnThisMachine,
   type LockHolder,
   parseLockHolder,
@@ -168,7 +168,7 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
   if (holder === undefined) return seen.ageMs > TORN_MS
   const here = isOnThisMachine(holder, us)
   // The lock came with a copy, and its heartbeats go to the original directory. A share that is mounted twice looks the same.
-  const isCopy = here && isOfOtherFolder(holder, us)
+  const isCopy = here && isOfOtherDirectory(holder, us)
   const isSilent = seen.ageMs > SILENT_MS
   if (here && !isCopy ? !(await isAlive(holder, us)) : isSilent) return true
   const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`

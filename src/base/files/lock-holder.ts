@@ -59,7 +59,7 @@ export async function isAlive(holder: LockHolder, us: LockHolder): Promise<boole
 }
 
 /** True if the lock came with a copy of another directory. */
-export function isOfOtherFolder(holder: LockHolder, us: LockHolder): boolean {
+export function isOfOtherDirectory(holder: LockHolder, us: LockHolder): boolean {
   return holder.folder !== undefined && holder.folder !== us.folder
 }
 

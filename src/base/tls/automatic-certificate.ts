@@ -12,9 +12,9 @@ import { findRenewalReason, issueServerCertificate, type KeyPair, RENEWAL_MS } f
 
 export interface AutomaticCertificateOptions {
   /** Where keys and certificates are kept; only the mirror can open it. */
-  readonly folder: AtomicFolder
+  readonly directory: AtomicFolder
   /** Where every user of the machine finds copies of what clients must trust. */
-  readonly trustFolder: AtomicFolder
+  readonly trustDirectory: AtomicFolder
   /** The names that must be in the certificate. */
   readonly names: readonly string[]
   /** The machine's name. It is left out if the authority may not sign for it. */
@@ -59,9 +59,9 @@ export class AutomaticCertificate implements AsyncDisposable {
    */
   static async open(options: AutomaticCertificateOptions): Promise<AutomaticCertificate> {
     const opened = new AutomaticCertificate(options)
-    await options.folder.prepare()
+    await options.directory.prepare()
     const authority = await opened.#renew()
-    const bundle = await options.folder.read(BUNDLE)
+    const bundle = await options.directory.read(BUNDLE)
     if (bundle?.includes(authority.certificate.toString()) === true) await opened.#copyForClients()
     else await opened.#writeBundle(authority)
     opened.#timer = setInterval(() => opened.#checkAgain(), options.checkIntervalMs).unref()
@@ -86,7 +86,7 @@ export class AutomaticCertificate implements AsyncDisposable {
 
   /** The same, with the public roots. @throws MirrorError `STORAGE_FAILED` */
   async readAuthorityBundle(): Promise<string> {
-    return (await this.#options.folder.read(BUNDLE)) ?? createBundle(this.#authorityPem)
+    return (await this.#options.directory.read(BUNDLE)) ?? createBundle(this.#authorityPem)
   }
 
   get caFile(): string {
@@ -133,38 +133,39 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   async #writeBundle(authority: CertificateAuthority): Promise<void> {
-    await this.#options.folder.write(BUNDLE, createBundle(authority.certificate.toString()), 0o644)
+    await this.#options.directory.write(BUNDLE, createBundle(authority.certificate.toString()), 0o644)
     await this.#copyForClients()
   }
 
   /** The mirror serves without these copies too, for example while the disk is full. */
   async #copyForClients(): Promise<void> {
-    const { folder, trustFolder, log } = this.#options
+    const { directory, trustDirectory, log } = this.#options
     try {
-      await trustFolder.prepare()
-      for (const name of [AUTHORITY, BUNDLE]) await trustFolder.write(name, (await folder.read(name)) ?? '', 0o644)
+      await trustDirectory.prepare()
+      for (const name of [AUTHORITY, BUNDLE])
+        await trustDirectory.write(name, (await directory.read(name)) ?? '', 0o644)
       this.#hasCopies = true
     } catch (error) {
-      log.warn({ err: error }, `could not copy the CA files for clients; other users cannot read ${folder.path}`)
+      log.warn({ err: error }, `could not copy the CA files for clients; other users cannot read ${directory.path}`)
     }
   }
 
   #fileForClients(name: string): string {
-    const { folder, trustFolder } = this.#options
-    return (this.#hasCopies ? trustFolder : folder).file(name)
+    const { directory, trustDirectory } = this.#options
+    return (this.#hasCopies ? trustDirectory : directory).file(name)
   }
 
   async #ensureAuthority(now: Date): Promise<CertificateAuthority> {
-    const { folder, trustFolder, log } = this.#options
-    const present = await readAuthority(folder)
+    const { directory, trustDirectory, log } = this.#options
+    const present = await readAuthority(directory)
     const reason = present && this.#findReplacementReason(present, now)
     if (present !== undefined && reason === undefined) {
-      await folder.write(AUTHORITY, present.certificate.toString(), 0o644)
+      await directory.write(AUTHORITY, present.certificate.toString(), 0o644)
       return present
     }
-    if (present !== undefined) await keepOld(folder, present)
+    if (present !== undefined) await keepOld(directory, present)
     const authority = await this.#createAuthority(now)
-    const caFile = trustFolder.file(AUTHORITY)
+    const caFile = trustDirectory.file(AUTHORITY)
     if (reason === undefined) {
       log.info({ caFile }, `created a private certificate authority; clients must trust ${caFile}`)
     } else {
@@ -175,11 +176,11 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   async #createAuthority(now: Date): Promise<CertificateAuthority> {
-    const { folder, names, machineName } = this.#options
+    const { directory, names, machineName } = this.#options
     const permitted = machineName === undefined ? names : [...new Set([...names, machineName])]
     const { authority, keyPem } = await createCertificateAuthority(permitted, now)
-    await folder.write(AUTHORITY_KEY, keyPem, 0o600)
-    await folder.write(AUTHORITY, authority.certificate.toString(), 0o644)
+    await directory.write(AUTHORITY_KEY, keyPem, 0o600)
+    await directory.write(AUTHORITY, authority.certificate.toString(), 0o644)
     return authority
   }
 
@@ -192,19 +193,19 @@ export class AutomaticCertificate implements AsyncDisposable {
   }
 
   async #ensureServerCertificate(authority: CertificateAuthority, now: Date): Promise<KeyPair> {
-    const { folder, log } = this.#options
+    const { directory, log } = this.#options
     const names = this.#listNames(authority)
-    const certificate = await folder.read(SERVER)
-    const key = await folder.read(SERVER_KEY)
+    const certificate = await directory.read(SERVER)
+    const key = await directory.read(SERVER_KEY)
     const present = { ...(certificate && { certificate }), ...(key && { key }) }
     const reason = await findRenewalReason(present, { authority, names, now })
     if (reason === undefined && certificate !== undefined && key !== undefined) {
-      await folder.write(SERVER_KEY, key, 0o600)
+      await directory.write(SERVER_KEY, key, 0o600)
       return { certificate, key }
     }
     const issued = await issueServerCertificate(authority, names, now)
-    await folder.write(SERVER_KEY, issued.key, 0o600)
-    await folder.write(SERVER, issued.certificate, 0o644)
+    await directory.write(SERVER_KEY, issued.key, 0o600)
+    await directory.write(SERVER, issued.certificate, 0o644)
     log.info({ names }, `issued a TLS certificate for ${names.join(', ')}, because ${reason}`)
     return issued
   }
@@ -224,27 +225,27 @@ export class AutomaticCertificate implements AsyncDisposable {
 }
 
 /** The stored authority; undefined if there is none yet. */
-async function readAuthority(folder: AtomicFolder): Promise<CertificateAuthority | undefined> {
-  const keyPem = await folder.read(AUTHORITY_KEY)
-  const copyPem = await folder.read(AUTHORITY)
+async function readAuthority(directory: AtomicFolder): Promise<CertificateAuthority | undefined> {
+  const keyPem = await directory.read(AUTHORITY_KEY)
+  const copyPem = await directory.read(AUTHORITY)
   if (keyPem === undefined && copyPem === undefined) return undefined
   try {
     if (keyPem === undefined) throw new Error('the file is missing')
     const authority = await parseCertificateAuthority(keyPem, keyPem.includes('CERTIFICATE') ? keyPem : (copyPem ?? ''))
     // A copy or a mount may have changed the file mode.
-    await folder.write(AUTHORITY_KEY, keyPem, 0o600)
+    await directory.write(AUTHORITY_KEY, keyPem, 0o600)
     return authority
   } catch (error) {
     if (error instanceof MirrorError) throw error
     const reason = messageOf(error)
-    const message = `${folder.file(AUTHORITY_KEY)}: the private certificate authority cannot be used (${reason}). Restore ${AUTHORITY_KEY} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
+    const message = `${directory.file(AUTHORITY_KEY)}: the private certificate authority cannot be used (${reason}). Restore ${AUTHORITY_KEY} and ${AUTHORITY} from a backup, or delete both to create a new CA, which every client must then trust`
     throw new MirrorError('CONFIGURATION', message, { key: 'listen.tls' }, error)
   }
 }
 
-async function keepOld(folder: AtomicFolder, authority: CertificateAuthority): Promise<void> {
-  await folder.write(`${AUTHORITY_KEY}.old`, (await folder.read(AUTHORITY_KEY)) ?? '', 0o600)
-  await folder.write(`${AUTHORITY}.old`, authority.certificate.toString(), 0o644)
+async function keepOld(directory: AtomicFolder, authority: CertificateAuthority): Promise<void> {
+  await directory.write(`${AUTHORITY_KEY}.old`, (await directory.read(AUTHORITY_KEY)) ?? '', 0o600)
+  await directory.write(`${AUTHORITY}.old`, authority.certificate.toString(), 0o644)
 }
 
 /** For clients that take one file instead of their own roots (`SSL_CERT_FILE`): the system's roots and ours. */

@@ -55,7 +55,7 @@ export interface TlsIdentity extends AsyncDisposable {
 }
 
 /** The directory in which every user of the machine finds `ca.pem` and `ca-bundle.pem`, for clients to trust. */
-export function trustFolderOf({ dataDir }: { readonly dataDir: string }): string {
+export function trustDirectoryOf({ dataDir }: { readonly dataDir: string }): string {
   return join(dataDir, 'trust')
 }
 
@@ -71,8 +71,8 @@ export async function openTlsIdentity(options: TlsIdentityOptions): Promise<TlsI
   }
   const names = tls === 'auto' ? [] : tls.names
   return AutomaticCertificate.open({
-    folder: new AtomicFolder(join(options.stateDir, 'tls'), { mode: 0o700, content: 'the TLS keys are' }),
-    trustFolder: new AtomicFolder(trustFolderOf(options), { mode: 0o755, content: 'what clients must trust is' }),
+    directory: new AtomicFolder(join(options.stateDir, 'tls'), { mode: 0o700, content: 'the TLS keys are' }),
+    trustDirectory: new AtomicFolder(trustDirectoryOf(options), { mode: 0o755, content: 'what clients must trust is' }),
     names: listConfiguredNames({ ...options, names }),
     machineName: parseMachineName(options.machineName ?? hostname()),
     log,

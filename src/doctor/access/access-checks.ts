@@ -14,7 +14,7 @@ export interface AccessSubject {
   /** From the configuration of a client. */
   readonly routes: readonly ClientRoute[]
   /** Where clients reach the mirror, if that is known. */
-  readonly frontUrl: URL | undefined
+  readonly clientUrl: URL | undefined
 }
 
 interface AccessContext extends CheckContext {
@@ -44,7 +44,7 @@ async function checkByConfiguration({ given, routes }: AccessSubject, context: A
 }
 
 async function tryGivenToken(subject: AccessSubject, context: AccessContext, signal: AbortSignal): Promise<Finding[]> {
-  const { given: token, routes, frontUrl: mirror = routes[0]?.mirror } = subject
+  const { given: token, routes, clientUrl: mirror = routes[0]?.mirror } = subject
   if (token === undefined) return []
   const about = findingsAbout(`token of ${token.source}`)
   const mode = mirror && (await findAuthMode(mirror, signal))

@@ -4,7 +4,7 @@ import { isBearerToken } from '../../terraform/protocol/client-configuration.ts'
 import type { CheckContext } from '../check-context.ts'
 import { errorOf } from '../client-view.ts'
 import { type Finding, findingsAbout } from '../finding.ts'
-import { askMirror, createLogin, type Login, type MirrorAnswer } from '../mirror-question.ts'
+import { createLogin, type Login, type MirrorResponse, requestMirror } from '../mirror-request.ts'
 import type { ClientToken } from './client-token.ts'
 
 /** Whether a running mirror has `auth`, and whether it also serves callers without credentials. */
@@ -31,7 +31,7 @@ export async function findAuthMode(mirror: URL, signal: AbortSignal): Promise<Au
   if (mirror.protocol !== 'https:') return undefined
   try {
     for (const mode of ['required', 'optional'] as const) {
-      if (isDenied(await askMirror(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
+      if (isDenied(await requestMirror(new URL(GUARDED_PATHS[mode], mirror), {}, signal))) return mode
     }
     return 'none'
   } catch {
@@ -51,13 +51,15 @@ export async function signIn(
     return { finding: about.problem('it contains characters that are not valid in a token', remedy) }
   }
   const login = await createLogin(`Bearer ${token.value}`, context)
-  const answer = await askMirror(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch((error: Error) => error)
-  if (answer instanceof Error) {
-    const reason = errnoOf(answer) ?? answer.message
+  const response = await requestMirror(new URL(GUARDED_PATHS[mode], mirror), { login }, signal).catch(
+    (error: Error) => error,
+  )
+  if (response instanceof Error) {
+    const reason = errnoOf(response) ?? response.message
     return { finding: about.skipped(`it was not tested: there is no trusted connection to ${mirror.href} (${reason})`) }
   }
-  const { code, text } = errorOf(answer)
-  if (answer.status === 200 || code === 'ROUTE_NOT_FOUND')
+  const { code, text } = errorOf(response)
+  if (response.status === 200 || code === 'ROUTE_NOT_FOUND')
     return { finding: about.ok(`${mirror.href} accepts it`), login }
   if (code !== 'CREDENTIALS_MISSING') {
     const remedy =
@@ -80,7 +82,7 @@ export async function signIn(
 }
 
 /** True if the mirror itself refused a request for its credentials, and not a proxy. */
-function isDenied(answer: MirrorAnswer): boolean {
-  const { code } = errorOf(answer)
+function isDenied(response: MirrorResponse): boolean {
+  const { code } = errorOf(response)
   return DENIALS.some((denial) => denial === code)
 }

@@ -8,11 +8,11 @@ import { readWhole, sendHttp, type TransportError } from '../../base/net/http-tr
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
-import { API_PATH, explainFailure, explainForeignAnswer, explainProblem, Unreachable } from './failure.ts'
+import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
 import type { FoundToken } from './token.ts'
 import type { Trust } from './trust.ts'
 
-const ANSWER_LIMIT_MS = 60_000
+const RESPONSE_LIMIT_MS = 60_000
 /** Streams of events say something at least this often, else they are taken for dead. */
 const SILENCE_LIMIT_MS = 60_000
 /** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
@@ -83,8 +83,8 @@ export class AdminClient {
   }
 
   /** Sends one request, without retries. */
-  async ask<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
-    const signal = AbortSignal.timeout(request.limitMs ?? ANSWER_LIMIT_MS)
+  async request<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
+    const signal = AbortSignal.timeout(request.limitMs ?? RESPONSE_LIMIT_MS)
     return await this.#read(await this.#send(request, { signal }), request)
   }
 
@@ -136,7 +136,7 @@ export class AdminClient {
       const parsed = request.schema.safeParse(body)
       if (parsed.success) return parsed.data
       const problem = Problem.safeParse(body)
-      if (!problem.success) throw await this.#explainOddAnswer(status, body, parsed.error)
+      if (!problem.success) throw await this.#explainOddResponse(status, body, parsed.error)
     }
     throw this.#refusal(status, body)
   }
@@ -146,7 +146,10 @@ export class AdminClient {
     const seen = new Set<string>()
     let cursor: string | undefined
     do {
-      const page = await this.ask({ ...request, query: { ...request.query, ...(cursor !== undefined && { cursor }) } })
+      const page = await this.request({
+        ...request,
+        query: { ...request.query, ...(cursor !== undefined && { cursor }) },
+      })
       yield page
       cursor = page.next ?? undefined
       // A list that leads back to itself would never end.
@@ -224,15 +227,15 @@ export class AdminClient {
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
       ? explainProblem(endpoint, status, data)
-      : explainForeignAnswer(endpoint, status, body)
+      : explainForeignResponse(endpoint, status, body)
   }
 
   /** A successful response that does not match its schema, usually from another version. */
-  async #explainOddAnswer(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
+  async #explainOddResponse(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
     const { endpoint, version } = this.#parts
-    if (typeof body !== 'object') return explainForeignAnswer(endpoint, status, body)
+    if (typeof body !== 'object') return explainForeignResponse(endpoint, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
-    const theirs = await this.ask({ path: ['openapi.json'], schema })
+    const theirs = await this.request({ path: ['openapi.json'], schema })
       .then(({ info }) => info.version)
       .catch(() => undefined)
     const place = cause.issues[0]?.path.join('.') ?? ''

@@ -115,7 +115,7 @@ function explainCertificate(code: string, message: string, name: string, trusted
 }
 
 /** Explains a response that did not come from the admin API; `status` and `body` as they came. */
-export function explainForeignAnswer({ name }: Endpoint, status: number, body: unknown): CommandError {
+export function explainForeignResponse({ name }: Endpoint, status: number, body: unknown): CommandError {
   if (status === 413) {
     return new CommandError(`a reverse proxy at ${name} rejected the request as too large (status 413); ${RAISE_LIMIT}`)
   }

@@ -32,7 +32,7 @@ export async function watchJob(client: AdminClient, id: string, options: WatchOp
   const cancel = () => {
     display.say(`cancelling job ${id}; press Ctrl-C again to stop waiting`)
     client
-      .ask({ method: 'DELETE', path: ['jobs', id], schema: Job })
+      .request({ method: 'DELETE', path: ['jobs', id], schema: Job })
       .catch((error: CommandError) => display.say(`it could not be cancelled: ${error.message}`))
   }
   using interruption = options.onInterrupt === 'cancel' ? new Interruption(cancel) : new Interruption()

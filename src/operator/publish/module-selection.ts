@@ -59,7 +59,7 @@ const MAX_NAMED = 10
 export async function selectFiles(source: ModuleSource, { include, exclude }: Patterns): Promise<Selection> {
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = terraformignoreMatcher(rules)
-  const git = await askGit(source)
+  const git = await queryGit(source)
   const isIncluded = patternMatcher(include)
   const isExcluded = patternMatcher(exclude)
   // Including a directory does not include the secrets in it.
@@ -92,7 +92,7 @@ export function patternMatcher(patterns: readonly string[]): Matcher {
   ])
 }
 
-async function askGit(source: ModuleSource): Promise<GitView> {
+async function queryGit(source: ModuleSource): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
   const local = new LocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {

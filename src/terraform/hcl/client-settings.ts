@@ -176,10 +176,10 @@ class InstallationReader {
 
   #readOverrides({ items }: Hcl1Object, overrides: Map<string, PlacedText>): void {
     const entries = items.map((item) => [item.keys[0] ?? '', toText(item, item.keys[0] ?? '')] as const)
-    for (const [name, folder] of entries) {
+    for (const [name, directory] of entries) {
       this.#attempt(() => {
-        checkProvider(name, folder.line)
-        overrides.set(name, folder)
+        checkProvider(name, directory.line)
+        overrides.set(name, directory)
       })
     }
   }

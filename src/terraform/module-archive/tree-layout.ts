@@ -31,9 +31,9 @@ export interface TreeLayout<Content> {
   readonly notes: readonly string[]
 }
 
-type Folder<C> = Map<string, Node<C>>
+type Directory<C> = Map<string, Node<C>>
 type Node<C> =
-  | { readonly kind: 'folder'; readonly children: Folder<C> }
+  | { readonly kind: 'directory'; readonly children: Directory<C> }
   | { readonly kind: 'file'; readonly file: LaidOutFile<C> }
   /** `target` is undefined if it is outside the tree. */
   | { readonly kind: 'link'; readonly target: readonly string[] | undefined }
@@ -57,14 +57,14 @@ export function layOutTree<Content>(
   entries: Iterable<SourceEntry<Content>>,
   { limits, singleFolder }: { limits: ModuleLimits; singleFolder: boolean },
 ): TreeLayout<Content> {
-  const root: Folder<Content> = new Map()
+  const root: Directory<Content> = new Map()
   let count = 0
   for (const entry of entries) {
     if (++count > limits.files) throw tooManyFiles(limits)
     insert(root, entry)
   }
   const flattening = new Flattening(root, limits)
-  flattening.add(singleFolder ? onlyFolder(root) : root, [])
+  flattening.add(singleFolder ? onlyDirectory(root) : root, [])
   if (flattening.files.size === 0) throw invalidModule('there are no files in it')
   // Unlike localeCompare, this gives the same order on every machine, and it is fast for tens of thousands of names.
   const sorted = [...flattening.files].sort(([a], [b]) => (a < b ? -1 : 1))
@@ -76,37 +76,40 @@ export function invalidModule(reason: string, cause?: unknown): MirrorError<'MOD
   return new MirrorError('MODULE_INVALID', `the module's files are rejected: ${reason}`, { reason }, cause)
 }
 
-function insert<C>(root: Folder<C>, entry: SourceEntry<C>): void {
+function insert<C>(root: Directory<C>, entry: SourceEntry<C>): void {
   const names = splitPath(entry.path)
   const name = names.pop()
   if (name === undefined || name === '.git' || names.includes('.git')) return
-  let folder = root
-  for (const parent of names) folder = folderAt(folder, parent, entry.path)
-  const earlier = folder.get(name)
-  if (earlier?.kind === 'folder') {
+  let directory = root
+  for (const parent of names) directory = directoryAt(directory, parent, entry.path)
+  const earlier = directory.get(name)
+  if (earlier?.kind === 'directory') {
     if (entry.kind === 'file' && entry.size === 0) return
     throw invalidModule(`${quote(entry.path)} is both a directory and a file`)
   }
   if (entry.kind === 'file') {
-    folder.set(name, { kind: 'file', file: { executable: entry.executable, size: entry.size, content: entry.content } })
+    directory.set(name, {
+      kind: 'file',
+      file: { executable: entry.executable, size: entry.size, content: entry.content },
+    })
     return
   }
   const target = linkTarget(entry.from === 'root' ? [] : names, entry.target)
   // If tar is given a file twice, it stores the second as a hard link to the first.
   if (earlier === undefined || target?.join('/') !== [...names, name].join('/'))
-    folder.set(name, { kind: 'link', target })
+    directory.set(name, { kind: 'link', target })
 }
 
-function folderAt<C>(parent: Folder<C>, name: string, path: string): Folder<C> {
+function directoryAt<C>(parent: Directory<C>, name: string, path: string): Directory<C> {
   const found = parent.get(name)
   // Some zip tools write a directory as an empty entry without the final slash.
   if (found === undefined || (found.kind === 'file' && found.file.size === 0)) {
-    const children: Folder<C> = new Map()
-    parent.set(name, { kind: 'folder', children })
+    const children: Directory<C> = new Map()
+    parent.set(name, { kind: 'directory', children })
     return children
   }
   // Unpacking a file below a link would write to the link's target.
-  if (found.kind !== 'folder') throw invalidModule(`${quote(path)} is below something that is not a directory`)
+  if (found.kind !== 'directory') throw invalidModule(`${quote(path)} is below something that is not a directory`)
   return found.children
 }
 
@@ -119,9 +122,9 @@ function splitPath(path: string): string[] {
 }
 
 /** The names from the root to the target. Undefined if the target leaves the tree. */
-function linkTarget(folder: readonly string[], target: string): string[] | undefined {
+function linkTarget(directory: readonly string[], target: string): string[] | undefined {
   if (target === '' || target.startsWith('/') || target.length > MAX_PATH_LENGTH) return undefined
-  const names = [...folder]
+  const names = [...directory]
   for (const name of target.split('/')) {
     if (name === '' || name === '.') continue
     if (name !== '..') names.push(name)
@@ -130,9 +133,9 @@ function linkTarget(folder: readonly string[], target: string): string[] | undef
   return names
 }
 
-function onlyFolder<C>(root: Folder<C>): Folder<C> {
+function onlyDirectory<C>(root: Directory<C>): Directory<C> {
   const [first, ...others] = root.values()
-  if (first?.kind === 'folder' && others.length === 0) return first.children
+  if (first?.kind === 'directory' && others.length === 0) return first.children
   throw invalidModule(
     `its location ends in //*, which requires one directory at the top, but it has ${root.size} entries there`,
   )
@@ -141,23 +144,23 @@ function onlyFolder<C>(root: Folder<C>): Folder<C> {
 class Flattening<C> {
   readonly files = new Map<string, LaidOutFile<C>>()
   readonly notes: string[] = []
-  readonly #root: Folder<C>
+  readonly #root: Directory<C>
   readonly #limits: ModuleLimits
   /** The directories that we are in. Following a link to one of them would never end. */
-  readonly #within = new Set<Folder<C>>()
+  readonly #within = new Set<Directory<C>>()
   #bytes = 0
   #visited = 0
   #linkSteps = 0
 
-  constructor(root: Folder<C>, limits: ModuleLimits) {
+  constructor(root: Directory<C>, limits: ModuleLimits) {
     this.#root = root
     this.#limits = limits
   }
 
-  add(folder: Folder<C>, path: readonly string[]): void {
-    this.#within.add(folder)
-    for (const [name, node] of folder) this.#addNode(node, [...path, name])
-    this.#within.delete(folder)
+  add(directory: Directory<C>, path: readonly string[]): void {
+    this.#within.add(directory)
+    for (const [name, node] of directory) this.#addNode(node, [...path, name])
+    this.#within.delete(directory)
   }
 
   #addNode(node: Node<C>, path: readonly string[]): void {
@@ -188,23 +191,23 @@ class Flattening<C> {
   #follow(target: readonly string[] | undefined): Exclude<Node<C>, { kind: 'link' }> | undefined {
     if (target === undefined) return undefined
     let names = [...target]
-    let folder = this.#root
+    let directory = this.#root
     for (let hops = 0; ; ) {
       this.#countLinkSteps(1)
       const name = names.shift()
-      if (name === undefined) return { kind: 'folder', children: folder }
-      const node = folder.get(name)
+      if (name === undefined) return { kind: 'directory', children: directory }
+      const node = directory.get(name)
       if (node?.kind === 'link') {
         if (node.target === undefined || ++hops > MAX_LINK_HOPS) return undefined
         names = [...node.target, ...names]
         this.#countLinkSteps(names.length)
-        folder = this.#root
+        directory = this.#root
       } else if (node?.kind === 'file') {
         return names.length === 0 ? node : undefined
       } else if (node === undefined) {
         return undefined
       } else {
-        folder = node.children
+        directory = node.children
       }
     }
   }

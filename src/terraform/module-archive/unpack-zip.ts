@@ -8,7 +8,7 @@ import { invalidModule, type SourceEntry } from './tree-layout.ts'
 const UNIX = 3
 const FILE_TYPE = 0o170000
 const LINK = 0o120000
-const FOLDER = 0o040000
+const DIRECTORY = 0o040000
 const MAX_TARGET_BYTES = 4_096
 const END_SIGNATURE = 'PK\x05\x06'
 /** The end record without its comment. Its last two bytes are the length of the comment. */
@@ -58,7 +58,7 @@ async function trimPadding(path: string): Promise<void> {
 async function readEntry(zip: yauzl.ZipFile, entry: Entry, spool: Spool): Promise<SourceEntry<SpoolPlace> | undefined> {
   const path = nameOf(entry)
   const mode = entry.versionMadeBy >> 8 === UNIX ? entry.externalFileAttributes >>> 16 : 0
-  if (path.endsWith('/') || (mode & FILE_TYPE) === FOLDER) return undefined
+  if (path.endsWith('/') || (mode & FILE_TYPE) === DIRECTORY) return undefined
   if (entry.isEncrypted()) throw invalidModule(`${JSON.stringify(path.slice(0, 120))} is encrypted`)
   if ((mode & FILE_TYPE) === LINK) {
     let target = ''

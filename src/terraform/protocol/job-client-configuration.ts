@@ -26,7 +26,7 @@ const TOOLS: Readonly<Record<Client, { readonly action: string; readonly image: 
   // Since 1.10, OpenTofu supports its images only as a source to copy the program from.
   tofu: { action: 'opentofu/setup-opentofu@v1', image: 'YOUR_IMAGE_WITH_TOFU' },
 }
-const JWT_FOLDER = '/var/run/secrets/terramirror'
+const JWT_DIRECTORY = '/var/run/secrets/terramirror'
 
 /** The YAML of a job that runs `init` through the mirror. It contains no secret: the job gets its token when it runs. */
 export function formatJobConfiguration(options: JobOptions): string {
@@ -93,7 +93,7 @@ function formatGitLabJob(options: JobOptions): string[] {
 
 function formatPod(options: JobOptions): string[] {
   const { client, credentials } = options
-  const readJwt = credentials?.kind === 'jwt' ? [`${TOKEN_VARIABLE}=$(cat ${JWT_FOLDER}/token)`] : []
+  const readJwt = credentials?.kind === 'jwt' ? [`${TOKEN_VARIABLE}=$(cat ${JWT_DIRECTORY}/token)`] : []
   return [
     '# Part of the spec of a pod. Mount your .tf files at /workspace.',
     'containers:',
@@ -112,7 +112,7 @@ function formatPod(options: JobOptions): string[] {
 function mountJwt(audience: string): string[] {
   return [
     '    volumeMounts:',
-    `      - { name: terramirror, mountPath: ${JWT_FOLDER}, readOnly: true }`,
+    `      - { name: terramirror, mountPath: ${JWT_DIRECTORY}, readOnly: true }`,
     'volumes:',
     '  - name: terramirror',
     '    projected:',
@@ -122,13 +122,13 @@ function mountJwt(audience: string): string[] {
 }
 
 /** The file has a private directory outside of the checkout, so that the token gets into no artifact or cache. */
-function formatScript(options: JobOptions, makeFolder = 'mktemp -d'): string[] {
+function formatScript(options: JobOptions, makeDirectory = 'mktemp -d'): string[] {
   const { client, credentials, gitHosts: hosts, hasOwnAuthority } = options
   const token = credentials && TOKEN_MARK
   const git = Object.keys(hosts).length === 0 ? [] : listGitExports({ ...options, hosts, token })
   return [
     ...(credentials?.kind === 'token' ? [`: "\${${TOKEN_VARIABLE}:?is not among the secrets of this job}"`] : []),
-    `TF_CLI_CONFIG_FILE="$(${makeFolder})/terramirror.tfrc"`,
+    `TF_CLI_CONFIG_FILE="$(${makeDirectory})/terramirror.tfrc"`,
     'cat > "$TF_CLI_CONFIG_FILE" <<END',
     ...expandOnlyToken(formatClientConfiguration({ ...options, token }).trimEnd()).split('\n'),
     'END',

@@ -9,23 +9,23 @@ import { parseVersion, type Version } from './version.ts'
  */
 
 /** A provider archive in such a directory. */
-export interface MirrorFolderArchive {
+export interface MirrorDirectoryArchive {
   readonly address: ProviderAddress
   readonly version: Version
   readonly platform: Platform
 }
 
 /** The name of the archive, without its directory. */
-export function mirrorFileName({ address, version, platform }: MirrorFolderArchive): string {
+export function mirrorFileName({ address, version, platform }: MirrorDirectoryArchive): string {
   return `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
 }
 
-export function mirrorFolderPath(archive: MirrorFolderArchive): string {
+export function mirrorFolderPath(archive: MirrorDirectoryArchive): string {
   return `${formatProviderAddress(archive.address)}/${mirrorFileName(archive)}`
 }
 
 /** The inverse of `mirrorFolderPath`; undefined for any other path. */
-export function parseMirrorFolderPath(path: string): MirrorFolderArchive | undefined {
+export function parseMirrorFolderPath(path: string): MirrorDirectoryArchive | undefined {
   const [filename = '', type = '', namespace = '', hostname = '', ...rest] = path.split('/').reverse()
   const [prefix, versionName = '', os, arch, ...more] = filename.replace(/\.zip$/, '').split('_')
   if (rest.length > 0 || more.length > 0 || prefix !== `terraform-provider-${type}`) return undefined

@@ -4,7 +4,7 @@ import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
 import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
 
 /** The parts of the response of an origin's `download` endpoint that can name a location. */
-export interface ModuleDownloadAnswer {
+export interface ModuleDownloadResponse {
   /** 200 or 204. */
   readonly status: number
   /** The header `X-Terraform-Get`. */
@@ -33,17 +33,17 @@ export interface ModuleLocation {
  * of an archive (OpenTofu 1.12): `//` and parameters are then part of it.
  * @throws MirrorError `UPSTREAM_INVALID` if there is no location; `MODULE_SOURCE_REFUSED`
  */
-export function parseModuleLocation(answer: ModuleDownloadAnswer): ModuleLocation {
-  const document = (answer.status === 200 ? parseJsonObject(answer.body) : undefined) ?? {}
+export function parseModuleLocation(response: ModuleDownloadResponse): ModuleLocation {
+  const document = (response.status === 200 ? parseJsonObject(response.body) : undefined) ?? {}
   const inBody = goField(document, 'location')
   const stated = typeof inBody === 'string' && inBody !== '' ? inBody : undefined
-  const location = stated ?? decodeHeader(answer.header)
-  if (location === undefined || location === '') throw noLocation(answer.endpoint)
+  const location = stated ?? decodeHeader(response.header)
+  if (location === undefined || location === '') throw noLocation(response.endpoint)
   const useCredentials = stated === undefined ? undefined : goField(document, 'use_registry_credentials')
   const withOriginToken = useCredentials === true
-  const source = typeof useCredentials === 'boolean' ? parseArchiveUrl(location, answer.endpoint) : undefined
+  const source = typeof useCredentials === 'boolean' ? parseArchiveUrl(location, response.endpoint) : undefined
   if (source !== undefined) return { source, withOriginToken, isArchive: true }
-  return { ...parseLocation(location, answer.endpoint), withOriginToken }
+  return { ...parseLocation(location, response.endpoint), withOriginToken }
 }
 
 /** The page at a location without the suffix of an archive. */

@@ -139,14 +139,14 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
 
 /** Undefined if clients do not take the text for a module of a registry. */
 export function parseRegistrySource(text: string, registry: Hostname): ModuleSource | undefined {
-  const [address = '', ...folders] = text.split('//')
+  const [address = '', ...directories] = text.split('//')
   const parts = address.split('/')
   if (parts.length === 3) parts.unshift(registry)
   const [hostname = '', namespace = '', name = '', targetSystem = ''] = parts
   if (parts.length !== 4 || !hostname.includes('.') || NOT_REGISTRIES.has(hostname.toLowerCase())) return undefined
   try {
     const parsed = parseModuleAddress({ hostname, namespace, name, targetSystem })
-    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(folders.join('/'), 'registry') }
+    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(directories.join('/'), 'registry') }
   } catch (error) {
     if (error instanceof MirrorError && error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
     throw error

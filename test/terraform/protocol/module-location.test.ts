@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { type ModuleDownloadAnswer, parseModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
+import { type ModuleDownloadResponse, parseModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { formatModuleSource } from '../../../src/terraform/protocol/module-source.ts'
 import { thrownBy } from './only-mirror-errors.ts'
 
 const ENDPOINT = new URL('https://reg.test/api/v1/modules/acme/net/aws/1.0.0/download')
 
-function answer(parts: { status?: number; header?: string; body?: string; endpoint?: URL }): ModuleDownloadAnswer {
+function answer(parts: { status?: number; header?: string; body?: string; endpoint?: URL }): ModuleDownloadResponse {
   const { status = 204, header, body = '', endpoint = ENDPOINT } = parts
   return { status, header, body: Buffer.from(body), endpoint }
 }

@@ -1,7 +1,7 @@
 import { mkdir, writeFile } from 'node:fs/promises'
 import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
-import { askMirror } from '../../../../src/doctor/mirror-question.ts'
+import { requestMirror } from '../../../../src/doctor/mirror-request.ts'
 import { askAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror } from '../../../fixtures/mirror-fixture.ts'
 import { fetchModule } from '../../../fixtures/module-client.ts'
@@ -57,8 +57,8 @@ test('a download by doctor does not count as a use', async ({ signal }) => {
   await stage.publish('1.1.0')
   await stage.cachedAfterCheck()
   const url = new URL(stage.mirror.archivePath(PROVIDER, '1.1.0', LINUX), stage.mirror.url)
-  expect((await askMirror(url, {}, signal)).status).toBe(200)
-  expect((await askMirror(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
+  expect((await requestMirror(url, {}, signal)).status).toBe(200)
+  expect((await requestMirror(url, { headers: { range: 'bytes=0-3' } }, signal)).status).toBe(206)
   expect(await stage.figures()).toMatchObject({ fetched: 1, used: 0 })
 })
 

@@ -8,28 +8,28 @@ import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
 /** A directory of the mirror: what it is called, and its key in the configuration. */
-interface Folder {
+interface Directory {
   readonly name: string
   readonly key: 'dataDir' | 'stateDir'
   readonly path: string
 }
 
 /** Whether the two directories exist or can be created, and this user can write to them. */
-export async function checkFolders({ config: { dataDir, stateDir }, otherUser }: CheckContext): Promise<Finding[]> {
+export async function checkDirectories({ config: { dataDir, stateDir }, otherUser }: CheckContext): Promise<Finding[]> {
   if (otherUser !== undefined) {
     const text = `cannot access ${dataDir} and ${stateDir}; run as ${otherUser}, or change the owner if the mirror is to run as this user`
     return [findingsAbout('folders').skipped(text)]
   }
-  const data = await checkFolder({ name: 'data folder', key: 'dataDir', path: dataDir })
+  const data = await checkDirectory({ name: 'data folder', key: 'dataDir', path: dataDir })
   const format = data.verdict === 'ok' ? await checkFormat(dataDir) : undefined
-  const state = await checkFolder({ name: 'state folder', key: 'stateDir', path: stateDir })
+  const state = await checkDirectory({ name: 'state folder', key: 'stateDir', path: stateDir })
   const open = state.verdict === 'ok' ? await checkPrivacy(stateDir) : undefined
   return [format ?? data, open ?? state]
 }
 
-async function checkFolder({ name, key, path }: Folder): Promise<Finding> {
+async function checkDirectory({ name, key, path }: Directory): Promise<Finding> {
   const about = findingsAbout(name)
-  const { found, isThere } = await nearestFolder(path)
+  const { found, isThere } = await nearestDirectory(path)
   const facts = await stat(found)
   const user = process.geteuid?.()
   const remedy = `Change its owner to the user of the mirror, or choose another ${key}.`
@@ -54,7 +54,7 @@ async function checkFolder({ name, key, path }: Folder): Promise<Finding> {
   return about.ok(`${path} can be written as uid ${user}`)
 }
 
-async function nearestFolder(path: string): Promise<{ found: string; isThere: boolean }> {
+async function nearestDirectory(path: string): Promise<{ found: string; isThere: boolean }> {
   for (let found = path; ; found = dirname(found)) {
     const errno = await stat(found).then(() => undefined, errnoOf)
     if (errno === undefined || found === dirname(found)) return { found, isThere: found === path }

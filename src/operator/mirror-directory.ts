@@ -14,7 +14,7 @@ const LOCK_FILE = '.terraform.lock.hcl'
 const DOCUMENT = /^(?:[a-z0-9_][a-z0-9._:-]*\/){3}[0-9a-zA-Z][0-9a-zA-Z.+-]*\.json$/
 
 /** A directory that `terraform providers mirror` wrote, or `terramirror export --layout mirror`. */
-export interface MirrorFolder {
+export interface MirrorDirectory {
   readonly path: string
   /** Paths of the provider archives from there, with slashes. */
   readonly archives: readonly string[]
@@ -23,7 +23,7 @@ export interface MirrorFolder {
 }
 
 /** Looks for the archives in such a directory. @throws CommandError if there are none */
-export async function readMirrorFolder(path: string): Promise<MirrorFolder> {
+export async function readMirrorDirectory(path: string): Promise<MirrorDirectory> {
   const entries = await readdir(path, { recursive: true, withFileTypes: true })
   const archives = entries
     .filter((entry) => entry.isFile())
@@ -41,11 +41,11 @@ export async function readMirrorFolder(path: string): Promise<MirrorFolder> {
 }
 
 /** Makes a tar of its archives, behind the lock files that may prove them: those named, and its own. */
-export function packMirrorFolder(folder: MirrorFolder, lockFiles: readonly string[]): Readable {
-  return Readable.from(packTar(listFiles(folder, lockFiles)), { objectMode: false })
+export function packMirrorDirectory(directory: MirrorDirectory, lockFiles: readonly string[]): Readable {
+  return Readable.from(packTar(listFiles(directory, lockFiles)), { objectMode: false })
 }
 
-async function* listFiles({ path, archives }: MirrorFolder, lockFiles: readonly string[]): AsyncGenerator<TarFile> {
+async function* listFiles({ path, archives }: MirrorDirectory, lockFiles: readonly string[]): AsyncGenerator<TarFile> {
   const own = await readFile(join(path, LOCK_FILE), 'utf8').catch(() => undefined)
   for (const [index, text] of [...lockFiles, ...(own === undefined ? [] : [own])].entries()) {
     const bytes = Buffer.from(text)
@@ -61,7 +61,7 @@ async function* listFiles({ path, archives }: MirrorFolder, lockFiles: readonly 
  * Unpacks a tar of such a directory into `path`, beside what is there: documents of providers that are there already name the old
  * and the new archives. @throws CommandError for any other file; what `bytes` throws
  */
-export async function unpackMirrorFolder(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
+export async function unpackMirrorDirectory(path: string, bytes: AsyncIterable<Uint8Array>): Promise<void> {
   const damaged = (cause: unknown) => new CommandError('the mirror sent a damaged tar', { cause })
   for await (const { name, content } of unpackTar(bytes, damaged)) {
     const target = join(path, name)

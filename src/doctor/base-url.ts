@@ -7,7 +7,7 @@ import { type CachedPackage, listCachedPackages } from './cached-package.ts'
 import type { CheckContext } from './check-context.ts'
 import { errorOf, jsonOf, viewMirror } from './client-view.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { askMirror, type Login, type MirrorAnswer } from './mirror-question.ts'
+import { type Login, type MirrorResponse, requestMirror } from './mirror-request.ts'
 
 /** Where documents are requested, and as whom. Like clients, we request archives without credentials. */
 interface Visit {
@@ -17,13 +17,13 @@ interface Visit {
 }
 
 /** What clients get at the base URL, perhaps through a proxy: documents, an archive, service discovery. */
-export async function checkFront(
+export async function checkBaseUrl(
   subject: AccessSubject,
   context: CheckContext,
   signal: AbortSignal,
 ): Promise<readonly Finding[]> {
   const about = findingsAbout('base URL')
-  const { frontUrl: baseUrl, given, routes } = subject
+  const { clientUrl: baseUrl, given, routes } = subject
   if (baseUrl === undefined) {
     return [
       about.skipped(
@@ -45,7 +45,7 @@ export async function checkFront(
 }
 
 /** The base URL, else that of the mirror that runs on this machine. */
-export function findFrontUrl({ config: { listen }, baseUrl, isRunning }: CheckContext): URL | undefined {
+export function findClientUrl({ config: { listen }, baseUrl, isRunning }: CheckContext): URL | undefined {
   if (baseUrl !== undefined) return baseUrl
   const isLocal = ['127.0.0.1', '::1', '0.0.0.0', '::', 'localhost'].includes(listen.host)
   if (!isRunning || listen.tls === 'off' || listen.port === 0 || !isLocal || 'certFile' in listen.tls) return undefined
@@ -57,15 +57,15 @@ async function judgeProviders(visit: Visit, context: CheckContext): Promise<read
   const archives = findingsAbout('base URL: archives')
   const cached = await findVisiblePackage(visit, context)
   const isCached = hasPolicies(context) ? 'that this caller may see is cached' : 'is cached'
-  const address = cached?.address ?? askedProvider(context)
+  const address = cached?.address ?? requestedProvider(context)
   if (address === undefined) {
     const { config, otherUser } = context
     if (otherUser !== undefined) return [documents.closed(config.dataDir, otherUser)]
     const text = `no provider ${isCached} yet, so no metadata was requested; name one: --provider HOST/NAMESPACE/TYPE`
     return [documents.skipped(text), archives.skipped(`no archive ${isCached} yet`)]
   }
-  const folder = folderOf(address, visit)
-  const index = await askDocument(new URL('index.json', folder), documents, visit)
+  const directory = directoryOf(address, visit)
+  const index = await requestDocument(new URL('index.json', directory), documents, visit)
   if ('finding' in index) return [index.finding]
   const listed = isJsonObject(index.document.versions) ? Object.keys(index.document.versions) : []
   const version = cached?.version ?? listed.at(-1)
@@ -73,14 +73,14 @@ async function judgeProviders(visit: Visit, context: CheckContext): Promise<read
   if (version === undefined)
     return [
       documents.problem(
-        `${folder.href}index.json lists no versions`,
+        `${directory.href}index.json lists no versions`,
         'A proxy between clients and the mirror modifies responses: turn that off.',
       ),
     ]
-  const documentUrl = new URL(`${encodeURIComponent(version)}.json`, folder)
-  const answer = await askDocument(documentUrl, documents, visit)
-  if ('finding' in answer) return [answer.finding]
-  const links = findLinks(answer.document)
+  const documentUrl = new URL(`${encodeURIComponent(version)}.json`, directory)
+  const response = await requestDocument(documentUrl, documents, visit)
+  if ('finding' in response) return [response.finding]
+  const links = findLinks(response.document)
   const foreign = [...links.values()].find((link) => /^[a-z][a-z\d+.-]*:|^\//i.test(link))
   if (links.size === 0 || foreign !== undefined) {
     const text =
@@ -99,12 +99,12 @@ async function judgeProviders(visit: Visit, context: CheckContext): Promise<read
 async function findVisiblePackage(visit: Visit, context: CheckContext): Promise<CachedPackage | undefined> {
   for await (const cached of listCachedPackages(context.config.dataDir, context.log)) {
     if (!hasPolicies(context)) return cached
-    const url = new URL('index.json', folderOf(cached.address, visit))
-    const answer = await askMirror(url, { login: visit.login }, visit.signal)
-    const { versions } = jsonOf(answer) ?? {}
+    const url = new URL('index.json', directoryOf(cached.address, visit))
+    const response = await requestMirror(url, { login: visit.login }, visit.signal)
+    const { versions } = jsonOf(response) ?? {}
     const isHidden = isJsonObject(versions)
       ? !(cached.version in versions)
-      : answer.status === 404 && errorOf(answer).code !== undefined
+      : response.status === 404 && errorOf(response).code !== undefined
     if (!isHidden) return cached
   }
   return undefined
@@ -114,11 +114,11 @@ function hasPolicies({ config }: CheckContext): boolean {
   return config.policy !== undefined || Object.keys(config.policies).length > 0
 }
 
-function folderOf({ hostname, namespace, type }: ProviderAddress, { baseUrl }: Visit): URL {
+function directoryOf({ hostname, namespace, type }: ProviderAddress, { baseUrl }: Visit): URL {
   return new URL(`providers/${hostname}/${namespace}/${type}/`, baseUrl)
 }
 
-function askedProvider({ config, providers, isOffline }: CheckContext): ProviderAddress | undefined {
+function requestedProvider({ config, providers, isOffline }: CheckContext): ProviderAddress | undefined {
   if (isOffline || config.mode === 'sealed') return undefined
   const [first] = providers.map((text) => parseProviderAddressText(text))
   return first !== undefined && splitHostname(first.hostname).port === undefined ? first : undefined
@@ -132,18 +132,18 @@ function findLinks({ archives }: JsonObject): ReadonlyMap<string, string> {
   return new Map(links.flatMap(([platform, url]) => (typeof url === 'string' ? [[platform, url] as const] : [])))
 }
 
-type Asked = { readonly document: JsonObject } | { readonly finding: Finding }
+type Requested = { readonly document: JsonObject } | { readonly finding: Finding }
 
 /** Clients accept only status 200 and the media type application/json. */
-async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Visit): Promise<Asked> {
-  const answer = await askMirror(url, { login }, signal)
-  const { status, headers } = answer
-  const moved = describeRedirect(url, answer, about)
+async function requestDocument(url: URL, about: FindingsAbout, { login, signal }: Visit): Promise<Requested> {
+  const response = await requestMirror(url, { login }, signal)
+  const { status, headers } = response
+  const moved = describeRedirect(url, response, about)
   if (moved !== undefined) return { finding: moved }
   if (status !== 200) {
     return {
       finding: about.problem(
-        `${url.href} returned status ${status}: ${errorOf(answer).text}`,
+        `${url.href} returned status ${status}: ${errorOf(response).text}`,
         'See the logs of the mirror and the proxy.',
       ),
     }
@@ -158,7 +158,7 @@ async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Vi
     const text = `${url.href} is compressed as ${encoding}, which clients cannot read`
     return { finding: about.problem(text, 'Turn off this compression in the proxy.') }
   }
-  const document = jsonOf(answer)
+  const document = jsonOf(response)
   if (document !== undefined) return { document }
   return {
     finding: about.problem(
@@ -168,7 +168,7 @@ async function askDocument(url: URL, about: FindingsAbout, { login, signal }: Vi
   }
 }
 
-function describeRedirect(url: URL, { status, headers }: MirrorAnswer, about: FindingsAbout): Finding | undefined {
+function describeRedirect(url: URL, { status, headers }: MirrorResponse, about: FindingsAbout): Finding | undefined {
   if (status < 300 || status >= 400) return undefined
   const to = (headers.location ?? 'nowhere').replace(/[?#].*$/s, '')
   return about.problem(
@@ -180,8 +180,8 @@ function describeRedirect(url: URL, { status, headers }: MirrorAnswer, about: Fi
 /** Whether the proxy leaves archives unchanged: length, ranges, no compression. */
 async function judgeArchive(url: URL, about: FindingsAbout, signal: AbortSignal): Promise<Finding> {
   const remedy = 'Turn off compression and rewriting of archives (.zip) in the proxy.'
-  const head = await askMirror(url, { method: 'HEAD' }, signal)
-  const whole = await askMirror(url, { headersOnly: true }, signal)
+  const head = await requestMirror(url, { method: 'HEAD' }, signal)
+  const whole = await requestMirror(url, { headersOnly: true }, signal)
   const moved = describeRedirect(url, whole, about)
   if (moved !== undefined) return moved
   if (whole.status !== 200)
@@ -199,7 +199,7 @@ async function judgeArchive(url: URL, about: FindingsAbout, signal: AbortSignal)
     const text = `HEAD of an archive returned status ${head.status} and length ${head.headers['content-length'] ?? 'none'}, but GET returned ${whole.headers['content-length']}`
     return about.warning(text, 'Configure the proxy to forward HEAD to the mirror.')
   }
-  const part = await askMirror(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
+  const part = await requestMirror(url, { headers: { range: 'bytes=0-3' }, headersOnly: true }, signal)
   if (part.status !== 206) {
     return about.warning(
       `a range request for an archive returned status ${part.status}: interrupted downloads start again from the beginning`,
@@ -218,12 +218,12 @@ async function judgeDiscovery(
   const about = findingsAbout('base URL: service discovery')
   const url = new URL('/.well-known/terraform.json', baseUrl)
   if (config.origins[config.defaultOrigin] === undefined) return [about.skipped('the default origin is not served')]
-  const first = await askMirror(url, {}, signal)
+  const first = await requestMirror(url, {}, signal)
   // Clients follow, and resolve against where they end.
   const final = first.status >= 300 && first.status < 400 ? (URL.parse(first.headers.location ?? '', url) ?? url) : url
-  const answer = final === url ? first : await askMirror(final, {}, signal)
-  const { status, headers } = answer
-  const services = status === 200 ? jsonOf(answer) : undefined
+  const response = final === url ? first : await requestMirror(final, {}, signal)
+  const { status, headers } = response
+  const services = status === 200 ? jsonOf(response) : undefined
   const base = typeof services?.['providers.v1'] === 'string' ? new URL(services['providers.v1'], final) : undefined
   if (base?.href.startsWith(baseUrl.href) && /^application\/json/i.test(headers['content-type'] ?? '')) {
     return [about.ok(`source addresses that begin with ${url.host} lead to the mirror`)]

@@ -5,7 +5,7 @@ import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
 import { urlToHttpOptions } from 'node:url'
 import { readCertificates } from '../base/net/ca-certificates.ts'
 import { createAgent, readWhole, selectProxy, sendHttp } from '../base/net/http-transport.ts'
-import { trustFolderOf } from '../base/tls/tls-identity.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
 import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
 import type { CheckContext } from './check-context.ts'
 import { readGoRoots } from './go-roots.ts'
@@ -24,7 +24,7 @@ export interface Login {
 }
 
 /** What differs from the usual request of a client. */
-export interface Question {
+export interface MirrorRequest {
   readonly method?: 'GET' | 'HEAD'
   readonly headers?: Readonly<Record<string, string>>
   /** Closes the connection after the headers. */
@@ -33,7 +33,7 @@ export interface Question {
 }
 
 /** A response as a client gets it. */
-export interface MirrorAnswer {
+export interface MirrorResponse {
   readonly status: number
   readonly headers: IncomingHttpHeaders
   /** Not decoded. */
@@ -43,15 +43,15 @@ export interface MirrorAnswer {
 }
 
 /** Sends a request as Terraform does: gzip, no cookies, no redirects. Without a login, any certificate is accepted: the caller checks it. */
-export async function askMirror(url: URL, question: Question, signal: AbortSignal): Promise<MirrorAnswer> {
-  const { method = 'GET', headersOnly } = question
+export async function requestMirror(url: URL, options: MirrorRequest, signal: AbortSignal): Promise<MirrorResponse> {
+  const { method = 'GET', headersOnly } = options
   const isSecure = url.protocol === 'https:'
-  const login = isSecure ? question.login : undefined
+  const login = isSecure ? options.login : undefined
   const headers = {
     'user-agent': 'Terraform/1.11.4',
     'accept-encoding': 'gzip',
     [PROBE_HEADER]: '1',
-    ...question.headers,
+    ...options.headers,
     ...(login && { authorization: login.authorization }),
   }
   const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]) }
@@ -88,6 +88,6 @@ function readChain(socket: TLSSocket): X509Certificate[] {
 /** Credentials for a server that clients on this machine trust, or whose certificate is from the mirror's own CA. */
 export async function createLogin(authorization: string, { config, env }: CheckContext): Promise<Login> {
   const { certificates } = await readGoRoots(env)
-  const own = await readCertificates(join(trustFolderOf(config), 'ca.pem'))
+  const own = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
   return { authorization, roots: [...certificates, ...own].map(String) }
 }

@@ -37,14 +37,14 @@ type ReadCandidate = Candidate & {
  * reader runs here and in the mirror, so exactly the files that it opens are sent.
  * @throws CommandError wrong use, if there is no configuration, or if the directory itself is unreadable or too large
  */
-export async function readConfigurationFolder(
-  folder: string,
+export async function readConfigurationDirectory(
+  directory: string,
   {
     environment,
     ...options
   }: Omit<WalkOptions, 'onSkipped'> & { readonly environment: Readonly<Record<string, string>> },
 ): Promise<Pick<WarmRequest, 'configuration' | 'configurationRoots' | 'checkout'>> {
-  const local = new LocalDirectory(folder)
+  const local = new LocalDirectory(directory)
   const notCovered: NotCovered[] = []
   const candidates = findCandidates(local, { ...options, onSkipped: (skipped) => notCovered.push(skipped) })
   const recorded = new RecordedFiles(local, environment)
@@ -61,9 +61,11 @@ export async function readConfigurationFolder(
   const roots = chooseRoots(read.filter(({ path }) => recorded.listed.get(path) !== undefined))
   if (roots.length === 0) {
     const [skipped] = notCovered
-    if (skipped !== undefined) throw wrongUse(`${posix.join(folder, skipped.file)}: ${skipped.reason}`)
+    if (skipped !== undefined) throw wrongUse(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
     const where = options.recursive ? 'in it or below it' : 'in it'
-    throw wrongUse(`${folder} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`)
+    throw wrongUse(
+      `${directory} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`,
+    )
   }
   // Terragrunt files that name variable files also say which of them init gets.
   const namesVariableFiles = [...recorded.texts].some(

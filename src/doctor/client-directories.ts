@@ -8,14 +8,14 @@ import { type Finding, findingsAbout } from './finding.ts'
 const about = findingsAbout('client file')
 
 /** Whether the directories that a client's configuration names are on this machine, and can be used. */
-export async function judgeFolders(file: ClientFile): Promise<Finding[]> {
+export async function judgeDirectories(file: ClientFile): Promise<Finding[]> {
   const { pluginCache, installations } = file.settings
   const [installation] = installations
   const mirrors = installation?.methods.filter(({ kind }) => kind === 'filesystem_mirror') ?? []
   const found = await Promise.all([
     pluginCache === undefined ? undefined : judgeCache(pluginCache, file),
     ...mirrors.map(({ place }) => judgeFilesystemMirror(place, file)),
-    ...[...(installation?.overrides.values() ?? [])].map((folder) => judgeOverride(folder, file)),
+    ...[...(installation?.overrides.values() ?? [])].map((directory) => judgeOverride(directory, file)),
   ])
   return found.filter((finding) => finding !== undefined)
 }
@@ -23,26 +23,26 @@ export async function judgeFolders(file: ClientFile): Promise<Finding[]> {
 /** The only path in which clients expand environment variables. */
 async function judgeCache({ text, line }: PlacedText, file: ClientFile): Promise<Finding | undefined> {
   const { env } = file.context
-  const folder = text.replace(/\$(?:\{(\w+)\}|(\w+))/g, (_, braced = '', plain = '') => env[braced || plain] ?? '')
-  if (folder === '') return undefined
-  const where = `${file.place(line)}: the plugin cache ${folder}`
-  const fault = findPathFault(folder, '$HOME')
+  const directory = text.replace(/\$(?:\{(\w+)\}|(\w+))/g, (_, braced = '', plain = '') => env[braced || plain] ?? '')
+  if (directory === '') return undefined
+  const where = `${file.place(line)}: the plugin cache ${directory}`
+  const fault = findPathFault(directory, '$HOME')
   if (fault !== undefined) return about.warning(`${where} ${fault.text}`, fault.remedy)
-  const state = await lookAt(folder, constants.R_OK | constants.W_OK | constants.X_OK)
+  const state = await lookAt(directory, constants.R_OK | constants.W_OK | constants.X_OK)
   switch (state) {
     case 'usable':
       return undefined
     case 'missing':
       return about.warning(
         `${where} does not exist, so every client command prints an error`,
-        `Create it (mkdir -p ${folder}), or remove plugin_cache_dir.`,
+        `Create it (mkdir -p ${directory}), or remove plugin_cache_dir.`,
       )
     case 'file':
       return about.problem(`${where} is not a directory`, 'Set plugin_cache_dir to a directory, or remove it.')
     case 'closed':
       return about.warning(
         `${where} cannot be written by this user`,
-        `Give the users who run the client write access to ${folder}.`,
+        `Give the users who run the client write access to ${directory}.`,
       )
   }
 }
@@ -108,11 +108,11 @@ async function lookAt(path: string, rights: number): Promise<'usable' | 'missing
 }
 
 /** Looks no further than the first provider. */
-async function hasProviders(folder: string, depth = 3): Promise<boolean> {
+async function hasProviders(directory: string, depth = 3): Promise<boolean> {
   if (depth === 0) return true
-  const entries = await readdir(folder, { withFileTypes: true }).catch(() => [])
+  const entries = await readdir(directory, { withFileTypes: true }).catch(() => [])
   for (const entry of entries.slice(0, 1_000)) {
-    if (!entry.isFile() && (await hasProviders(`${folder}/${entry.name}`, depth - 1))) return true
+    if (!entry.isFile() && (await hasProviders(`${directory}/${entry.name}`, depth - 1))) return true
   }
   return false
 }
