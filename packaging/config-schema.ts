@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { withHostMaps } from '../src/config/host-list.ts'
+import { withHostMaps } from '../src/config/load.ts'
 import { createSections } from '../src/config/schema.ts'
 
 /*

@@ -2,7 +2,6 @@ import { attempt } from './errors.ts'
 
 /** Any JSON value, as `JSON.parse` gives it. */
 export type JsonValue = null | boolean | number | string | JsonValue[] | JsonObject
-/** A JSON object, as `JSON.parse` gives it. */
 export interface JsonObject {
   [key: string]: JsonValue
 }

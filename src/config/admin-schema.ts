@@ -5,7 +5,6 @@ import { listenHost } from './address-kinds.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
 import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'
 
-/** Port of the admin API where none is given. */
 const DEFAULT_PORT = 8444
 
 /** Where the admin API is and what opens it, or `off`. */

@@ -9,7 +9,6 @@ import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { isProxyUrl } from './address-kinds.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
-import { withHostMaps } from './host-list.ts'
 import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
@@ -18,8 +17,11 @@ import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-
 import { listProblems, type Problem } from './schema-problems.ts'
 import { token } from './value-kinds.ts'
 
+/** Sections whose keys are hosts. */
+const HOST_SECTIONS = ['origins', 'hosts']
+
 /** The one variable that is read without being named in the configuration. */
-const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
+export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 
 const CR = 13
 const LF = 10
@@ -169,4 +171,34 @@ function withSingleValuesListed(value: unknown, schema: z.core.$ZodType | undefi
   return Object.fromEntries(
     Object.entries(value).map(([key, item]) => [key, withSingleValuesListed(item, findSchema(schema, [key]))]),
   )
+}
+
+/**
+ * Settings in which `origins` and `hosts` may be single hosts or lists, `[a.example, { b.example: { token: … } }]`, as maps from host to
+ * entry. Anything else stays as it is.
+ */
+export function withHostMaps(settings: unknown): unknown {
+  if (typeof settings !== 'object' || settings === null) return settings
+  return Object.fromEntries(
+    Object.entries(settings).map(([key, value]: [string, unknown]) => [
+      key,
+      HOST_SECTIONS.includes(key) ? toHostMap(value) : value,
+    ]),
+  )
+}
+
+function toHostMap(value: unknown): unknown {
+  const list = typeof value === 'string' ? [value] : value
+  return isHostList(list) ? toMap(list) : value
+}
+
+type HostList = readonly (string | Readonly<Record<string, unknown>>)[]
+
+function isHostList(value: unknown): value is HostList {
+  const isHost = (item: unknown) => typeof item === 'string' || (typeof item === 'object' && item !== null)
+  return Array.isArray(value) && value.length > 0 && value.every((item) => isHost(item) && !Array.isArray(item))
+}
+
+function toMap(list: HostList): Record<string, unknown> {
+  return Object.fromEntries(list.flatMap((item) => (typeof item === 'string' ? [[item, {}]] : Object.entries(item))))
 }

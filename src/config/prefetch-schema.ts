@@ -1,7 +1,5 @@
 import { z } from 'zod'
-import { entry, time, wholeNumber } from './value-kinds.ts'
-
-const DAY = 86_400_000
+import { DAY, entry, time, wholeNumber } from './value-kinds.ts'
 
 /** Which new versions are fetched before a client requests them. */
 export function prefetch() {

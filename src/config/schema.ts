@@ -15,10 +15,9 @@ import { prefetch } from './prefetch-schema.ts'
 import { shared } from './shared-schema.ts'
 import { tokenName } from './token-schema.ts'
 import { upstream } from './upstream-schema.ts'
-import { choice, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
+import { choice, DAY, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
 
 const HOUR = 3_600_000
-const DAY = 86_400_000
 /** Most origins of registry.opentofu.org have no key, and OpenTofu itself accepts them. */
 const OPENTOFU_REGISTRY = 'registry.opentofu.org'
 /** Whose providers and modules are meant by addresses without a host, or with the mirror's own. */

@@ -1,6 +1,5 @@
 import { z } from 'zod'
-
-const DAY = 86_400_000
+import { DAY } from './value-kinds.ts'
 
 /** The name of a token, as the log and the audit show it. */
 export function tokenName() {

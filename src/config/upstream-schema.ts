@@ -1,8 +1,6 @@
 import { z } from 'zod'
 import { proxy } from './address-kinds.ts'
-import { flag, type Path, section, size, text, time, wholeNumber } from './value-kinds.ts'
-
-const DAY = 86_400_000
+import { DAY, flag, type Path, section, size, text, time, wholeNumber } from './value-kinds.ts'
 
 /** How the mirror connects to origins. */
 export function upstream(path: Path) {

@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseSize, parseTime } from './units.ts'
 
-const DAY = 86_400_000
+export const DAY = 86_400_000
 
 /*
  * The kinds of values that the configuration has, as zod schemas. No message shows the value itself: it may be a secret

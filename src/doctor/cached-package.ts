@@ -3,7 +3,6 @@ import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
 import { DurableFolders } from '../server/store/disk/durable-folders.ts'
 import { findProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
 
-/** A package whose archive is cached. */
 export interface CachedPackage {
   readonly address: ProviderAddress
   readonly version: string

@@ -128,8 +128,7 @@ async function judgeChange(
   about: FindingsAbout,
 ): Promise<Finding[]> {
   const permitted = await readPermittedNames(authority)
-  const refused =
-    permitted === undefined ? [] : configured.filter((name) => !isPermitted(name.replace(/^\*\./, ''), permitted))
+  const refused = configured.filter((name) => !isPermitted(name, permitted))
   if (refused.length === 0) return []
   return [
     about.warning(

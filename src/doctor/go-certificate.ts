@@ -131,10 +131,7 @@ async function judgeConstraints(leaf: X509Certificate, issuers: readonly X509Cer
   const names = await readAlternativeNames(leaf)
   for (const issuer of issuers) {
     const permitted = await readPermittedNames(issuer)
-    const refused =
-      permitted === undefined
-        ? []
-        : names.filter((name) => !isPermitted(canonicalName(name).replace(/^\*\./, ''), permitted))
+    const refused = names.filter((name) => !isPermitted(canonicalName(name), permitted))
     if (refused.length === 0) continue
     const text = `${nameOf(issuer)} is not allowed to sign for ${refused.join(', ')} (its name constraints), so Go rejects the whole certificate`
     findings.push(about.problem(text, 'Reissue it without these names, or from a CA that is allowed to sign for them.'))

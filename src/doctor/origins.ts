@@ -14,7 +14,6 @@ import { checkInHouseOrigin } from './in-house.ts'
 import { type NamedOrigin, type TriedConnection, tryConnection } from './origin-connection.ts'
 import { judgeRegistry } from './registry.ts'
 
-/** The time limit of a connection. */
 const CONNECT_MS = 8_000
 
 /** A provider of each public registry that every mirror may request. */

@@ -1,4 +1,4 @@
-import { type ErrorCode, isMirrorError, MirrorError, messageOf } from '../base/errors.ts'
+import { type ErrorCode, isMirrorError, messageOf } from '../base/errors.ts'
 import type { ProviderUpstream } from '../server/upstream/provider-upstream.ts'
 import { DOCUMENT_LIMIT_MS } from '../terraform/protocol/document-limit.ts'
 import { formatPlatform, type Platform } from '../terraform/protocol/platform.ts'
@@ -23,7 +23,7 @@ export interface RegistryProbe {
 
 /** Discovery, a list of versions, one download document, SHA256SUMS and its signature, as the mirror itself judges them. */
 export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): Promise<readonly Finding[]> {
-  const { origin, upstream, provider, now } = probe
+  const { origin, upstream, provider } = probe
   const { hostname } = origin
   const list = findingsAbout(`origin ${hostname}: versions`)
   // Without a provider of its own, the response for this one shows at least whether there is a registry.
@@ -55,12 +55,12 @@ export async function judgeRegistry(probe: RegistryProbe, signal: AbortSignal): 
     return [list.problem(messageOf(error), remedyFor(error, hostname))]
   }
   const found = list.ok(`service discovery and the version list work; ${name} ${listed.version} is the newest`)
-  return [found, await judgeRelease(probe, { address, listed, now }, signal)]
+  return [found, await judgeRelease(probe, { address, listed }, signal)]
 }
 
 async function judgeRelease(
-  { origin, upstream }: RegistryProbe,
-  { address, listed, now }: { address: ProviderAddress; listed: ListedVersion; now: Date },
+  { origin, upstream, now }: RegistryProbe,
+  { address, listed }: { address: ProviderAddress; listed: ListedVersion },
   signal: AbortSignal,
 ): Promise<Finding> {
   const { hostname, settings } = origin
@@ -77,14 +77,8 @@ async function judgeRelease(
     const [authenticated] = packages
     const fault = refused[0]?.error ?? unanswered[0]?.error
     if (authenticated === undefined) {
-      const error =
-        fault ??
-        new MirrorError('UPSTREAM_INVALID', `${name} is not published for ${formatPlatform(platform)}`, {
-          host: hostname,
-          upstreamUrl: '',
-          reason: 'absent',
-        })
-      return about.problem(`${name}: ${error.message}`, remedyFor(error, hostname))
+      const reason = fault?.message ?? `${name} is not published for ${formatPlatform(platform)}`
+      return about.problem(`${name}: ${reason}`, fault ? remedyFor(fault, hostname) : invalidResponseRemedy(hostname))
     }
     const { authentication } = authenticated
     return about.ok(
@@ -99,8 +93,7 @@ async function judgeRelease(
 
 const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   NO_PROVIDER_SERVICE: (host) => `Check that ${host} is the host of a registry, or set its services["providers.v1"].`,
-  UPSTREAM_INVALID: (host) =>
-    `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`,
+  UPSTREAM_INVALID: invalidResponseRemedy,
   UPSTREAM_TLS: () => 'Set caFile to the CA certificate, for this origin or under hosts or upstream.',
   UPSTREAM_REFUSED: () =>
     'If that destination is intended, set allowPrivateAddresses, allowedHosts or allowHttp for this origin.',
@@ -116,6 +109,10 @@ const REMEDIES: Partial<Record<ErrorCode, (hostname: string) => string>> = {
   CHECKSUM_MISSING: () => 'The mirror rejects such releases: tell the publisher.',
   CHECKSUM_MISMATCH: () => 'The mirror rejects such releases: tell the publisher.',
   CHECKSUMS_INVALID: () => 'The mirror rejects such releases: tell the publisher.',
+}
+
+function invalidResponseRemedy(host: string): string {
+  return `A sign-in page or a web filter may be responding instead of ${host}. Ask the registry's operators, or set "services" for this origin to skip discovery.`
 }
 
 function remedyFor(error: unknown, hostname: string): string {

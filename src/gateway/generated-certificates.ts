@@ -1,9 +1,9 @@
 import {
   type CertificateAuthority,
   createCertificateAuthority,
-  mayIssueFor,
   parseCertificateAuthority,
 } from '../base/tls/certificate-authority.ts'
+import { isPermitted } from '../base/tls/certificate-names.ts'
 import { issueServerCertificate, RENEWAL_MS } from '../base/tls/server-certificate.ts'
 import type { Cluster } from './kubernetes/cluster.ts'
 import { type DataObject, keyOf, secretValue } from './kubernetes/objects.ts'
@@ -89,6 +89,6 @@ async function issue(secret: DataObject, hostname: string, now: Date): Promise<L
 
 function findObstacle(authority: CertificateAuthority, hostname: string, now: Date): string | undefined {
   if (authority.certificate.validToDate < now) return 'has expired'
-  if (mayIssueFor(authority, hostname)) return undefined
+  if (isPermitted(hostname, authority.permitted)) return undefined
   return `is allowed to sign only for ${authority.permitted?.domains.join(', ')}. Add --certificate-domain for ${hostname}`
 }

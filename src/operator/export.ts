@@ -1,8 +1,12 @@
 import { createHash } from 'node:crypto'
+import { createWriteStream } from 'node:fs'
+import { realpath, stat } from 'node:fs/promises'
 import { unescape as unescapeText } from 'node:querystring'
+import { pipeline } from 'node:stream/promises'
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
 import { Statistics } from '../admin-api/stock.ts'
+import { writeAtomically } from '../base/files/replace-file.ts'
 import { pluralize } from '../base/plural.ts'
 import { CommandError, wrongUse } from '../command-line/command-error.ts'
 import { note, print, printJson } from '../command-line/terminal/output.ts'
@@ -12,8 +16,10 @@ import { TooOld } from './api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { findPrefix } from './cached-items.ts'
 import { unpackMirrorDirectory } from './mirror-directory.ts'
-import { openOutput, type Write } from './output-file.ts'
 import { withProgress } from './transfer-progress.ts'
+
+/** Writes all that comes. @throws CommandError; what `bytes` throws */
+type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
 
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
@@ -137,4 +143,31 @@ function parseSince(text: string): string {
   const moment = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
   if (!Number.isNaN(moment.getTime())) return moment.toISOString()
   throw new InvalidArgumentError('Expected a date such as 2026-12-01, or a time span such as 14d.')
+}
+
+/**
+ * Where something large is written, `-` for standard output. A file is there when it is whole, and not before; a link is
+ * followed, and a pipe or a device is written to as it is.
+ * @throws CommandError for a directory
+ */
+export async function openOutput(name: string): Promise<Write> {
+  if (name === '-') return explained(name, (bytes) => pipeline(bytes, process.stdout, { end: false }))
+  const path = await realpath(name).catch(() => name)
+  const facts = await stat(path).catch(() => undefined)
+  if (facts?.isDirectory()) throw new CommandError(`${name} is a directory: name a file`)
+  const isFile = facts === undefined || facts.isFile()
+  return explained(name, (bytes) => (isFile ? writeAtomically(path, bytes) : pipeline(bytes, createWriteStream(path))))
+}
+
+function explained(name: string, write: Write): Write {
+  return async (bytes) => {
+    try {
+      await write(bytes)
+    } catch (error) {
+      if (error instanceof CommandError) throw error
+      const { code, message } = error as NodeJS.ErrnoException
+      const reason = code === 'EPIPE' ? 'the pipe was closed' : message
+      throw new CommandError(`cannot write ${name === '-' ? 'to standard output' : name}: ${reason}`, { cause: error })
+    }
+  }
 }

@@ -5,9 +5,9 @@ import type { Log } from '../log.ts'
 import {
   type CertificateAuthority,
   createCertificateAuthority,
-  mayIssueFor,
   parseCertificateAuthority,
 } from './certificate-authority.ts'
+import { isPermitted } from './certificate-names.ts'
 import { findRenewalReason, issueServerCertificate, type KeyPair, RENEWAL_MS } from './server-certificate.ts'
 
 export interface AutomaticCertificateOptions {
@@ -188,7 +188,7 @@ export class AutomaticCertificate implements AsyncDisposable {
     const { validToDate } = authority.certificate
     if (validToDate.getTime() - now.getTime() < RENEWAL_MS)
       return `expires on ${validToDate.toISOString().slice(0, 10)}`
-    const refused = this.#options.names.filter((name) => !mayIssueFor(authority, name))
+    const refused = this.#options.names.filter((name) => !isPermitted(name, authority.permitted))
     return refused.length === 0 ? undefined : `is not allowed to sign for ${refused.join(', ')}`
   }
 
@@ -214,7 +214,7 @@ export class AutomaticCertificate implements AsyncDisposable {
   #listNames(authority: CertificateAuthority): readonly string[] {
     const { names, machineName, log } = this.#options
     if (machineName === undefined || names.includes(machineName)) return names
-    if (mayIssueFor(authority, machineName)) return [...names, machineName]
+    if (isPermitted(machineName, authority.permitted)) return [...names, machineName]
     if (!this.#toldMachineName) {
       const message = `the TLS certificate leaves out this machine's name ${machineName}, for which the private CA is not allowed to sign; if clients use it, add it to listen.tls.names`
       log.info({ machineName }, message)

@@ -1,7 +1,7 @@
 import { createPrivateKey, KeyObject, X509Certificate } from 'node:crypto'
 import type * as x509 from '@peculiar/x509'
 import { loadAsn1, NAME_CONSTRAINTS, readPermittedNames } from './certificate-extensions.ts'
-import { isPermitted, type PermittedNames, permitNames } from './certificate-names.ts'
+import { type PermittedNames, permitNames } from './certificate-names.ts'
 import { DAY_MS, exportKeyPem, generateKeys, issuingParameters, loadX509 } from './x509-library.ts'
 
 const LIFETIME_MS = 3650 * DAY_MS
@@ -56,10 +56,6 @@ export async function parseCertificateAuthority(keyPem: string, pem: string): Pr
   const certificate = new X509Certificate(pem)
   if (!certificate.checkPrivateKey(signingKey)) throw new Error('the key does not belong to the certificate')
   return { certificate, signingKey, permitted: await readPermittedNames(certificate) }
-}
-
-export function mayIssueFor(authority: CertificateAuthority, name: string): boolean {
-  return authority.permitted === undefined || isPermitted(name, authority.permitted)
 }
 
 async function createNameConstraints({ domains, networks }: PermittedNames): Promise<x509.Extension> {

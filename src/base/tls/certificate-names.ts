@@ -46,7 +46,9 @@ export function permitNames(names: readonly string[]): PermittedNames {
   }
 }
 
-export function isPermitted(name: string, permitted: PermittedNames): boolean {
+/** An authority without name constraints may sign for every name. */
+export function isPermitted(name: string, permitted: PermittedNames | undefined): boolean {
+  if (permitted === undefined) return true
   if (isIP(name) === 0) return permitted.domains.some((domain) => name === domain || name.endsWith(`.${domain}`))
   const address = ipaddr.parse(name)
   return permitted.networks.some((network) => {

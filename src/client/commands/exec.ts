@@ -34,7 +34,6 @@ interface Options {
   readonly quiet?: boolean
 }
 
-/** `terramirror exec -- COMMAND…`. */
 export function defineExec(command: Command): void {
   addMirrorOptions(command)
     .usage('[options] -- <command> [arguments...]')

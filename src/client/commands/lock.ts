@@ -35,7 +35,6 @@ interface Options {
   readonly json: boolean
 }
 
-/** `terramirror lock [PATH…]`. */
 export function defineLock(command: Command): void {
   command
     .argument('[paths...]', 'directories to search, or lock files; default: the current directory')

@@ -17,7 +17,6 @@ Examples:
 "exec", "lock" and "client-config --mirror" then use this login and this CA, and renew the token.
 `
 
-/** `terramirror login URL`. */
 export function defineLogin(command: Command): void {
   addTrustOptions(command)
     .argument('[url]', URL_HELP)
@@ -37,7 +36,6 @@ export function defineLogin(command: Command): void {
     })
 }
 
-/** `terramirror logout URL`. */
 export function defineLogout(command: Command): void {
   command.argument('[url]', URL_HELP).action(async (text: string | undefined) => {
     const url = readUrl(text)

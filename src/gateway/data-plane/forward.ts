@@ -9,7 +9,6 @@ const MAX_ATTEMPTS = 3
 /** A timer with a longer delay would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** A timeout of the route has expired. */
 export class RouteTimeoutError extends Error {}
 
 /** A request on its way to a backend with at least one endpoint. */

@@ -15,7 +15,6 @@ export interface ResolvedBackend {
   readonly backend: Backend | undefined
 }
 
-/** Resolves a `backendRef` of a route. */
 export type BackendResolver = (route: HttpRoute, reference: Reference) => ResolvedBackend | Problem
 
 /** A resolver for one round. Routes to the same port of a Service share one list of endpoints. */

@@ -29,7 +29,6 @@ export function resolveGateway(round: Round, object: Gateway): ResolvedGateway {
   return { object, problem, listeners }
 }
 
-/** Brings the status of a Gateway up to date. */
 export function writeGatewayStatus(
   round: Round,
   gateway: ResolvedGateway,

@@ -5,7 +5,6 @@ import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { localAddress } from '../../config/address-kinds.ts'
 import type { Config } from '../../config/schema.ts'
 
-/** Where an admin API is. */
 export interface Endpoint {
   /** For people: `https://localhost:8444/`, `unix:/run/terramirror/admin.sock`. */
   readonly name: string

@@ -5,11 +5,12 @@ import { createAgent, selectProxy, sendHttp } from '../../base/net/http-transpor
 import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
 import { note, withWaitNotice } from '../../command-line/terminal/output.ts'
+import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import { AdminClient } from './client.ts'
 import type { Endpoint } from './endpoint.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
 import { API_PATH } from './failure.ts'
-import { ADMIN_TOKEN_VARIABLE, findToken, type TokenOptions } from './token.ts'
+import { findToken, type TokenOptions } from './token.ts'
 import type { Trust } from './trust.ts'
 import { findTrust } from './trust.ts'
 

@@ -1,11 +1,9 @@
 import { join } from 'node:path'
 import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
-
-/** The variable that holds the token of the admin API. */
-export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 
 /** What is sent to the admin API as bearer token, and where it was found, for messages. */
 export interface FoundToken {

@@ -2,7 +2,6 @@ import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
 import { Hcl1Scanner, type Hcl1Token } from './hcl1-scanner.ts'
 import type { Hcl1Item, Hcl1List, Hcl1Literal, Hcl1Object, Hcl1Value } from './hcl1-tree.ts'
 
-/** A file in HCL 1. */
 export interface Hcl1File {
   readonly root: Hcl1Object
   readonly isJson: boolean

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../../base/errors.ts'
+import { unlessInvalid } from '../../base/errors.ts'
 import { displayHostname, type Hostname, parseHostname } from '../protocol/hostname.ts'
 import { parseProviderAddress } from '../protocol/provider-address.ts'
 import type { InstallationMethod } from './client-settings.ts'
@@ -30,24 +30,15 @@ export function parsePattern(text: string, registry: string): ProviderPattern | 
 
 /** Clients also accept IP addresses, and a dot at the end. */
 function readHost(text: string): string | undefined {
-  try {
-    return parseHostname(text)
-  } catch (error) {
-    if (!isMirrorError(error)) throw error
-    return /^(?:[a-z\d-]+\.)+(?:[a-z\d-]*)(?::\d+)?$/i.test(text) ? text.toLowerCase() : undefined
-  }
+  const isAccepted = /^(?:[a-z\d-]+\.)+(?:[a-z\d-]*)(?::\d+)?$/i.test(text)
+  return unlessInvalid(() => parseHostname(text)) ?? (isAccepted ? text.toLowerCase() : undefined)
 }
 
 /** Unlike registries, clients refuse underscores. */
 function readNames({ namespace, type }: { namespace: string; type: string }) {
   const name = (text: string) => (text === '*' ? 'any' : text)
-  try {
-    const parts = { hostname: 'any.example', namespace: name(namespace), type: name(type) }
-    return `${namespace}${type}`.includes('_') ? undefined : parseProviderAddress(parts)
-  } catch (error) {
-    if (!isMirrorError(error)) throw error
-    return undefined
-  }
+  const parts = { hostname: 'any.example', namespace: name(namespace), type: name(type) }
+  return `${namespace}${type}`.includes('_') ? undefined : unlessInvalid(() => parseProviderAddress(parts))
 }
 
 /** Which providers a client looks for at each of its sources. */

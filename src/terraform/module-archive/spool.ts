@@ -1,7 +1,6 @@
 import type { FileHandle } from 'node:fs/promises'
 import { invalidModule } from './tree-layout.ts'
 
-/** The position of a file's bytes in the spool. */
 export interface SpoolPlace {
   readonly offset: number
 }

@@ -18,7 +18,6 @@ export type SourceEntry<Content> =
       readonly from: 'folder' | 'root'
     }
 
-/** A file of a `TreeLayout`. */
 export interface LaidOutFile<Content> {
   readonly executable: boolean
   readonly size: number
