@@ -52,19 +52,19 @@ export interface ErrorFields {
   UPSTREAM_UNREACHABLE: { host: string; upstreamUrl: string }
   /** The origin's certificate is not trusted or does not match its name. */
   UPSTREAM_TLS: { host: string; upstreamUrl: string }
-  /** No answer, or no complete answer, within the time limit. */
+  /** No response, or no complete response, within the time limit. */
   UPSTREAM_TIMEOUT: { host?: string; upstreamUrl?: string }
   /** A status that means neither success nor absence (401, 403, 5xx, an unexpected one). */
   UPSTREAM_STATUS: { host: string; upstreamUrl: string; upstreamStatus: number; detail?: string }
   /** 429, or 403 with an exhausted rate limit, or our own waiting time after one. */
   UPSTREAM_RATE_LIMITED: { host: string; upstreamUrl: string; upstreamStatus: number; retryAfterMs: number }
-  /** An answer that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
+  /** A response that is not what the protocol says: wrong media type, not JSON, a missing field, a broken encoding. */
   UPSTREAM_INVALID: { host: string; upstreamUrl: string; reason: string }
-  /** An answer larger than its limit. */
+  /** A response larger than its limit. */
   UPSTREAM_TOO_LARGE: { host: string; upstreamUrl: string; maxBytes: number }
   /** The connection guard refused: a private address, a host that is not allowed, a scheme that is not allowed. */
   UPSTREAM_REFUSED: { host: string; upstreamUrl: string; reason: string }
-  /** Service discovery: the host answers, but offers no `providers.v1`. */
+  /** Service discovery: the host responds, but offers no `providers.v1`. */
   NO_PROVIDER_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
   /** The same for `modules.v1`. */
   NO_MODULE_SERVICE: { hostname: string; upstreamUrl: string; upstreamStatus?: number }
@@ -74,7 +74,7 @@ export interface ErrorFields {
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
   /** This machine could not start git, or killed it. */
   GIT_UNAVAILABLE: { reason: string }
-  /** Mirrors that ask each other in a circle. */
+  /** Mirrors that are chained in a loop. */
   MIRROR_LOOP: { hops: readonly string[] }
 
   /** SHA256SUMS is missing, unreadable, or contradicts itself. */
@@ -138,8 +138,11 @@ export interface ErrorFields {
   BUCKET_RECORD_INVALID: { record: string }
   /** An operator purged the item while a replica was still fetching it. */
   ITEM_PURGED: { item: string }
-  /** The configuration is wrong; the message names the key and the place. */
-  CONFIGURATION: { key?: string }
+  /**
+   * The configuration is wrong; the message names the key and the place. `problems` has its lines if it may have several.
+   * `isInUse`: another process has the lock of the directory that the key names.
+   */
+  CONFIGURATION: { key?: string; problems?: readonly string[]; isInUse?: true }
   /** A module is being fetched, and it takes longer than a client waits. */
   MODULE_PENDING: { address: string; version: string }
   /** Work waited too long for a share of a total (`Budget`); `limit` names the total. */
@@ -170,9 +173,42 @@ export class MirrorError<C extends ErrorCode = ErrorCode> extends Error {
   }
 }
 
-/** True for our own errors, whatever the code. */
 export function isMirrorError(error: unknown): error is MirrorError {
   return error instanceof MirrorError
+}
+
+/** The result of `work`, or undefined if it throws. */
+export function attempt<T>(work: () => T): T | undefined {
+  try {
+    return work()
+  } catch {
+    return undefined
+  }
+}
+
+/** As `attempt`, for a parser. Only our own errors mean that its input is invalid, so all others are thrown. */
+export function unlessInvalid<T>(parse: () => T): T | undefined {
+  try {
+    return parse()
+  } catch (error) {
+    if (isMirrorError(error)) return undefined
+    throw error
+  }
+}
+
+export function messageOf(error: unknown): string {
+  return error instanceof Error ? error.message : String(error)
+}
+
+/** The error for text that is not `expected`, such as `a provider address`. */
+export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
+  code: C,
+  expected: string,
+  text: string,
+  reason: string,
+): MirrorError<C> {
+  const input = redactInput(text)
+  return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 
 const NOT_FOUND = [

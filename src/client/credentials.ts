@@ -1,7 +1,5 @@
-import { readFile } from 'node:fs/promises'
 import { MirrorError } from '../base/errors.ts'
-import { errnoOf } from '../base/files/storage-error.ts'
-import { decodeText } from '../base/files/text-file.ts'
+import { loadText } from '../base/files/text-file.ts'
 import { isBearerToken, TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
@@ -24,7 +22,7 @@ export interface CredentialOptions {
 export interface Credentials {
   /** Where the token comes from, for messages. */
   readonly source: string
-  /** @throws MirrorError `CONFIGURATION`, never with a token in it */
+  /** @throws MirrorError `CONFIGURATION`, `CREDENTIALS_MISSING` or `TOKEN_EXPIRED`, never with a token in it */
   readonly getToken: () => Promise<string>
 }
 
@@ -51,11 +49,9 @@ export function findCredentials(
 }
 
 async function readTokenFile(file: string): Promise<string> {
-  const bytes = await readFile(file).catch((error: unknown) => {
-    throw new MirrorError('CONFIGURATION', `cannot read the token file ${file} (${errnoOf(error)})`, {}, error)
-  })
-  const decoded = decodeText(bytes)
-  return checkToken('text' in decoded ? decoded.text.trim() : '', file)
+  const read = await loadText(file)
+  if ('problem' in read) throw new MirrorError('CONFIGURATION', `the token file ${file} ${read.problem}`, {})
+  return checkToken(read.text.trim(), file)
 }
 
 function checkToken(token: string, source: string): string {
@@ -78,7 +74,11 @@ function fromGitHub(url: URL, requestToken: string, source: string): Credentials
       const token = request().catch(async (error: Error) => {
         const last = await previous?.catch(() => undefined)
         if (last !== undefined) return last
-        throw new MirrorError('CONFIGURATION', `cannot get an OIDC token from GitHub Actions: ${error.message}`, {})
+        throw new MirrorError(
+          'CREDENTIALS_MISSING',
+          `cannot get an OIDC token from GitHub Actions: ${error.message}`,
+          {},
+        )
       })
       const entry = { token, renewAt: Date.now() + RENEW_AFTER_MS }
       current = entry

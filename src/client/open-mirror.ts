@@ -1,13 +1,15 @@
 import { isMirrorError, MirrorError } from '../base/errors.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
+import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
 import { type CredentialOptions, findCredentials } from './credentials.ts'
-import { isOnThisMachine } from './http-request.ts'
 import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
+
+const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
 
 export interface MirrorOptions extends CredentialOptions, TrustOptions {
   /** The base URL of a team's mirror. Undefined for the built-in one. */
@@ -42,13 +44,13 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
 export function assertEncrypted(url: URL): void {
-  if (url.protocol !== 'http:' || isOnThisMachine(url)) return
+  if (url.protocol !== 'http:' || isLoopbackUrl(url)) return
   throw new MirrorError('CONFIGURATION', `the token would be sent to ${url.host} unencrypted; use an https URL`, {})
 }
 
 /**
  * Makes the first request to a team's mirror. `source` says where the token came from, if there is one.
- * @throws MirrorError `CONFIGURATION` with what to do about it
+ * @throws what `request` throws; a failure of the mirror also says what to do about it
  */
 export async function reachMirror<T>(
   endpoint: MirrorEndpoint,
@@ -62,9 +64,9 @@ export async function reachMirror<T>(
       return request({ ...endpoint, ca: listPublicRoots() })
     })
   } catch (error) {
-    if (!isMirrorError(error) || error.is('CONFIGURATION')) throw error
+    if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
     const message = `cannot use the mirror ${endpoint.url}: ${explain(error, source)}`
-    throw new MirrorError('CONFIGURATION', message, {}, error)
+    throw new MirrorError(error.code, message, error.fields, error)
   }
 }
 

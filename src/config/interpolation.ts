@@ -1,16 +1,26 @@
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { describeErrno } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
 import type { KeyPath } from './schema-path.ts'
+
+/** `$NAME` at the start of a value, or of a part of it: `$HOME/x`, `user:$PASSWORD`. */
+const VARIABLE = /(?:^|[/:@])\$(\w+)/g
+
+/** A value that looks as if a shell should fill it in. */
+export interface ShellVariable {
+  readonly path: KeyPath
+  /** The placeholder that does what was probably meant. */
+  readonly placeholder: string
+}
 
 const MAX_FILE_BYTES = 1_000_000
 const PLACEHOLDER = /\$?\$\{([^}]*)(\}?)/g
 
-/** Where placeholders take their values from. */
 export interface InterpolationSource {
   readonly env: NodeJS.ProcessEnv
   /** Relative paths of `${file:PATH}` are resolved against it. */
-  readonly folder: string
+  readonly directory: string
   /** Called for each placeholder without a value. */
   readonly report: (path: KeyPath, problem: string) => void
 }
@@ -59,7 +69,7 @@ async function resolvePlaceholder(name: string, source: InterpolationSource, pat
 }
 
 async function readPlaceholderFile(name: string, source: InterpolationSource, path: KeyPath): Promise<string> {
-  const file = resolve(source.folder, name)
+  const file = resolve(source.directory, name)
   try {
     const bytes = await readFile(file)
     const decoded = decodeText(bytes)
@@ -67,13 +77,24 @@ async function readPlaceholderFile(name: string, source: InterpolationSource, pa
     else if ('problem' in decoded) source.report(path, `file ${file} ${decoded.problem}`)
     else return decoded.text.replace(/\r?\n$/, '')
   } catch (error) {
-    source.report(path, `file ${file} cannot be read (${errorCode(error)})`)
+    source.report(path, `file ${file} cannot be read (${describeErrno(error)})`)
   }
   return ''
 }
 
-/** The system's short name of a failure, such as `ENOENT`. */
-export function errorCode(error: unknown): string {
-  const code = error instanceof Error && 'code' in error ? error.code : undefined
-  return typeof code === 'string' ? code : 'unknown error'
+/**
+ * Finds `$HOME` and the like in a configuration, where they mean nothing. Names in capitals count, and those of variables
+ * that exist; only the latter are repeated in the placeholder, since anything else may be a secret.
+ */
+export function listShellVariables(value: unknown, env: NodeJS.ProcessEnv, path: KeyPath = []): ShellVariable[] {
+  if (typeof value === 'string') {
+    const names = Array.from(value.matchAll(VARIABLE), ([, name = '']) => name)
+    const name = names.find((each) => env[each] !== undefined) ?? names.find((each) => /^[A-Z_][A-Z\d_]*$/.test(each))
+    if (name === undefined) return []
+    return [{ path, placeholder: `\${env:${env[name] === undefined ? 'NAME' : name}}` }]
+  }
+  if (typeof value !== 'object' || value === null) return []
+  return Object.entries(value).flatMap(([key, item]: [string, unknown]) => {
+    return listShellVariables(item, env, [...path, Array.isArray(value) ? Number(key) : key])
+  })
 }

@@ -1,32 +1,34 @@
 import { existsSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { dirname, relative, resolve } from 'node:path'
+import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
+import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { isProxyUrl } from './address-kinds.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
-import { withHostMaps } from './host-list.ts'
-import { errorCode, interpolate } from './interpolation.ts'
+import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
-import { proxyFromEnvironment } from './proxy-environment.ts'
-import { type Config, covers, createSchema, createSections } from './schema.ts'
-import { formatKeyPath, type KeyPath } from './schema-path.ts'
+import { type Config, createSchema, createSections } from './schema.ts'
+import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
-import { listShellVariables } from './shell-variables.ts'
-import { withSingleValuesListed } from './single-values.ts'
 import { token } from './value-kinds.ts'
 
+/** Sections whose keys are hosts. */
+const HOST_SECTIONS = ['origins', 'hosts']
+
 /** The one variable that is read without being named in the configuration. */
-const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
+export const ADMIN_TOKEN_VARIABLE = 'TERRAMIRROR_ADMIN_TOKEN'
 
 const CR = 13
 const LF = 10
 
-/** Where the configuration comes from. */
 export interface LoadOptions {
   /** `--config FILE`, relative to `cwd`; without it the file of `findConfigFile` is read if it exists. */
-  readonly file?: string
+  readonly file?: string | undefined
   /** True to read no file at all. */
   readonly skipsFile?: boolean
   /** True if a server is to run with it. A `config.yml` is then read whenever it may be meant for the mirror. */
@@ -48,12 +50,12 @@ export interface LoadOptions {
 /**
  * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
  * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
- * proxy variables of the environment apply (`proxyFromEnvironment`), without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
+ * proxy variables of the environment apply, without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
  * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; values never appear
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
   const source = await openDocument(options)
-  const sections = createSections(source.folder)
+  const sections = createSections(source.directory)
   let settings = withHostMaps(options.adjust?.(Object(source.document.settings)) ?? source.document.settings)
   const overrides: Override[] = []
   for (const text of options.set) {
@@ -64,7 +66,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   settings = pickKeys(settings, options.only)
   const problems: Problem[] = []
   const report = (path: KeyPath, message: string) => problems.push({ path, message, namesKey: false })
-  const filled = await interpolate(settings, { env: options.env, folder: source.folder, report })
+  const filled = await interpolate(settings, { env: options.env, directory: source.directory, report })
   const placeOf = (path: KeyPath) => {
     const isOverride = overrides.some((override) => override.path.every((key, index) => key === path[index]))
     return isOverride ? '--set' : source.document.place(path)
@@ -80,7 +82,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
   const isServed = (host: string, section: 'origins' | 'git') =>
-    Object.keys(parsed.data[section]).some((key) => covers(key, host))
+    findOriginKey(Object.keys(parsed.data[section]), host) !== undefined
   for (const { path, problem } of [
     ...listEmptyPolicies(parsed.data.policies),
     ...listIdleRules(parsed.data, isServed),
@@ -105,20 +107,29 @@ function pickKeys(settings: unknown, only: LoadOptions['only']): unknown {
   return Object.fromEntries(Object.entries(Object(settings)).filter(([key]) => only.some((wanted) => wanted === key)))
 }
 
+/** Empty means not set. A value without a scheme is an http proxy, as in curl and Go. @throws MirrorError `CONFIGURATION` */
 function withProxyOfEnvironment(config: Config, env: NodeJS.ProcessEnv): Config {
-  const { proxy, ...upstream } = config.upstream
-  if (proxy === 'off') return { ...config, upstream }
-  if (proxy !== undefined) return config
-  return { ...config, upstream: { ...proxyFromEnvironment(env), ...upstream } }
+  const { proxy: configured, ...upstream } = config.upstream
+  if (configured === 'off') return { ...config, upstream }
+  if (configured !== undefined) return config
+  const name = ['HTTPS_PROXY', 'https_proxy', 'HTTP_PROXY'].find((variable) => env[variable])
+  const value = name && env[name]
+  const proxy = value && (value.includes('://') ? value : `http://${value}`)
+  if (proxy && !isProxyUrl(proxy)) {
+    const message = `environment variable ${name}: expected the URL of an http, https or socks5 proxy`
+    throw new MirrorError('CONFIGURATION', message, { key: 'upstream.proxy' })
+  }
+  const noProxy = env.NO_PROXY || env.no_proxy
+  return { ...config, upstream: { ...(proxy && { proxy }), ...(noProxy && { noProxy }), ...upstream } }
 }
 
 interface Source {
   readonly document: ConfigDocument
-  readonly folder: string
+  readonly directory: string
 }
 
 async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarning }: LoadOptions): Promise<Source> {
-  const defaults = { document: parseConfigDocument('', 'defaults'), folder: cwd }
+  const defaults = { document: parseConfigDocument('', 'defaults'), directory: cwd }
   if (skipsFile) return defaults
   const name = file ?? findConfigFile(cwd, isForServer)
   const path = resolve(cwd, name)
@@ -132,11 +143,11 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
     // In YAML a lone CR ends a line, but the parser would read a whole such file as its first comment.
     const decoded = decodeText(bytes.map((byte, index) => (byte === CR && bytes[index + 1] !== LF ? LF : byte)))
     if ('problem' in decoded) throw new MirrorError('CONFIGURATION', `${name} ${decoded.problem}`, {})
-    return { document: parseConfigDocument(decoded.text, name), folder: dirname(path) }
+    return { document: parseConfigDocument(decoded.text, name), directory: dirname(path) }
   } catch (error) {
     if (error instanceof MirrorError) throw error
-    if (file === undefined && errorCode(error) === 'ENOENT') return defaults
-    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${errorCode(error)})`
+    if (file === undefined && errnoOf(error) === 'ENOENT') return defaults
+    const message = `configuration file ${relative(cwd, path) || path} cannot be read (${describeErrno(error)})`
     throw new MirrorError('CONFIGURATION', message, {}, error)
   }
 }
@@ -148,5 +159,46 @@ function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath)
     const key = formatKeyPath(path)
     return `${placeOf(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
-  throw new MirrorError('CONFIGURATION', [...new Set(lines)].join('\n'), { key: formatKeyPath(first.path) })
+  const distinct = [...new Set(lines)]
+  throw new MirrorError('CONFIGURATION', distinct.join('\n'), { key: formatKeyPath(first.path), problems: distinct })
+}
+
+/** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */
+function withSingleValuesListed(value: unknown, schema: z.core.$ZodType | undefined): unknown {
+  if (schema === undefined || value === null || value === undefined) return value
+  if (Array.isArray(value)) return value.map((item) => withSingleValuesListed(item, findSchema(schema, [0])))
+  if (typeof value !== 'object') return unwrapSchema(schema) instanceof z.ZodArray ? [value] : value
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [key, withSingleValuesListed(item, findSchema(schema, [key]))]),
+  )
+}
+
+/**
+ * Settings in which `origins` and `hosts` may be single hosts or lists, `[a.example, { b.example: { token: … } }]`, as maps from host to
+ * entry. Anything else stays as it is.
+ */
+export function withHostMaps(settings: unknown): unknown {
+  if (typeof settings !== 'object' || settings === null) return settings
+  return Object.fromEntries(
+    Object.entries(settings).map(([key, value]: [string, unknown]) => [
+      key,
+      HOST_SECTIONS.includes(key) ? toHostMap(value) : value,
+    ]),
+  )
+}
+
+function toHostMap(value: unknown): unknown {
+  const list = typeof value === 'string' ? [value] : value
+  return isHostList(list) ? toMap(list) : value
+}
+
+type HostList = readonly (string | Readonly<Record<string, unknown>>)[]
+
+function isHostList(value: unknown): value is HostList {
+  const isHost = (item: unknown) => typeof item === 'string' || (typeof item === 'object' && item !== null)
+  return Array.isArray(value) && value.length > 0 && value.every((item) => isHost(item) && !Array.isArray(item))
+}
+
+function toMap(list: HostList): Record<string, unknown> {
+  return Object.fromEntries(list.flatMap((item) => (typeof item === 'string' ? [[item, {}]] : Object.entries(item))))
 }

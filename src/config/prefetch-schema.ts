@@ -1,9 +1,7 @@
 import { z } from 'zod'
-import { entry, time, wholeNumber } from './value-kinds.ts'
+import { DAY, entry, time, wholeNumber } from './value-kinds.ts'
 
-const DAY = 86_400_000
-
-/** Which new versions are fetched before a client asks for them. */
+/** Which new versions are fetched before a client requests them. */
 export function prefetch() {
   return entry(
     z.strictObject({

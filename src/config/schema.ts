@@ -1,6 +1,7 @@
 import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'
@@ -14,10 +15,9 @@ import { prefetch } from './prefetch-schema.ts'
 import { shared } from './shared-schema.ts'
 import { tokenName } from './token-schema.ts'
 import { upstream } from './upstream-schema.ts'
-import { choice, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
+import { choice, DAY, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
 
 const HOUR = 3_600_000
-const DAY = 86_400_000
 /** Most origins of registry.opentofu.org have no key, and OpenTofu itself accepts them. */
 const OPENTOFU_REGISTRY = 'registry.opentofu.org'
 /** Whose providers and modules are meant by addresses without a host, or with the mirror's own. */
@@ -45,7 +45,7 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
       const message = 'expected one host name with a dot, such as tf.acme.example'
       context.addIssue({ code: 'custom', path: ['origins', host], message })
     }
-    if (defaultOrigin !== undefined && !Object.keys(configured).some((pattern) => covers(pattern, defaultOrigin))) {
+    if (defaultOrigin !== undefined && findOriginKey(Object.keys(configured), defaultOrigin) === undefined) {
       const message = 'expected one of the origins; name the host under "origins" too'
       context.addIssue({ code: 'custom', path: ['defaultOrigin'], message })
     }
@@ -76,17 +76,12 @@ function onlyHost([origin, ...others]: readonly string[]): string | undefined {
   return others.length > 0 || origin?.startsWith('*.') ? undefined : origin
 }
 
-/** As the allow list of origins takes its patterns. */
-export function covers(pattern: string, hostname: string): boolean {
-  return pattern === hostname || (pattern.startsWith('*.') && hostname.endsWith(pattern.slice(1)))
-}
-
 /**
- * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `folder`.
+ * The schema of the keys alone, for walks over its shape (`schema-path.ts`). Relative paths are resolved against `directory`.
  * Descriptions and examples are the source of docs/configuration.md (`npm run docs`).
  */
-export function createSections(folder: string) {
-  const path = file(folder)
+export function createSections(directory: string) {
+  const path = file(directory)
   return z.strictObject({
     listen: listen(path).describe('Where clients connect.'),
     publicUrl: mirrorUrl().exactOptional().meta({

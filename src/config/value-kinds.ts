@@ -2,7 +2,7 @@ import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseSize, parseTime } from './units.ts'
 
-const DAY = 86_400_000
+export const DAY = 86_400_000
 
 /*
  * The kinds of values that the configuration has, as zod schemas. No message shows the value itself: it may be a secret
@@ -27,20 +27,18 @@ export function filled<Schema extends z.ZodType>(schema: Schema, expected: strin
   }, schema)
 }
 
-/** A path, made absolute against `folder`. */
-export function file(folder: string) {
+/** A path, made absolute against `directory`. */
+export function file(directory: string) {
   return z
     .string()
     .min(1, { error: 'expected a path' })
     .regex(/^(?!~(\/|$))/, { error: '~ is expanded only by shells; write the full path' })
-    .transform((path) => resolve(folder, path))
+    .transform((path) => resolve(directory, path))
     .meta({ kind: 'path' })
 }
 
-/** The schema of a path. */
 export type Path = ReturnType<typeof file>
 
-/** Any text. */
 export function text() {
   return z.string().meta({ kind: 'text' })
 }

@@ -1,17 +1,20 @@
 import { lstat, readFile, stat } from 'node:fs/promises'
-import { request as httpRequest } from 'node:http'
-import { request as httpsRequest, type RequestOptions } from 'node:https'
 import { dirname, join } from 'node:path'
 import { json } from 'node:stream/consumers'
+import { z } from 'zod'
+import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
-import { localAddress } from '../config/address-kinds.ts'
+import { sendHttp } from '../base/net/http-transport.ts'
 import type { AdminAddress } from '../config/admin-schema.ts'
 import { ADMIN_TOKEN_FILE } from '../server/startup/admin-token.ts'
-import { trustOurs } from '../server/startup/health-check.ts'
+import { locateOwnListener } from '../server/startup/health-check.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
-import { judgeLastReload } from './last-reload.ts'
 import { judgePort } from './public-listener.ts'
+
+const WithReload = z.object({
+  reload: z.object({ at: z.string(), error: z.string().nullable(), needsRestart: z.array(z.string()) }),
+})
 
 /** Whether the admin API accepts its token and nothing else, or could listen while the mirror is stopped. Adds the last reload. */
 export async function checkAdmin(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
@@ -19,8 +22,8 @@ export async function checkAdmin(context: CheckContext, signal: AbortSignal): Pr
   const { admin } = context.config
   if (admin === 'off') return [about.ok('admin is off')]
   if (context.otherUser !== undefined) return [about.closed(context.config.stateDir, context.otherUser)]
-  const folder = 'socket' in admin.listen ? await judgeSocketFolder(admin.listen.socket, about) : undefined
-  if (folder !== undefined) return [folder]
+  const directory = 'socket' in admin.listen ? await judgeSocketDirectory(admin.listen.socket, about) : undefined
+  if (directory !== undefined) return [directory]
   if ('port' in admin.listen && admin.listen.port === 0)
     return [about.ok('admin.listen.port is 0: the system chooses a free port')]
   if (!context.isRunning) return [await judgeFree(admin.listen, about)]
@@ -49,12 +52,13 @@ async function judgeRunning(
     )
   }
   try {
-    const isPlain = config.listen.tls === 'off' || 'socket' in listen
-    const send = isPlain ? httpRequest : httpsRequest
-    const target = { ...targetOf(listen), signal }
-    const options = isPlain ? target : await trustOurs(config, target)
-    const withoutToken = await ask(send, options)
-    const withToken = await ask(send, { ...options, headers: { authorization: `Bearer ${token}` } })
+    const target = { ...(await locateOwnListener(config, listen)), path: '/admin/api/v1/stats' }
+    const request = async (headers = {}) => {
+      const response = await sendHttp(target, { headers, signal })
+      return { status: response.statusCode, body: await json(response).catch(() => undefined) }
+    }
+    const withoutToken = await request()
+    const withToken = await request({ authorization: `Bearer ${token}` })
     if (withoutToken.status !== 401) {
       return about.problem(
         `${place} returns ${withoutToken.status} for a request without a token: it is not the admin API of a mirror`,
@@ -74,7 +78,7 @@ async function judgeRunning(
       'The mirror runs with another token: look for a rejected reload in its log, restart it, or use that token.',
     )
   } catch (error) {
-    const reason = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
+    const reason = errnoOf(error) ?? messageOf(error)
     return about.problem(
       `the mirror is running, but ${place} does not respond: ${reason}`,
       'If admin.listen has changed since the start, restart the mirror. Otherwise see its log.',
@@ -82,21 +86,14 @@ async function judgeRunning(
   }
 }
 
-function targetOf(listen: AdminAddress): RequestOptions {
-  const common = { path: '/admin/api/v1/stats', agent: false }
-  if ('socket' in listen) return { ...common, socketPath: listen.socket }
-  const { host, port } = listen
-  return { ...common, host: localAddress(host), port }
-}
-
 /** The mirror itself demands the same. */
-async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Finding | undefined> {
-  const folder = dirname(path)
-  const facts = await stat(folder).catch(() => undefined)
+async function judgeSocketDirectory(path: string, about: FindingsAbout): Promise<Finding | undefined> {
+  const directory = dirname(path)
+  const facts = await stat(directory).catch(() => undefined)
   if (facts !== undefined && (facts.mode & 0o022) !== 0) {
     return about.problem(
-      `other users can write to ${folder}, the directory of admin.listen.socket`,
-      `Use a subdirectory: ${join(folder, 'terramirror', 'admin.sock')}.`,
+      `other users can write to ${directory}, the directory of admin.listen.socket`,
+      `Use a subdirectory: ${join(directory, 'terramirror', 'admin.sock')}.`,
     )
   }
   const found = await lstat(path).catch(() => undefined)
@@ -104,12 +101,19 @@ async function judgeSocketFolder(path: string, about: FindingsAbout): Promise<Fi
   return about.problem(`${path} exists and is not a socket`, 'Move it away, or set admin.listen.socket.')
 }
 
-function ask(send: typeof httpsRequest, options: RequestOptions): Promise<{ status: number; body: unknown }> {
-  return new Promise((resolve, reject) => {
-    const request = send(options, async (response) => {
-      resolve({ status: response.statusCode ?? 0, body: await json(response).catch(() => undefined) })
-    })
-    request.on('error', reject)
-    request.end()
-  })
+/** What the response of `/stats` says about the last reload. Nothing before the first one. */
+function judgeLastReload(statistics: unknown): Finding[] {
+  const about = findingsAbout('reload')
+  const reload = WithReload.safeParse(statistics).data?.reload
+  if (reload === undefined) return []
+  const { at, error, needsRestart } = reload
+  const result =
+    error === null
+      ? about.ok(`the mirror reloaded its configuration at ${at}`)
+      : about.problem(
+          `the mirror rejected its configuration at ${at}, and still uses the previous tokens and policies: ${error}`,
+          'Correct that, then send SIGHUP or restart the mirror.',
+        )
+  if (needsRestart.length === 0) return [result]
+  return [result, about.warning(`changes to ${needsRestart.join(', ')} are not in effect yet`, 'Restart the mirror.')]
 }

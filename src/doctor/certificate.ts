@@ -2,13 +2,14 @@ import { X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isMirrorError } from '../base/errors.ts'
+import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
 import { readPermittedNames } from '../base/tls/certificate-extensions.ts'
 import { CertificateFiles } from '../base/tls/certificate-files.ts'
 import { canonicalName, isPermitted, listConfiguredNames } from '../base/tls/certificate-names.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeChain } from './go-certificate.ts'
-import { parseCertificates, readGoRoots } from './go-roots.ts'
+import { readGoRoots } from './go-roots.ts'
 
 const NEVER_MS = 2 ** 31 - 1
 
@@ -40,7 +41,7 @@ interface Files {
 async function judgeFiles(files: Files, context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
   const { certFile } = files
   const refused = await judgeReading(files, context, about)
-  const chain = parseCertificates(await readFile(certFile, 'utf8').catch(() => ''))
+  const chain = await readCertificates(certFile)
   if (chain.length === 0) return refused
   const { certificates: roots } = await readGoRoots(context.env)
   const demands = {
@@ -78,21 +79,21 @@ function clientNames({ config, baseUrl }: CheckContext): string[] {
 
 async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Promise<Finding[]> {
   const { config, baseUrl, now } = context
-  const folder = join(config.stateDir, 'tls')
+  const directory = join(config.stateDir, 'tls')
   const { tls, host: listenHost, behindTlsProxy } = config.listen
   const more = typeof tls === 'object' && 'names' in tls ? tls.names : []
   const publicUrl = config.publicUrl === undefined || behindTlsProxy ? {} : { publicUrl: config.publicUrl }
   const configured = listConfiguredNames({ listenHost, ...publicUrl, names: more })
-  const asked = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
-  const unknown = asked.filter((name) => !configured.includes(name))
+  const used = baseUrl === undefined || behindTlsProxy ? [] : [canonicalName(baseUrl.hostname)]
+  const unknown = used.filter((name) => !configured.includes(name))
   const findings = unknown.map((name) =>
     about.problem(
       `clients use ${name}, and the certificate that the mirror creates does not have this name`,
       `Set publicUrl to their address, or listen.tls to { auto: true, names: [${name}] }, and restart the mirror.`,
     ),
   )
-  const pem = await readFile(join(folder, 'ca.pem'), 'utf8').catch(() => undefined)
-  const server = await readFile(join(folder, 'server.pem'), 'utf8').catch(() => undefined)
+  const pem = await readFile(join(directory, 'ca.pem'), 'utf8').catch(() => undefined)
+  const server = await readFile(join(directory, 'server.pem'), 'utf8').catch(() => undefined)
   if (pem === undefined) {
     return [
       ...findings,
@@ -101,11 +102,11 @@ async function judgeAutomatic(context: CheckContext, about: FindingsAbout): Prom
   }
   const authority = parseCertificates(pem)[0]
   if (authority === undefined || server === undefined) {
-    const file = join(folder, authority === undefined ? 'ca.pem' : 'server.pem')
+    const file = join(directory, authority === undefined ? 'ca.pem' : 'server.pem')
     return [
       about.problem(
         `${file} is missing or not a certificate`,
-        `Restore ${folder} from a backup. Without one, delete the directory and give every client the new CA.`,
+        `Restore ${directory} from a backup. Without one, delete the directory and give every client the new CA.`,
       ),
     ]
   }
@@ -127,8 +128,7 @@ async function judgeChange(
   about: FindingsAbout,
 ): Promise<Finding[]> {
   const permitted = await readPermittedNames(authority)
-  const refused =
-    permitted === undefined ? [] : configured.filter((name) => !isPermitted(name.replace(/^\*\./, ''), permitted))
+  const refused = configured.filter((name) => !isPermitted(name, permitted))
   if (refused.length === 0) return []
   return [
     about.warning(

@@ -1,4 +1,4 @@
-import { isMirrorError } from '../base/errors.ts'
+import { unlessInvalid } from '../base/errors.ts'
 import type { HostBlock } from '../terraform/hcl/client-settings.ts'
 import { displayHostname, parseHostname } from '../terraform/protocol/hostname.ts'
 import type { ClientFile, ClientFileFindings } from './client-rule.ts'
@@ -18,39 +18,28 @@ export function judgeHosts(file: ClientFile): ClientFileFindings {
 
 function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile): ClientFileFindings {
   const where = place(line)
-  let host: string
-  try {
-    host = parseHostname(label)
-  } catch (error) {
-    if (!isMirrorError(error)) throw error
-    return {
-      findings: [
-        about.problem(
-          `${where}: "${label}" is not a valid host name`,
-          'Use the host name of a registry, such as registry.terraform.io.',
-        ),
-      ],
-      mirrors: [],
-    }
+  const host = unlessInvalid(() => parseHostname(label))
+  if (host === undefined) {
+    const remedy = 'Use the host name of a registry, such as registry.terraform.io.'
+    return { findings: [about.problem(`${where}: "${label}" is not a valid host name`, remedy)], mirrors: [] }
   }
   const findings: Finding[] = []
   const mirrors: URL[] = []
-  for (const [name, folder] of Object.entries(SERVICES)) {
+  for (const [name, kind] of Object.entries(SERVICES)) {
     const text = services.get(name)?.text
     if (text === undefined) {
       if (services.size === 0) continue
-      const shown = displayHostname(parseHostname(host))
       findings.push(
         about.warning(
-          `${where}: the host block of ${shown} lacks ${name}; it replaces service discovery, so ${folder} of that host cannot be found`,
-          `Add "${name}" = "https://MIRROR/v1/${folder}/${host}/".`,
+          `${where}: the host block of ${displayHostname(host)} lacks ${name}; it replaces service discovery, so ${kind} of that host cannot be found`,
+          `Add "${name}" = "https://MIRROR/v1/${kind}/${host}/".`,
         ),
       )
       continue
     }
-    const { finding, mirror } = judgeService(text, { name, folder, host, where })
-    if (finding !== undefined) findings.push(finding)
-    if (mirror !== undefined) mirrors.push(mirror)
+    const judged = judgeService(text, { name, kind, host, where })
+    if (judged instanceof URL) mirrors.push(judged)
+    else if (judged !== undefined) findings.push(judged)
   }
   if (services.size === 0) {
     findings.push(
@@ -63,33 +52,27 @@ function judgeHost({ label, line, services }: HostBlock, { place }: ClientFile):
   return { findings, mirrors }
 }
 
+/** The base URL of the mirror that a service leads to, or what is wrong. Undefined if it leads somewhere else. */
 function judgeService(
   text: string,
-  { name, folder, host, where }: { name: string; folder: string; host: string; where: string },
-): { finding?: Finding; mirror?: URL } {
+  { name, kind, host, where }: { name: string; kind: string; host: string; where: string },
+): URL | Finding | undefined {
   const url = URL.parse(text)
   const isHttp = url !== null && /^https?:$/.test(url.protocol)
-  if (!isHttp)
-    return {
-      finding: about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${folder}/${host}/.`),
-    }
-  const [, base, doorHost, slash] = new RegExp(`^(.*/)v1/${folder}/([^/]+)(/?)$`).exec(url.pathname) ?? []
-  if (base === undefined) return {}
+  if (!isHttp) return about.problem(`${where}: ${name} is not a valid URL`, `Write https://MIRROR/v1/${kind}/${host}/.`)
+  const [, base, servedHost, slash] = new RegExp(`^(.*/)v1/${kind}/([^/]+)(/?)$`).exec(url.pathname) ?? []
+  if (base === undefined) return undefined
   if (slash === '') {
-    return {
-      finding: about.problem(
-        `${where}: the URL of ${name} does not end with a slash, so clients drop its last path segment`,
-        `Write ${url.protocol}//${url.host}${url.pathname}/`,
-      ),
-    }
+    return about.problem(
+      `${where}: the URL of ${name} does not end with a slash, so clients drop its last path segment`,
+      `Write ${url.protocol}//${url.host}${url.pathname}/`,
+    )
   }
-  if (doorHost !== host) {
-    return {
-      finding: about.problem(
-        `${where}: ${name} of ${host} leads to ${doorHost}`,
-        `Write https://${url.host}${base}v1/${folder}/${host}/; one block for each registry.`,
-      ),
-    }
+  if (servedHost !== host) {
+    return about.problem(
+      `${where}: ${name} of ${host} leads to ${servedHost}`,
+      `Write https://${url.host}${base}v1/${kind}/${host}/; one block for each registry.`,
+    )
   }
-  return { mirror: new URL(base, url) }
+  return new URL(base, url)
 }

@@ -1,24 +1,28 @@
-import { access, readFile } from 'node:fs/promises'
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { gunzipSync } from 'node:zlib'
+import { attempt, messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
-import { trustFolderOf } from '../base/tls/tls-identity.ts'
-import { createLogin } from './access/login.ts'
+import { type JsonObject, parseJsonObject } from '../base/json.ts'
+import { bareHostname } from '../base/net/authority.ts'
+import { parseCertificates } from '../base/net/ca-certificates.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
 import { basicAuthorization, withoutCredentials } from './access/url-credentials.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from './finding.ts'
 import { judgeChain } from './go-certificate.ts'
-import { parseCertificates, readGoRoots } from './go-roots.ts'
-import { askMirror, type MirrorAnswer } from './mirror-question.ts'
+import { readGoRoots } from './go-roots.ts'
+import { createLogin, type MirrorResponse, requestMirror } from './mirror-request.ts'
 
 /** What was found at the address of a mirror. */
 export interface View {
   readonly findings: readonly Finding[]
-  /** A Terramirror answers there, so more can be asked of it. */
+  /** A Terramirror responds there, so further checks can use it. */
   readonly isOurs: boolean
 }
 
-/** Whether a mirror answers at a base URL, and whether clients of this machine would trust what it shows. */
+/** Whether a mirror responds at a base URL, and whether clients of this machine would trust what it shows. */
 export async function viewMirror(url: URL, name: string, context: CheckContext, signal: AbortSignal): Promise<View> {
   const about = findingsAbout(name)
   const baseUrl = withoutCredentials(url)
@@ -29,36 +33,38 @@ export async function viewMirror(url: URL, name: string, context: CheckContext, 
       isOurs: false,
     }
   }
-  let answer: MirrorAnswer
+  let response: MirrorResponse
   try {
-    answer = await askHealth(url, context, signal)
+    response = await requestHealth(url, context, signal)
   } catch (error) {
     return { findings: [describeSilence(error, baseUrl, about)], isOurs: false }
   }
-  const trust = await judgeTrust(baseUrl, answer, context, findingsAbout(`${name}: certificate`))
-  const fault = describeAnswer(answer, baseUrl, about)
-  if (fault !== undefined && !(await isPublished(answer, baseUrl, signal)))
+  const trust = await judgeTrust(baseUrl, response, context, findingsAbout(`${name}: certificate`))
+  const fault = describeResponse(response, baseUrl, about)
+  if (fault !== undefined && !(await isPublished(response, baseUrl, signal)))
     return { findings: [...trust, fault], isOurs: false }
   return { findings: [...trust, about.ok(`the mirror responds at ${baseUrl.href}`)], isOurs: true }
 }
 
-/** The mirror answers without credentials, but a proxy in front of it may want those in the URL. */
-async function askHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorAnswer> {
+/** The mirror responds without credentials, but a proxy in front of it may want those in the URL. */
+async function requestHealth(url: URL, context: CheckContext, signal: AbortSignal): Promise<MirrorResponse> {
   const health = new URL('healthz', withoutCredentials(url))
-  const answer = await askMirror(health, {}, signal)
-  if (answer.status === 200 || url.username + url.password === '') return answer
-  return askMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(() => answer)
+  const response = await requestMirror(health, {}, signal)
+  if (response.status === 200 || url.username + url.password === '') return response
+  return requestMirror(health, { login: await createLogin(basicAuthorization(url), context) }, signal).catch(
+    () => response,
+  )
 }
 
-/** A gateway may answer 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
-async function isPublished(health: MirrorAnswer, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
+/** A gateway may return 404 for `/healthz` itself, and forward only the paths of clients. The mirror's error at one of them identifies it. */
+async function isPublished(health: MirrorResponse, baseUrl: URL, signal: AbortSignal): Promise<boolean> {
   if (health.status !== 404 || errorOf(health).code !== undefined) return false
-  const answer = await askMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
-  return answer !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(answer).code ?? '')
+  const response = await requestMirror(new URL('providers/', baseUrl), {}, signal).catch(() => undefined)
+  return response !== undefined && ['ROUTE_NOT_FOUND', 'CREDENTIALS_MISSING'].includes(errorOf(response).code ?? '')
 }
 
 function describeSilence(error: unknown, { href, hostname, port }: URL, about: FindingsAbout): Finding {
-  const code = errnoOf(error) ?? (error instanceof Error ? error.message : String(error))
+  const code = errnoOf(error) ?? messageOf(error)
   if (code === 'EPROTO' || /wrong version number|packet length/.test(String(error))) {
     return about.problem(
       `${href} speaks plain http, and clients need https`,
@@ -85,7 +91,7 @@ function describeSilence(error: unknown, { href, hostname, port }: URL, about: F
 
 async function judgeTrust(
   baseUrl: URL,
-  { chain }: MirrorAnswer,
+  { chain }: MirrorResponse,
   context: CheckContext,
   about: FindingsAbout,
 ): Promise<readonly Finding[]> {
@@ -94,14 +100,10 @@ async function judgeTrust(
   const authority = parseCertificates(await readAuthority(baseUrl, context))
   // Behind another mirror's certificate, ours would be the wrong thing to trust.
   const own = authority.filter((each) => chain.some((shown) => shown.checkIssued(each)))
-  const name = baseUrl.hostname.replace(/^\[(.*)\]$/, '$1')
-  const bundle = join(trustFolderOf(config), 'ca-bundle.pem')
-  const isReadable = await access(bundle).then(
-    () => true,
-    () => false,
-  )
+  const name = bareHostname(baseUrl)
+  const bundle = join(trustDirectoryOf(config), 'ca-bundle.pem')
   const setting =
-    own.length > 0 && isReadable
+    own.length > 0 && existsSync(bundle)
       ? `export SSL_CERT_FILE=${bundle}`
       : 'set SSL_CERT_FILE to a file that contains it and the public roots'
   const trustRemedy = `Configure clients to trust it (see docs/client-configuration.md). For this shell: ${setting}.`
@@ -119,23 +121,26 @@ async function judgeTrust(
 
 /** The authority of this mirror, in PEM: from its file, or from the mirror itself if the file is closed to this user. */
 async function readAuthority(baseUrl: URL, { config, otherUser }: CheckContext): Promise<string> {
-  const ask = () => askMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
-  const answer = otherUser === undefined ? undefined : await ask().catch(() => undefined)
-  if (answer !== undefined) return decode(answer.headers, answer.body)
+  const request = () => requestMirror(new URL('ca.pem', baseUrl), {}, AbortSignal.timeout(3_000))
+  const response = otherUser === undefined ? undefined : await request().catch(() => undefined)
+  if (response !== undefined) return decode(response)
   return readFile(join(config.stateDir, 'tls', 'ca.pem'), 'utf8').catch(() => '')
 }
 
-function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: FindingsAbout): Finding | undefined {
-  const { status, headers, body } = answer
-  if (isHealthy(answer)) return undefined
+function describeResponse(
+  response: MirrorResponse,
+  { href, pathname }: URL,
+  about: FindingsAbout,
+): Finding | undefined {
+  const { status, headers } = response
+  if (isHealthy(response)) return undefined
   if (status >= 300 && status < 400) {
     return about.problem(
       `${href} redirects to ${redacted(headers.location)}`,
       'Point clients directly to that address, or remove the redirect from the proxy.',
     )
   }
-  const text = decode(headers, body)
-  if (headers['x-request-id'] !== undefined && text.includes('"ROUTE_NOT_FOUND"')) {
+  if (headers['x-request-id'] !== undefined && errorOf(response).code === 'ROUTE_NOT_FOUND') {
     return about.problem(
       `the mirror receives ${pathname} as part of each path, and returns 404`,
       `Configure the proxy to remove ${pathname} before it forwards a request.`,
@@ -154,25 +159,28 @@ function describeAnswer(answer: MirrorAnswer, { href, pathname }: URL, about: Fi
   )
 }
 
-/** Whether this is what a mirror answers at `/healthz`. */
-export function isHealthy({ status, headers, body }: MirrorAnswer): boolean {
-  return status === 200 && decode(headers, body).includes('"status":"ok"')
+/** Whether this is what a mirror returns at `/healthz`. */
+export function isHealthy(response: MirrorResponse): boolean {
+  return response.status === 200 && jsonOf(response)?.status === 'ok'
 }
 
 /** Undoes gzip, as clients do. */
-export function decode(headers: MirrorAnswer['headers'], body: Buffer): string {
-  try {
-    return (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString('utf8')
-  } catch {
-    return ''
-  }
+function decode({ headers, body }: MirrorResponse): string {
+  return attempt(() => (headers['content-encoding'] === 'gzip' ? gunzipSync(body) : body).toString()) ?? ''
 }
 
-/** What an error answer says; it has a `code` only if it comes from the mirror. */
-export function errorOf({ headers, body }: MirrorAnswer): { code: string | undefined; text: string } {
-  const json = decode(headers, body)
-  const message = /"error":"((?:[^"\\]|\\.){1,300})/.exec(json)?.[1]?.replaceAll('\\"', '"')
-  return { code: /"code":"([A-Z_]+)"/.exec(json)?.[1], text: message ?? headers['content-type'] ?? 'no body' }
+/** Undefined if the body is not a JSON object. */
+export function jsonOf(response: MirrorResponse): JsonObject | undefined {
+  return parseJsonObject(decode(response))
+}
+
+/** What an error response says; it has a `code` only if it comes from the mirror. */
+export function errorOf(response: MirrorResponse): { code: string | undefined; text: string } {
+  const { code, error } = jsonOf(response) ?? {}
+  return {
+    code: typeof code === 'string' && /^[A-Z_]+$/.test(code) ? code : undefined,
+    text: typeof error === 'string' ? error.slice(0, 300) : (response.headers['content-type'] ?? 'no body'),
+  }
 }
 
 function redacted(location: string | undefined): string {

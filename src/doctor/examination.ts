@@ -1,22 +1,22 @@
 import { existsSync } from 'node:fs'
-import { createLog } from '../base/log.ts'
+import { silentLog } from '../base/log.ts'
 import { listConfigFiles } from '../config/config-file.ts'
+import type { LoadOptions } from '../config/load.ts'
 import type { Config } from '../config/schema.ts'
-import { findProviderAddress, parseProviderAddressText } from '../terraform/protocol/provider-address.ts'
+import { findProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { createAccessChecks } from './access/access-checks.ts'
 import { findRoutes } from './access/client-credentials.ts'
 import { readGivenToken } from './access/client-token.ts'
 import { redactUrls } from './access/url-credentials.ts'
 import { checkAdmin } from './admin-listener.ts'
-import { findCachedPackage } from './cached-package.ts'
+import { checkBaseUrl, findClientUrl } from './base-url.ts'
 import { checkCertificate } from './certificate.ts'
 import { type Check, runChecks } from './check.ts'
 import type { CheckContext } from './check-context.ts'
 import { checkClientFile, readClientFile } from './client-file.ts'
 import { readConfigured } from './configuration.ts'
+import { checkDirectories } from './directories.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { checkFolders } from './folders.ts'
-import { checkFront, findFrontUrl } from './front.ts'
 import { checkGitClient } from './git-client.ts'
 import { findLockState, judgeLock } from './lock.ts'
 import { createOriginChecks } from './origins.ts'
@@ -30,29 +30,16 @@ import { checkSpace } from './space.ts'
 /** The time limit of each check. */
 const LIMIT_MS = 30_000
 
-/** A provider of each public registry that every mirror may ask for. */
-const WELL_KNOWN: Readonly<Record<string, string>> = {
-  'registry.terraform.io': 'hashicorp/null',
-  'registry.opentofu.org': 'hashicorp/null',
-}
-
-/** What to examine. */
-export interface ExaminationOptions {
-  /** Configuration file; default `config.yaml` in `cwd`, if there is one. */
-  readonly file?: string
-  /** The values of `--set`. */
-  readonly set: readonly string[]
-  readonly cwd: string
-  readonly env: NodeJS.ProcessEnv
+export interface ExaminationOptions extends Pick<LoadOptions, 'file' | 'set' | 'cwd' | 'env'> {
   /** A CLI configuration of a client. */
-  readonly clientFile?: string
+  readonly clientFile?: string | undefined
   /** A file with a token or a JWT; default: the token of `TERRAMIRROR_TOKEN`. */
-  readonly tokenFile?: string
+  readonly tokenFile?: string | undefined
   /** Where clients reach the mirror, ending with `/`; default `publicUrl`. */
-  readonly baseUrl?: URL
-  /** No origin is asked. */
+  readonly baseUrl?: URL | undefined
+  /** No origin is contacted. */
   readonly isOffline: boolean
-  /** `HOST/NAMESPACE/TYPE`, to ask their origins for, and the mirror. */
+  /** `HOST/NAMESPACE/TYPE`, to request from their origins and from the mirror. */
   readonly providers: readonly string[]
   /** Default: the clock. */
   readonly now?: () => Date
@@ -66,8 +53,7 @@ export interface ExaminationOptions {
  */
 export async function examine(options: ExaminationOptions): Promise<readonly Finding[]> {
   const { file, set, cwd, env, providers } = options
-  const place = { ...(file === undefined ? {} : { file }), set, cwd, env }
-  const { config, findings } = await readConfigured(place)
+  const { config, findings } = await readConfigured({ file, set, cwd, env })
   if (config === undefined) return findings
   const lock = await findLockState(config.dataDir)
   const url = options.baseUrl?.href ?? config.publicUrl
@@ -80,7 +66,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
     isRunning: lock.kind === 'running',
     otherUser: await findOtherUser(config.stateDir),
     now: options.now ?? (() => new Date()),
-    log: createLog({ level: 'silent', format: 'json' }, { write: () => undefined }),
+    log: silentLog(),
   }
   const run = async (checks: readonly Check[]) => (await runChecks(checks, options.limitMs ?? LIMIT_MS)).map(redactUrls)
   const clientChecks = await createClientChecks(options, context)
@@ -90,7 +76,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
   }
   const checks: readonly Check[] = [
     { name: 'secret files', run: () => checkSecretFiles(context, file, cwd) },
-    { name: 'folders', run: () => checkFolders(context) },
+    { name: 'folders', run: () => checkDirectories(context) },
     { name: 'space', run: () => checkSpace(config) },
     { name: 'lock', run: async () => [judgeLock(lock, context)] },
     { name: 'listener', run: (signal) => checkListener(context, signal) },
@@ -102,7 +88,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
       ? []
       : [{ name: 'git', run: (signal: AbortSignal) => checkGitClient(context, signal) }]),
     ...createBucketChecks(context),
-    ...createOriginChecks(context, (hostname) => chooseProvider(hostname, context)),
+    ...createOriginChecks(context),
     ...clientChecks,
   ]
   return [...findings, ...(await run(checks))]
@@ -125,10 +111,10 @@ async function createClientChecks(options: ExaminationOptions, context: CheckCon
   const subject = {
     given: token && 'value' in token ? token : undefined,
     routes: client && 'settings' in client ? findRoutes(client) : [],
-    frontUrl: findFrontUrl(context),
+    clientUrl: findClientUrl(context),
   }
   return [
-    { name: 'base URL', run: (signal) => checkFront(subject, context, signal) },
+    { name: 'base URL', run: (signal) => checkBaseUrl(subject, context, signal) },
     { name: 'client file', run: async (signal) => (client ? checkClientFile(client, signal) : []) },
     ...createAccessChecks(subject, context),
     { name: 'token', run: async () => (token && 'verdict' in token ? [token] : []) },
@@ -140,14 +126,6 @@ function createBucketChecks(context: CheckContext): Check[] {
   const { shared } = context.config
   if (shared === undefined) return []
   return [{ name: 'bucket', run: async (signal) => (await import('./bucket.ts')).checkBucket(shared, context, signal) }]
-}
-
-/** `NAMESPACE/TYPE`: the one that the user names, or else a cached one, or a well-known one. */
-async function chooseProvider(hostname: string, { providers, config, log }: CheckContext): Promise<string | undefined> {
-  const named = providers.map(parseProviderAddressText).find((each) => each.hostname === hostname)
-  const address = named ?? (await findCachedPackage(config.dataDir, log, hostname))?.address
-  if (address !== undefined) return `${address.namespace}/${address.type}`
-  return WELL_KNOWN[hostname]
 }
 
 /** True for a text that `--provider` takes: `HOST/NAMESPACE/TYPE`. */

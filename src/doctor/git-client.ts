@@ -3,20 +3,21 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { errnoOf } from '../base/files/storage-error.ts'
-import { trustFolderOf } from '../base/tls/tls-identity.ts'
+import { parseCertificates, readCertificates } from '../base/net/ca-certificates.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
+import { checksOutLfsFiles, LIST_LFS_FILTERS } from '../terraform/protocol/git-lfs.ts'
 import { listGitPrefixes } from '../terraform/protocol/git-rules.ts'
 import { findGitVersionProblem } from '../terraform/protocol/git-version.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { parseCertificates } from './go-roots.ts'
-import { askMirror } from './mirror-question.ts'
+import { requestMirror } from './mirror-request.ts'
 
 /** A repository that stands for all of a host. */
 const SOME_REPOSITORY = 'owner/name.git'
 
 type Git = (...args: string[]) => Promise<string>
 
-/** Whether git is there for the repositories that are served, and whether git on this machine asks the mirror for them. */
+/** Whether git is there for the repositories that are served, and whether git on this machine fetches them from the mirror. */
 export async function checkGitClient(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, baseUrl, env } = context
   const git = async (...args: string[]): Promise<string> =>
@@ -33,8 +34,8 @@ export async function checkGitClient(context: CheckContext, signal: AbortSignal)
   const mirror = baseUrl?.href ?? `https://localhost:${config.listen.port}/`
   const findings: Finding[] = []
   for (const host of Object.keys(config.git)) findings.push(await checkHost(git, host, { mirror, signal }, context))
-  const asksMirror = findings.some(({ verdict }) => verdict !== 'skipped')
-  if (asksMirror && (await downloadsLfsFiles(git, env))) {
+  const usesMirror = findings.some(({ verdict }) => verdict !== 'skipped')
+  if (usesMirror && checksOutLfsFiles(await readSetting(git, ...LIST_LFS_FILTERS), env)) {
     const fault = 'git-lfs is active on this machine, so `init` fails for repositories with files in LFS'
     findings.push(about.warning(fault, 'Set GIT_LFS_SKIP_SMUDGE=1: the mirror does not serve those files.'))
   }
@@ -91,11 +92,11 @@ async function findTrustFault(
   if (file === '') return hasOwnAuthority ? 'is not set' : undefined
   const pem = await readFile(file, 'utf8').catch((error: Error) => error)
   if (pem instanceof Error) return `names ${file}, which cannot be read (${errnoOf(pem)})`
-  const [own] = parseCertificates(await readFile(join(trustFolderOf(config), 'ca.pem'), 'utf8').catch(() => ''))
+  const [own] = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
   if (!hasOwnAuthority || own === undefined) return undefined
   if (parseCertificates(pem).some(({ raw }) => raw.equals(own.raw))) return undefined
   // A proxy in front of the mirror may show a certificate of another authority.
-  const shown = baseUrl && (await askMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
+  const shown = baseUrl && (await requestMirror(baseUrl, { headersOnly: true }, signal).catch(() => undefined))
   return shown?.chain[0]?.checkIssued(own) === false ? undefined : `names ${file}, which lacks the mirror's CA`
 }
 
@@ -111,12 +112,6 @@ async function findTargets(git: Git, forms: readonly string[]): Promise<{ target
   const overlaps = (form: string) =>
     prefixes.some((each) => each !== '' && (each.startsWith(form) || form.startsWith(each)))
   return { targets, bypassing: forms.filter((form) => !overlaps(form)) }
-}
-
-async function downloadsLfsFiles(git: Git, env: CheckContext['env']): Promise<boolean> {
-  if (/^(?:1|true|on|yes)$/i.test(env.GIT_LFS_SKIP_SMUDGE ?? '')) return false
-  const filters = await readSetting(git, '--get-regexp', '^filter\\.lfs\\.(smudge|process)$')
-  return filters !== '' && !filters.includes('--skip')
 }
 
 /** Git fails if there is no such setting. */

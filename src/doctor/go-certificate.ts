@@ -1,5 +1,6 @@
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
+import { attempt } from '../base/errors.ts'
 import { readAlternativeNames, readPermittedNames } from '../base/tls/certificate-extensions.ts'
 import { canonicalName, isPermitted } from '../base/tls/certificate-names.ts'
 import type { Finding, FindingsAbout } from './finding.ts'
@@ -15,7 +16,6 @@ const WISE_RSA_BITS = 2048
 const MAX_RSA_BITS = 8192
 const MAX_DEPTH = 8
 
-/** What a certificate chain must satisfy. */
 export interface ChainDemands {
   /** Names and addresses that clients use. */
   readonly names: readonly string[]
@@ -131,10 +131,7 @@ async function judgeConstraints(leaf: X509Certificate, issuers: readonly X509Cer
   const names = await readAlternativeNames(leaf)
   for (const issuer of issuers) {
     const permitted = await readPermittedNames(issuer)
-    const refused =
-      permitted === undefined
-        ? []
-        : names.filter((name) => !isPermitted(canonicalName(name).replace(/^\*\./, ''), permitted))
+    const refused = names.filter((name) => !isPermitted(canonicalName(name), permitted))
     if (refused.length === 0) continue
     const text = `${nameOf(issuer)} is not allowed to sign for ${refused.join(', ')} (its name constraints), so Go rejects the whole certificate`
     findings.push(about.problem(text, 'Reissue it without these names, or from a CA that is allowed to sign for them.'))
@@ -173,14 +170,9 @@ function judgeEnd(end: PathEnd, { trustRemedy }: ChainDemands, about: FindingsAb
 }
 
 function hasIssued(issuer: X509Certificate, certificate: X509Certificate): boolean {
-  try {
-    return certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)
-  } catch {
-    return false
-  }
+  return attempt(() => certificate.checkIssued(issuer) && certificate.verify(issuer.publicKey)) ?? false
 }
 
-/** The name of a certificate in messages. */
 function nameOf({ subject, subjectAltName }: X509Certificate): string {
   return `the certificate "${oneLine(subject ?? '') || subjectAltName}"`
 }

@@ -6,9 +6,9 @@ import { findHealthProblem } from '../server/startup/health-check.ts'
 import type { CheckContext } from './check-context.ts'
 import { isHealthy } from './client-view.ts'
 import { type Finding, findingsAbout } from './finding.ts'
-import { askMirror } from './mirror-question.ts'
+import { requestMirror } from './mirror-request.ts'
 
-/** Whether the mirror answers on its port, or, while it does not run, could listen there. */
+/** Whether the mirror responds on its port, or, while it does not run, could listen there. */
 export async function checkListener(context: CheckContext, signal: AbortSignal): Promise<readonly Finding[]> {
   const { config, isRunning, otherUser } = context
   const about = findingsAbout('listener')
@@ -22,19 +22,18 @@ export async function checkListener(context: CheckContext, signal: AbortSignal):
   return [about.problem(`the mirror is running, but ${problem}`, remedy)]
 }
 
-/** Without the files of the mirror, only its answer tells whether it is one. */
+/** Without the files of the mirror, only its response shows whether it is one. */
 async function judgeFromOutside({ listen }: Config, otherUser: string, signal: AbortSignal): Promise<Finding> {
   const about = findingsAbout('listener')
   const place = `${listen.host} port ${listen.port}`
   const address = localAddress(listen.host)
   const host = address.includes(':') ? `[${address}]` : address
   const url = new URL(`${listen.tls === 'off' ? 'http' : 'https'}://${host}:${listen.port}/healthz`)
-  const answer = await askMirror(url, {}, signal).catch(() => undefined)
-  if (answer !== undefined && isHealthy(answer)) return about.ok(`a mirror responds on ${place}`)
+  const response = await requestMirror(url, {}, signal).catch(() => undefined)
+  if (response !== undefined && isHealthy(response)) return about.ok(`a mirror responds on ${place}`)
   return about.skipped(`cannot tell whether the mirror responds on ${place}; run as ${otherUser}`)
 }
 
-/** A port that should be free. */
 export interface WantedPort {
   readonly check: string
   /** The key of the configuration that names it. */

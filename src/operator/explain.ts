@@ -19,7 +19,7 @@ const EXAMPLES = [
   'terramirror explain git::https://github.com/acme/net v1.0.0',
 ]
 
-/** `terramirror explain`: why clients see what they see, with the facts behind it. Asks no origin. */
+/** `terramirror explain`: why clients see what they see, with the facts behind it. Contacts no origin. */
 export function defineExplain(command: Command): void {
   command.option(
     '--policy <name>',
@@ -33,7 +33,7 @@ export function defineExplain(command: Command): void {
 async function explain(command: Command, words: readonly string[], options: Options): Promise<void> {
   const query = { ...(parseRepository(words) ?? parseWords(words)), policy: options.policy }
   const client = await openAdminClient(command, options)
-  const explanation = await client.ask({ path: ['explain'], query, schema: Explanation })
+  const explanation = await client.request({ path: ['explain'], query, schema: Explanation })
   await (options.json ? printJson(explanation) : print(formatExplanation(explanation)))
 }
 

@@ -4,7 +4,7 @@ import { Job, type JobItem, JobOutcome, JobPage, JobWithItems } from '../admin-a
 import { formatAge } from '../command-line/terminal/age.ts'
 import { formatFacts } from '../command-line/terminal/facts.ts'
 import { print, printJson, printRaw } from '../command-line/terminal/output.ts'
-import { Table } from '../command-line/terminal/table.ts'
+import type { Column } from '../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatCoverage } from './job/coverage-text.ts'
 import { followJob } from './job/follow.ts'
@@ -25,29 +25,21 @@ interface WatchOptions extends AdminOptions {
   readonly quiet: boolean
 }
 
-const jobColumns = [
-  { title: 'JOB', cell: ({ id }: Job) => id },
-  { title: 'KIND', cell: ({ kind }: Job) => kind },
-  { title: 'STATE', cell: ({ state }: Job) => state },
-  { title: 'CREATED', cell: ({ createdAt }: Job) => formatAge(createdAt) },
-  {
-    title: 'ITEMS',
-    align: 'right' as const,
-    cell: ({ progress }: Job) => `${progress.done}/${progress.total}`,
-  },
-  { title: 'BYTES', align: 'right' as const, cell: ({ progress }: Job) => prettyBytes(progress.bytes) },
-  { title: 'FAILED', align: 'right' as const, cell: (job: Job) => String(countBad(job)) },
+const jobColumns: readonly Column<Job>[] = [
+  { title: 'JOB', cell: ({ id }) => id },
+  { title: 'KIND', cell: ({ kind }) => kind },
+  { title: 'STATE', cell: ({ state }) => state },
+  { title: 'CREATED', cell: ({ createdAt }) => formatAge(createdAt) },
+  { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
+  { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
+  { title: 'FAILED', align: 'right', cell: (job) => String(countBad(job)) },
 ]
 
-const itemColumns = [
-  { title: 'OUTCOME', cell: ({ outcome }: JobItem) => outcome ?? '' },
-  {
-    title: 'SIZE',
-    align: 'right' as const,
-    cell: ({ totalBytes, bytes }: JobItem) => prettyBytes(totalBytes ?? bytes),
-  },
-  { title: 'ITEM', cell: ({ item }: JobItem) => item },
-  { title: 'REASON', cell: ({ reason, code }: JobItem) => [reason, code && `(${code})`].filter(Boolean).join(' ') },
+const itemColumns: readonly Column<JobItem>[] = [
+  { title: 'OUTCOME', cell: ({ outcome }) => outcome ?? '' },
+  { title: 'SIZE', align: 'right', cell: ({ totalBytes, bytes }) => prettyBytes(totalBytes ?? bytes) },
+  { title: 'ITEM', cell: ({ item }) => item },
+  { title: 'REASON', cell: ({ reason, code }) => [reason, code && `(${code})`].filter(Boolean).join(' ') },
 ]
 
 /** `terramirror jobs`: background work. */
@@ -66,7 +58,7 @@ function defineList(command: Command): void {
     const { json, all } = options
     const client = await openAdminClient(command, options)
     const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobPage })
-    await printPages(pages, { json, all, table: new Table(jobColumns), empty: 'there are no jobs' })
+    await printPages(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
   })
 }
 
@@ -89,13 +81,13 @@ async function show(command: Command, id: string, options: ShowOptions): Promise
   const { json, all, outcome } = options
   const client = await openAdminClient(command, options)
   const query = { outcome, limit: all ? 500 : 100 }
-  if (json && !all) return printJson(await client.ask({ path: ['jobs', id], query, schema: JobWithItems }))
+  if (json && !all) return printJson(await client.request({ path: ['jobs', id], query, schema: JobWithItems }))
   if (!json) {
-    const job = await client.ask({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
+    const job = await client.request({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
     await print(`${formatJob(job)}${formatCoverage(job.coverage)}\n`)
   }
   const pages = client.pages({ path: ['jobs', id], query, schema: JobWithItems })
-  await printPages(pages, { json, all, table: new Table(itemColumns), empty: 'it has no such items' })
+  await printPages(pages, { json, all, columns: itemColumns, empty: 'it has no such items' })
 }
 
 function formatJob(job: Job): string {
@@ -142,7 +134,7 @@ function defineCancel(command: Command): void {
     ['terramirror jobs cancel JOB'],
   ).action(async (id: string, options: AdminOptions) => {
     const client = await openAdminClient(command, options)
-    const job = await client.ask({ method: 'DELETE', path: ['jobs', id], schema: Job })
+    const job = await client.request({ method: 'DELETE', path: ['jobs', id], schema: Job })
     await (options.json ? printJson(job) : print(formatJob(job)))
   })
 }

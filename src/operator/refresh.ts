@@ -21,7 +21,7 @@ interface Options extends AdminOptions {
   readonly accept: boolean
 }
 
-/** `terramirror refresh`: asks the origin again; the only way to replace a version that was published again with other content. */
+/** `terramirror refresh`: queries the origin again; the only way to replace a version that was published again with other content. */
 export function defineRefresh(command: Command): void {
   addAdminOptions(
     command
@@ -37,7 +37,7 @@ async function refresh(command: Command, words: readonly string[], options: Opti
   if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await openAdminClient(command, options)
-  const result = await client.ask({
+  const result = await client.request({
     method: 'POST',
     path: ['refresh'],
     body,

@@ -2,9 +2,8 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { Job } from '../admin-api/jobs.ts'
 import { parseSize } from '../config/units.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
-import { findPrefix } from './cached-prefix.ts'
-import { printResult } from './job/result.ts'
-import { printStarted } from './job/started.ts'
+import { findPrefix } from './cached-items.ts'
+import { printResult, printStarted } from './job/result.ts'
 import { watchJob } from './job/watch.ts'
 
 const EXAMPLES = [
@@ -40,7 +39,7 @@ async function verify(command: Command, words: readonly string[], options: Optio
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await client.ask({ method: 'POST', path: ['verify'], body, schema: Job })
+  const job = await client.request({ method: 'POST', path: ['verify'], body, schema: Job })
   if (detach) return printStarted(job, options)
   process.exitCode = await printResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
 }

@@ -1,5 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import prettyBytes from 'pretty-bytes'
+import { PinSet } from '../admin-api/changes.ts'
 import { type Coverage, type Job, JobWithItems } from '../admin-api/jobs.ts'
 import { type PlannedItem, WarmPlan, type WarmRequest, WarmStarted } from '../admin-api/warm.ts'
 import { type ExitCode, wrongUse } from '../command-line/command-error.ts'
@@ -10,13 +11,11 @@ import type { AdminClient } from './api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from './api/options.ts'
 import { formatCoverage } from './job/coverage-text.ts'
 import { formatItemResult } from './job/progress-text.ts'
-import { printResult } from './job/result.ts'
-import { printStarted } from './job/started.ts'
+import { printResult, printStarted } from './job/result.ts'
 import { watchJob } from './job/watch.ts'
-import { putPins } from './pin.ts'
 import { readWarmRequest, type WarmSelection } from './warm-request.ts'
 
-/** Many origins may have to be asked for sizes. */
+/** The sizes may have to be requested from many origins. */
 const PLAN_LIMIT_MS = 1_200_000
 
 /** Longer lists hide the summary above them. */
@@ -54,7 +53,7 @@ interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
   readonly strict: boolean
 }
 
-/** `terramirror warm`: a job that fetches things before anybody asks for them. */
+/** `terramirror warm`: a job that fetches things before anyone requests them. */
 export function defineWarm(command: Command): void {
   addAdminOptions(
     command
@@ -113,14 +112,14 @@ async function warm(command: Command, words: readonly string[], options: Options
     process.exitCode = await printPlan(client, request, options)
     return
   }
-  const job = await client.ask({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
+  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
   if (detach) return printStarted(job, options)
   const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
   const details = options.json ? '' : await formatCached(client, finished.job)
   const exitCode = await printResult(finished, { ...options, details })
   process.exitCode = exitCode || strictExitCode(finished.job.coverage, options)
   if (pin === undefined || finished.job.state !== 'done') return
-  const set = await putPins(client, pin, { jobs: [job.id] })
+  const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
   note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
 }
 
@@ -128,7 +127,7 @@ async function warm(command: Command, words: readonly string[], options: Options
 async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise<string> {
   const count = outcomes.done + outcomes.held
   if (count === 0) return ''
-  const page = await client.ask({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
+  const page = await client.request({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
   const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MOST_SHOWN)
   const lines = items.map((item) => `  ${formatItemResult('warm', item)}\n`)
   const isCut = items.length > 0 && count > items.length
@@ -147,7 +146,7 @@ const planColumns: readonly Column<PlannedItem>[] = [
 ]
 
 async function printPlan(client: AdminClient, body: WarmRequest, options: Options): Promise<ExitCode> {
-  const plan = await client.ask({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
+  const plan = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
   const { items, coverage } = plan
   await (options.json ? printJson(plan) : print(formatPlan(plan) + formatCoverage(coverage)))
   const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held').length

@@ -3,13 +3,13 @@ import { chmod, mkdir, open, readdir, readFile, rename, rm } from 'node:fs/promi
 import { join } from 'node:path'
 import { MirrorError } from '../errors.ts'
 import { ignoreFixedMode } from '../runtime/file-mode.ts'
+import { describeErrno, errnoOf } from './storage-error.ts'
 
 const TEMPORARY = '.tmp'
 
 /** Readable by the owner only, or by everyone. */
 export type FileMode = 0o600 | 0o644
 
-/** How an `AtomicFolder` is used. */
 export interface AtomicFolderOptions {
   /** Whether only its owner can open the directory, or everyone. */
   readonly mode: 0o700 | 0o755
@@ -21,12 +21,12 @@ export interface AtomicFolderOptions {
 export class AtomicFolder {
   readonly path: string
   readonly #mode: number
-  readonly #guard: Guard
+  readonly #content: string
 
   constructor(path: string, { mode, content }: AtomicFolderOptions) {
     this.path = path
     this.#mode = mode
-    this.#guard = createGuard(content)
+    this.#content = content
   }
 
   /** Creates the directory if needed, sets its mode, and deletes what a crash left behind. @throws MirrorError `STORAGE_FAILED` */
@@ -48,7 +48,7 @@ export class AtomicFolder {
   read(name: string): Promise<string | undefined> {
     return this.#guard(`read ${this.file(name)}`, () =>
       readFile(this.file(name), 'utf8').catch((error: unknown) => {
-        if (findCode(error) === 'ENOENT') return undefined
+        if (errnoOf(error) === 'ENOENT') return undefined
         throw error
       }),
     )
@@ -77,8 +77,17 @@ export class AtomicFolder {
     }
     // Windows cannot sync a directory.
     if (process.platform === 'win32') return
-    await using folder = await open(this.path)
-    await folder.sync()
+    await using directory = await open(this.path)
+    await directory.sync()
+  }
+
+  #guard<T>(operation: string, work: () => Promise<T>): Promise<T> {
+    return work().catch((error: unknown) => {
+      const code = describeErrno(error)
+      const isFull = code === 'ENOSPC' || code === 'EDQUOT'
+      const message = `cannot ${operation} (${code}); ${this.#content} kept there`
+      throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)
+    })
   }
 }
 
@@ -87,23 +96,4 @@ async function writeDurably(path: string, text: string, mode: FileMode): Promise
   await file.chmod(mode).catch(ignoreFixedMode)
   await file.writeFile(text)
   await file.sync()
-}
-
-type Guard = <T>(operation: string, work: () => Promise<T>) => Promise<T>
-
-function createGuard(content: string): Guard {
-  return async (operation, work) => {
-    try {
-      return await work()
-    } catch (error) {
-      const code = findCode(error) ?? 'unknown error'
-      const isFull = code === 'ENOSPC' || code === 'EDQUOT'
-      const message = `cannot ${operation} (${code}); ${content} kept there`
-      throw new MirrorError(isFull ? 'STORAGE_FULL' : 'STORAGE_FAILED', message, { operation }, error)
-    }
-  }
-}
-
-function findCode(error: unknown): string | undefined {
-  return error instanceof Error && 'code' in error && typeof error.code === 'string' ? error.code : undefined
 }

@@ -7,7 +7,7 @@ import type { Log } from '../log.ts'
 import {
   describeThisProcess,
   isAlive,
-  isOfOtherFolder,
+  isOfOtherDirectory,
   isOnThisMachine,
   type LockHolder,
   parseLockHolder,
@@ -80,7 +80,7 @@ export class FolderLock implements AsyncDisposable {
       else await delay(STEP_MS)
     }
     const message = `Cannot lock ${KINDS[options.key]} ${options.folder}: other processes are trying at the same time.`
-    throw new MirrorError('CONFIGURATION', message, { key: options.key })
+    throw new MirrorError('CONFIGURATION', message, { key: options.key, isInUse: true })
   }
 
   /** Deletes the lock if it is still ours. */
@@ -168,7 +168,7 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
   if (holder === undefined) return seen.ageMs > TORN_MS
   const here = isOnThisMachine(holder, us)
   // The lock came with a copy, and its heartbeats go to the original directory. A share that is mounted twice looks the same.
-  const isCopy = here && isOfOtherFolder(holder, us)
+  const isCopy = here && isOfOtherDirectory(holder, us)
   const isSilent = seen.ageMs > SILENT_MS
   if (here && !isCopy ? !(await isAlive(holder, us)) : isSilent) return true
   const who = `process ${holder.pid} on ${holder.hostname} has been writing to it since ${holder.since}`
@@ -179,7 +179,7 @@ async function isStale(seen: SeenLock, us: LockHolder, { folder, key }: FolderLo
       ? `Stop that process, or choose another ${key}`
       : `If that machine is gone, ${again}`
   const message = `Only one process may write to a ${KINDS[key]}, and ${who} (lock file ${join(folder, 'lock')}). ${advice}.`
-  throw new MirrorError('CONFIGURATION', message, { key })
+  throw new MirrorError('CONFIGURATION', message, { key, isInUse: true })
 }
 
 /**

@@ -6,9 +6,8 @@ import { pluralize } from '../../base/plural.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
-import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { note, print, printJson, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { collect } from '../../command-line/text-files.ts'
-import { withWaitNotice } from '../../command-line/wait-notice.ts'
 import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import { parsePlatformName } from '../../terraform/protocol/platform.ts'
 import { completeLockFile, type LockResult } from '../lock/complete-lock-file.ts'
@@ -36,7 +35,6 @@ interface Options {
   readonly json: boolean
 }
 
-/** `terramirror lock [PATH…]`. */
 export function defineLock(command: Command): void {
   command
     .argument('[paths...]', 'directories to search, or lock files; default: the current directory')

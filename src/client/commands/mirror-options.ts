@@ -1,11 +1,10 @@
 import type { Command } from 'commander'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
-import { withWaitNotice } from '../../command-line/wait-notice.ts'
+import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { Session } from '../exec/session.ts'
 import { type OpenMirror, openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
 
-/** What `addMirrorOptions` gives a command's action. */
 export interface MirrorFlags {
   readonly mirror?: string
   readonly local?: boolean

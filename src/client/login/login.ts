@@ -1,14 +1,21 @@
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { spawn } from 'node:child_process'
+import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { CommandError } from '../../command-line/command-error.ts'
 import { LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
 import { assertEncrypted, reachMirror } from '../open-mirror.ts'
-import { openBrowser } from './browser.ts'
 import { OidcProvider } from './oidc-provider.ts'
 import { listenForRedirect } from './redirect-listener.ts'
 import { LoginFile, type Tokens } from './stored-login.ts'
+
+const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
+  darwin: ['open'],
+  // Unlike `start`, this needs no shell, which would split the URL at each `&`.
+  win32: ['rundll32', 'url.dll,FileProtocolHandler'],
+}
 
 export interface LoginOptions extends TrustOptions {
   /** False for the device flow. */
@@ -25,7 +32,7 @@ export interface Login extends Tokens {
 
 /**
  * Signs in at the OIDC provider that a mirror names. The login is stored only if the mirror accepts its token.
- * @throws MirrorError with what to do about it
+ * @throws CommandError or MirrorError, with what to do about it
  */
 export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   assertEncrypted(url)
@@ -40,11 +47,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
     using connection = new MirrorConnection(endpoint)
     // A mirror that also serves anonymous callers ignores a token that matches no identity.
     if ((await connection.fetchProfile()).identity !== undefined) return
-    throw new MirrorError(
-      'CONFIGURATION',
-      `${url} does not accept ${user}; its operator can find the reason in the log`,
-      {},
-    )
+    throw new CommandError(`${url} does not accept ${user}; its operator can find the reason in the log`)
   })
   await using _lock = await file.lock()
   await file.write({ ...client, ...tokens })
@@ -76,7 +79,7 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
   const { data } = LoginSettings.safeParse(parseJsonObject(body))
   if (data !== undefined) return data
   const message = `${endpoint.url} offers no login. Check the URL, or ask the mirror's operator for a token or to set auth.login`
-  throw new MirrorError('CONFIGURATION', message, {})
+  throw new CommandError(message)
 }
 
 async function signIn(
@@ -99,4 +102,14 @@ async function signIn(
       tell(`The provider has no device flow. Forward the port (ssh -L ${port}:127.0.0.1:${port}), and go to:\n${url}`)
     }
   })
+}
+
+/** Opens a URL with `$BROWSER` or the system's default, and does not wait. Calls `onFailure` if that does not work. */
+function openBrowser(url: URL, onFailure: () => void): void {
+  const { BROWSER } = process.env
+  const [program = 'xdg-open', ...args] = BROWSER ? [BROWSER] : (OPENERS[process.platform] ?? [])
+  spawn(program, [...args, url.href], { stdio: 'ignore', detached: true })
+    .on('error', onFailure)
+    .on('exit', (code) => code && onFailure())
+    .unref()
 }

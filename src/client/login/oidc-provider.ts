@@ -1,9 +1,10 @@
 import { Readable } from 'node:stream'
 import * as oidc from 'openid-client'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { isMirrorError } from '../../base/errors.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
+import { CommandError } from '../../command-line/command-error.ts'
 import { type LoginSettings, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
-import { createAgent, readBody, sendRequest } from '../http-request.ts'
+import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import type { Redirect } from './redirect-listener.ts'
 import type { StoredLogin, Tokens } from './stored-login.ts'
@@ -13,7 +14,7 @@ const REQUEST_LIMIT_SECONDS = 15
 type Client = Pick<StoredLogin, 'issuer' | 'clientId' | 'audience' | 'ca'>
 type Request = Pick<LoginSettings, 'scopes' | 'parameters'>
 
-/** The company's OIDC provider, as a public client uses it. All methods throw MirrorError `CONFIGURATION`, without tokens. */
+/** The company's OIDC provider, as a public client uses it. All methods throw CommandError, without tokens. */
 export class OidcProvider {
   readonly #client: Client
   readonly #config: oidc.Configuration
@@ -89,7 +90,7 @@ export class OidcProvider {
       return refresh_token === undefined ? tokens : { ...tokens, refreshToken: refresh_token }
     }
     const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
-    throw new MirrorError('CONFIGURATION', message, {})
+    throw new CommandError(message)
   }
 }
 
@@ -97,31 +98,22 @@ export class OidcProvider {
 function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
   const ca = [...listPublicRoots(), ...privateCa]
   return async (target, { method, headers, body, signal }) => {
-    const url = new URL(target)
     const form = body ? Buffer.from(String(body)) : undefined
-    const agent = createAgent(url, { ca })
-    try {
-      const response = await sendRequest(url, agent, {
-        method,
-        signal,
-        headers: form ? { ...headers, 'content-length': form.length } : headers,
-        body: form && Readable.from([form]),
-      })
-      const bytes = await readBody(response, url)
-      const init = {
-        status: response.statusCode ?? 0,
-        headers: { 'content-type': response.headers['content-type'] ?? '' },
-      }
-      return new Response(bytes.length === 0 ? null : new Uint8Array(bytes), init)
-    } finally {
-      agent.destroy()
+    const request = {
+      method,
+      signal,
+      headers: form ? { ...headers, 'content-length': form.length } : headers,
+      body: form && Readable.from([form]),
     }
+    const { status, headers: received, body: bytes } = await fetchWhole(new URL(target), request, ca)
+    const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
+    return new Response(bytes.length === 0 ? null : new Uint8Array(bytes), init)
   }
 }
 
 function explained<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
-    throw new MirrorError('CONFIGURATION', `${issuer}: ${describeFailure(error)}`, {})
+    throw new CommandError(`${issuer}: ${describeFailure(error)}`)
   })
 }
 

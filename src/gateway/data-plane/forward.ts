@@ -9,7 +9,6 @@ const MAX_ATTEMPTS = 3
 /** A timer with a longer delay would fire at once. */
 const MAX_TIMER_MS = 2 ** 31 - 1
 
-/** A timeout of the route has expired. */
 export class RouteTimeoutError extends Error {}
 
 /** A request on its way to a backend with at least one endpoint. */
@@ -23,9 +22,9 @@ export interface Exchange {
 }
 
 /**
- * Streams the request to the backend and the answer to the client. A GET or HEAD that gets no answer is sent again, to the
+ * Streams the request to the backend and the response to the client. A GET or HEAD that gets no response is sent again, to the
  * next endpoint. If the client leaves, the request to the backend is aborted.
- * @throws RouteTimeoutError, without another attempt; Error if no endpoint answers, or if the answer breaks off
+ * @throws RouteTimeoutError, without another attempt; Error if no endpoint responds, or if the response breaks off
  */
 export async function forward(exchange: Exchange): Promise<void> {
   const { request, response, backend } = exchange

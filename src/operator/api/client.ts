@@ -1,29 +1,27 @@
-import { Agent as HttpAgent, request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
-import { Agent as HttpsAgent, request as httpsRequest, type RequestOptions } from 'node:https'
-import { pipeline, type Readable } from 'node:stream'
+import { Agent as HttpAgent, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
+import { Agent as HttpsAgent } from 'node:https'
+import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
+import { readWhole, sendHttp, type TransportError } from '../../base/net/http-transport.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
-import { API_PATH, explainFailure, explainForeignAnswer, explainProblem, Unreachable } from './failure.ts'
+import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
 import type { FoundToken } from './token.ts'
 import type { Trust } from './trust.ts'
 
-const ANSWER_LIMIT_MS = 60_000
+const RESPONSE_LIMIT_MS = 60_000
 /** Streams of events say something at least this often, else they are taken for dead. */
 const SILENCE_LIMIT_MS = 60_000
 /** What is large may have to be worked on before more of it goes or comes: as long as the mirror itself waits. */
 const TRANSFER_SILENCE_MS = 300_000
 const MAX_BODY_BYTES = 64_000_000
-/** No reverse proxy has a size limit below this. */
-const SMALL_REQUEST_BYTES = 8_000
 
 /** Values of a query; undefined ones are left out. */
 export type Query = Readonly<Record<string, string | number | undefined>>
 
-/** One request to the admin API. */
 export interface AdminRequest<Schema extends z.ZodType> {
   readonly method?: 'GET' | 'POST' | 'PUT' | 'DELETE'
   /** Parts of the path below `admin/api/v1/`, as they are. */
@@ -31,11 +29,11 @@ export interface AdminRequest<Schema extends z.ZodType> {
   readonly query?: Query
   /** Sent as JSON. */
   readonly body?: unknown
-  /** What a good answer looks like. */
+  /** The schema of a successful response. */
   readonly schema: Schema
   /** A status other than 2xx that comes with the same document. */
   readonly alsoStatus?: number
-  /** Milliseconds until the answer is complete; default 60 seconds. */
+  /** Milliseconds until the response is complete; default 60 seconds. */
   readonly limitMs?: number
 }
 
@@ -46,7 +44,6 @@ interface Sending {
   readonly upload?: { readonly source: Readable; readonly size: number | undefined }
 }
 
-/** A page of a list of the API. */
 export interface Page<Item> {
   /** Set if the list covers only this replica of a fleet. */
   readonly replica?: string | undefined
@@ -56,7 +53,6 @@ export interface Page<Item> {
   readonly next: string | null
 }
 
-/** What an admin client is made from. */
 export interface AdminClientParts {
   readonly endpoint: Endpoint
   readonly token: FoundToken
@@ -68,7 +64,7 @@ export interface AdminClientParts {
 }
 
 /**
- * Speaks to the admin API of one mirror. Every answer is parsed by its schema.
+ * Calls the admin API of one mirror. Every response is parsed by its schema.
  * All methods throw CommandError with words for people: `Unreachable` if the connection failed, `Refusal` for a problem
  * that the API tells, `TooOld` for a request that it does not know.
  */
@@ -86,13 +82,13 @@ export class AdminClient {
     return this.#parts.endpoint.name
   }
 
-  /** Asks once. */
-  async ask<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
-    const signal = AbortSignal.timeout(request.limitMs ?? ANSWER_LIMIT_MS)
+  /** Sends one request, without retries. */
+  async request<Schema extends z.ZodType>(request: AdminRequest<Schema>): Promise<z.output<Schema>> {
+    const signal = AbortSignal.timeout(request.limitMs ?? RESPONSE_LIMIT_MS)
     return await this.#read(await this.#send(request, { signal }), request)
   }
 
-  /** Asks for something large that is no JSON. Its body is to be read to its end, or left; breaks throw `Unreachable`. */
+  /** Requests a large response that is not JSON. The caller reads its body or aborts. A broken connection throws `Unreachable`. */
   async download(
     { path, query = {} }: Pick<AdminRequest<z.ZodType>, 'path' | 'query'>,
     signal: AbortSignal,
@@ -140,18 +136,20 @@ export class AdminClient {
       const parsed = request.schema.safeParse(body)
       if (parsed.success) return parsed.data
       const problem = Problem.safeParse(body)
-      if (!problem.success) throw await this.#explainOddAnswer(status, body, parsed.error)
+      if (!problem.success) throw await this.#explainOddResponse(status, body, parsed.error)
     }
     throw this.#refusal(status, body)
   }
 
-  /** Asks for the pages of a list, one after the other, up to the end. */
+  /** Requests all pages of a list, one after the other. */
   async *pages<Item>(request: AdminRequest<z.ZodType<Page<Item>>>): AsyncGenerator<Page<Item>, void, undefined> {
     const seen = new Set<string>()
     let cursor: string | undefined
     do {
-      const query = cursor === undefined ? request.query : { ...request.query, cursor }
-      const page = await this.ask({ ...request, ...(query === undefined ? {} : { query }) })
+      const page = await this.request({
+        ...request,
+        query: { ...request.query, ...(cursor !== undefined && { cursor }) },
+      })
       yield page
       cursor = page.next ?? undefined
       // A list that leads back to itself would never end.
@@ -186,60 +184,36 @@ export class AdminClient {
   ): Promise<IncomingMessage> {
     const { endpoint, token, trust, version } = this.#parts
     const content = body === undefined ? undefined : JSON.stringify(body)
-    const options: RequestOptions = {
+    const target = {
       ...endpoint.target,
-      method,
+      ...(endpoint.isSecure && { protocol: 'https:', ...trust.options, servername: endpoint.serverName }),
       path: `${endpoint.basePath}${API_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
-      agent: this.#agent,
-      signal,
-      headers: {
-        host: hostHeader(endpoint),
-        accept,
-        authorization: `Bearer ${token.token}`,
-        'user-agent': `terramirror/${version}`,
-        ...(content === undefined
-          ? {}
-          : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(content) }),
-        ...(upload && { 'content-type': 'application/x-tar' }),
-        ...(upload?.size !== undefined && { 'content-length': upload.size }),
-      },
-      ...(endpoint.isSecure ? { ...trust.options, servername: endpoint.serverName } : {}),
     }
-    return new Promise((resolve, reject) => {
-      const send = endpoint.isSecure ? httpsRequest : httpRequest
-      const request = send(options, resolve)
-      request.on('error', (error) =>
-        reject(this.#explain(error, (request.socket?.bytesWritten ?? 0) > SMALL_REQUEST_BYTES)),
-      )
-      if (silenceMs !== undefined) {
-        request.setTimeout(silenceMs, () => request.destroy(new Error(`silent for ${silenceMs} ms`)))
-      }
-      // Whatever ends the one ends the other, with its reason.
-      if (upload !== undefined) pipeline(upload.source, request, () => undefined)
-      else request.end(content)
+    const headers = {
+      host: hostHeader(endpoint),
+      accept,
+      authorization: `Bearer ${token.token}`,
+      'user-agent': `terramirror/${version}`,
+      ...(content === undefined
+        ? {}
+        : { 'content-type': 'application/json', 'content-length': Buffer.byteLength(content) }),
+      ...(upload && { 'content-type': 'application/x-tar' }),
+      ...(upload?.size !== undefined && { 'content-length': upload.size }),
+    }
+    const request = { method, headers, body: upload?.source ?? content, agent: this.#agent, signal, silenceMs }
+    return sendHttp(target, request).catch((error: TransportError) => {
+      throw explainFailure(error, endpoint, trust)
     })
-  }
-
-  #explain(error: unknown, wasSending = false): CommandError {
-    const { endpoint, trust } = this.#parts
-    return explainFailure(error, { endpoint, trusted: trust.trusted, wasSending })
   }
 
   /** The body as JSON, or as text if it is none. */
   async #readBody(response: IncomingMessage): Promise<unknown> {
-    const chunks: Buffer[] = []
-    let size = 0
-    try {
-      for await (const chunk of response as AsyncIterable<Buffer>) {
-        size += chunk.length
-        if (size > MAX_BODY_BYTES) throw new CommandError(`the response from ${this.name} is too large`)
-        chunks.push(chunk)
-      }
-    } catch (error) {
-      throw error instanceof CommandError ? error : this.#explain(error)
-    }
-    const text = Buffer.concat(chunks).toString()
-    return parseJson(text) ?? text
+    const { endpoint, trust } = this.#parts
+    const bytes = await readWhole(response, MAX_BODY_BYTES).catch((error: Error) => {
+      if (error instanceof RangeError) throw new CommandError(`the response from ${this.name} is too large`)
+      throw explainFailure(error, endpoint, trust)
+    })
+    return parseJson(bytes) ?? bytes.toString()
   }
 
   #refusal(status: number, body: unknown): CommandError {
@@ -253,15 +227,15 @@ export class AdminClient {
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)
     return success && !isElsewhere
       ? explainProblem(endpoint, status, data)
-      : explainForeignAnswer(endpoint, status, body)
+      : explainForeignResponse(endpoint, status, body)
   }
 
-  /** An answer that is good by its status and no document that we know: mostly of another version. */
-  async #explainOddAnswer(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
+  /** A successful response that does not match its schema, usually from another version. */
+  async #explainOddResponse(status: number, body: unknown, cause: z.ZodError): Promise<CommandError> {
     const { endpoint, version } = this.#parts
-    if (typeof body !== 'object') return explainForeignAnswer(endpoint, status, body)
+    if (typeof body !== 'object') return explainForeignResponse(endpoint, status, body)
     const schema = z.object({ info: z.object({ version: z.string() }) })
-    const theirs = await this.ask({ path: ['openapi.json'], schema })
+    const theirs = await this.request({ path: ['openapi.json'], schema })
       .then(({ info }) => info.version)
       .catch(() => undefined)
     const place = cause.issues[0]?.path.join('.') ?? ''
@@ -269,12 +243,8 @@ export class AdminClient {
       theirs === undefined || theirs === version
         ? ''
         : `: the mirror is version ${theirs}, and this command is version ${version}`
-    return new CommandError(
-      `a response from ${this.name} cannot be read (${place})${reason}; use the same version of terramirror as the mirror`,
-      {
-        cause,
-      },
-    )
+    const advice = 'use the same version of terramirror as the mirror'
+    return new CommandError(`a response from ${this.name} cannot be read (${place})${reason}; ${advice}`, { cause })
   }
 }
 

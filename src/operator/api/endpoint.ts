@@ -1,10 +1,10 @@
 import { isIP } from 'node:net'
+import { bareHostname } from '../../base/net/authority.ts'
 import { isLocalName } from '../../base/net/loopback.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { localAddress } from '../../config/address-kinds.ts'
 import type { Config } from '../../config/schema.ts'
 
-/** Where an admin API is. */
 export interface Endpoint {
   /** For people: `https://localhost:8444/`, `unix:/run/terramirror/admin.sock`. */
   readonly name: string
@@ -13,7 +13,7 @@ export interface Endpoint {
   readonly target: { readonly host: string; readonly port: number } | { readonly socketPath: string }
   /** The name that the certificate must have. */
   readonly serverName: string
-  /** What stands before `admin/api/v1/`: `/`, or the path of a front. */
+  /** What stands before `admin/api/v1/`: `/`, or the path of a reverse proxy. */
   readonly basePath: string
   /** It is the mirror of the configuration, or another process of this machine. */
   readonly isOurs: boolean
@@ -35,7 +35,7 @@ export function parseEndpoint(text: string): Endpoint {
     throw wrongUse('--server: remove the user and password, and pass the token with --token-file FILE')
   }
   const isSecure = url.protocol === 'https:'
-  const host = url.hostname.replace(/^\[(.*)\]$/, '$1')
+  const host = bareHostname(url)
   if (!isSecure && !isLocalName(host)) {
     throw wrongUse('--server: the token would be sent unencrypted over plain http; give an https URL')
   }

@@ -1,9 +1,8 @@
-import { MirrorError, redactInput } from '../../base/errors.ts'
+import { inputError, type MirrorError } from '../../base/errors.ts'
 import { CLIENTS } from '../protocol/client-configuration.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import { type ProviderAddress, parseProviderAddress } from '../protocol/provider-address.ts'
 
-const DEFAULT_REGISTRY = CLIENTS.terraform.registry
 const DEFAULT_NAMESPACE = 'hashicorp'
 const MAX_LENGTH = 600
 
@@ -12,7 +11,7 @@ const MAX_LENGTH = 600
  * case.
  * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
  */
-export function parseProviderSource(text: string, registry: Hostname = DEFAULT_REGISTRY): ProviderAddress {
+export function parseProviderSource(text: string, registry: Hostname = CLIENTS.terraform.registry): ProviderAddress {
   if (text.length > MAX_LENGTH) throw invalid(text, `it is longer than ${MAX_LENGTH} characters`)
   const [type, namespace = DEFAULT_NAMESPACE, hostname = registry, ...rest] = text.split('/').reverse()
   if (rest.length > 0 || type === undefined || text === '') {
@@ -31,10 +30,6 @@ export function isBuiltin({ hostname, namespace }: ProviderAddress): boolean {
   return hostname === 'terraform.io' && namespace === 'builtin'
 }
 
-function invalid(text: string, reason: string): MirrorError<'INVALID_ADDRESS'> {
-  const input = redactInput(text)
-  return new MirrorError('INVALID_ADDRESS', `not a provider address: ${JSON.stringify(input)}: ${reason}`, {
-    input,
-    reason,
-  })
+function invalid(text: string, reason: string): MirrorError {
+  return inputError('INVALID_ADDRESS', 'a provider address', text, reason)
 }

@@ -1,12 +1,10 @@
 import type { FileHandle } from 'node:fs/promises'
 import { invalidModule } from './tree-layout.ts'
 
-/** The position of a file's bytes in the spool. */
 export interface SpoolPlace {
   readonly offset: number
 }
 
-/** Limits for what an archive may contain. */
 export interface UnpackLimits {
   readonly unpackedBytes: number
   readonly files: number

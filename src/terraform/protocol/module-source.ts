@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { MirrorError } from '../../base/errors.ts'
+import { attempt, MirrorError } from '../../base/errors.ts'
 import { type BasicLogin, findLogin, withoutLogin } from '../../base/net/basic-login.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import type { Hostname } from './hostname.ts'
@@ -17,7 +17,6 @@ import {
 /** Archive formats that clients unpack. */
 export type ArchiveFormat = 'zip' | 'tar' | 'tar.gz' | 'tar.bz2' | 'tar.xz' | 'tar.zst'
 
-/** A git repository. */
 export interface GitSource {
   readonly kind: 'git'
   /** `https:`, `ssh:` or (for tests) `file:`; without query, fragment and password. */
@@ -140,14 +139,14 @@ function formatArchiveSource({ url, format, checksum, subfolder }: HttpArchiveSo
 
 /** Undefined if clients do not take the text for a module of a registry. */
 export function parseRegistrySource(text: string, registry: Hostname): ModuleSource | undefined {
-  const [address = '', ...folders] = text.split('//')
+  const [address = '', ...directories] = text.split('//')
   const parts = address.split('/')
   if (parts.length === 3) parts.unshift(registry)
   const [hostname = '', namespace = '', name = '', targetSystem = ''] = parts
   if (parts.length !== 4 || !hostname.includes('.') || NOT_REGISTRIES.has(hostname.toLowerCase())) return undefined
   try {
     const parsed = parseModuleAddress({ hostname, namespace, name, targetSystem })
-    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(folders.join('/'), 'registry') }
+    return { kind: 'registry', address: parsed, subfolder: parseSubfolder(directories.join('/'), 'registry') }
   } catch (error) {
     if (error instanceof MirrorError && error.is('INVALID_ADDRESS', 'HOSTILE_INPUT')) return undefined
     throw error
@@ -244,11 +243,7 @@ export function escapeSubfolder(subfolder: string): string {
 }
 
 function decode(value: string): string | undefined {
-  try {
-    return decodeURIComponent(value)
-  } catch {
-    return undefined
-  }
+  return attempt(() => decodeURIComponent(value))
 }
 
 function unsupported(scheme: string): MirrorError<'MODULE_SOURCE_REFUSED'> {

@@ -4,10 +4,10 @@ import type { TransformOptions } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
 import { crc32, createInflateRaw, type ZlibOptions } from 'node:zlib'
 import { type Entry, openPromise, type ZipFile } from 'yauzl'
+import { messageOf } from '../../base/errors.ts'
 import { type PackageHash, parsePackageHash } from '../protocol/package-hash.ts'
 import { hasHiddenEntries } from './hidden-entries.ts'
 
-/** How much one zip may cost. */
 export interface ZipLimits {
   readonly maxEntries: number
   /** Of all names together; they are what is kept in memory. */
@@ -17,7 +17,7 @@ export interface ZipLimits {
 }
 
 /** Far above every known provider. */
-export const defaultZipLimits: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
+const DEFAULT_LIMITS: ZipLimits = { maxEntries: 100_000, maxNameBytes: 16_000_000, maxBytes: 8_000_000_000 }
 
 /** The `h1:` hashes of a zip; none, and a reason for the log, if they could not be had. */
 export interface PackageHashes {
@@ -51,7 +51,7 @@ const DEFLATED = 8
  * clients on encrypted, duplicate and uncounted entries and on paths that are not clean; as strict on CRC-32, sizes and
  * newlines in names. Memory does not grow with the archive. The work is heavy: call it through `PackageHasher`.
  */
-export async function hashPackageZip(path: string, limits: ZipLimits = defaultZipLimits): Promise<PackageHashes> {
+export async function hashPackageZip(path: string, limits: ZipLimits = DEFAULT_LIMITS): Promise<PackageHashes> {
   try {
     const contents = await readContents(path, limits)
     const everyEntry = hash1([...contents.keys()], contents)
@@ -61,7 +61,7 @@ export async function hashPackageZip(path: string, limits: ZipLimits = defaultZi
     )
     return { hashes: [...new Set([everyEntry, filesOnly])] }
   } catch (error) {
-    return { hashes: [], reason: `no h1: ${error instanceof Error ? error.message : String(error)}`.slice(0, 300) }
+    return { hashes: [], reason: `no h1: ${messageOf(error)}`.slice(0, 300) }
   }
 }
 

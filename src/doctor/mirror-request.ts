@@ -1,0 +1,93 @@
+import { X509Certificate } from 'node:crypto'
+import type { IncomingHttpHeaders } from 'node:http'
+import { join } from 'node:path'
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls'
+import { urlToHttpOptions } from 'node:url'
+import { readCertificates } from '../base/net/ca-certificates.ts'
+import { createAgent, readWhole, selectProxy, sendHttp } from '../base/net/http-transport.ts'
+import { trustDirectoryOf } from '../base/tls/tls-identity.ts'
+import { PROBE_HEADER } from '../terraform/protocol/probe.ts'
+import type { CheckContext } from './check-context.ts'
+import { readGoRoots } from './go-roots.ts'
+
+const MAX_BYTES = 8_000_000
+/** A client waits ten seconds for a document. */
+const LIMIT_MS = 10_000
+/** Leaves time for a direct connection. */
+const PROXY_LIMIT_MS = 3_000
+
+/** Credentials, which are sent only over TLS to a server that one of the roots has signed. */
+export interface Login {
+  readonly authorization: string
+  /** In PEM. */
+  readonly roots: string[]
+}
+
+/** What differs from the usual request of a client. */
+export interface MirrorRequest {
+  readonly method?: 'GET' | 'HEAD'
+  readonly headers?: Readonly<Record<string, string>>
+  /** Closes the connection after the headers. */
+  readonly headersOnly?: true
+  readonly login?: Login | undefined
+}
+
+/** A response as a client gets it. */
+export interface MirrorResponse {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  /** Not decoded. */
+  readonly body: Buffer
+  /** The certificates of the server, its own first; empty over plain http. */
+  readonly chain: readonly X509Certificate[]
+}
+
+/** Sends a request as Terraform does: gzip, no cookies, no redirects. Without a login, any certificate is accepted: the caller checks it. */
+export async function requestMirror(url: URL, options: MirrorRequest, signal: AbortSignal): Promise<MirrorResponse> {
+  const { method = 'GET', headersOnly } = options
+  const isSecure = url.protocol === 'https:'
+  const login = isSecure ? options.login : undefined
+  const headers = {
+    'user-agent': 'Terraform/1.11.4',
+    'accept-encoding': 'gzip',
+    [PROBE_HEADER]: '1',
+    ...options.headers,
+    ...(login && { authorization: login.authorization }),
+  }
+  const request = { method, headers, signal: AbortSignal.any([signal, AbortSignal.timeout(LIMIT_MS)]) }
+  const tls = { ca: login?.roots, allowPartialTrustChain: true, rejectUnauthorized: login !== undefined }
+  const sendThroughProxy = async () =>
+    isSecure && selectProxy(url)
+      ? await sendHttp(url, {
+          ...request,
+          agent: createAgent(url, { ...tls, keepAlive: false }),
+          connectMs: PROXY_LIMIT_MS,
+        })
+      : undefined
+  // On the mirror's machine, the proxy is meant for origins, and may not lead back to the mirror.
+  const response =
+    (await sendThroughProxy().catch(() => undefined)) ?? (await sendHttp({ ...urlToHttpOptions(url), ...tls }, request))
+  const chain = isSecure ? readChain(response.socket as TLSSocket) : []
+  const body = headersOnly ? Buffer.alloc(0) : await readWhole(response, MAX_BYTES)
+  response.destroy()
+  return { status: response.statusCode ?? 0, headers: response.headers, body, chain }
+}
+
+function readChain(socket: TLSSocket): X509Certificate[] {
+  const chain: X509Certificate[] = []
+  let current: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true)
+  while (current?.raw !== undefined && chain.length < 10) {
+    const certificate = new X509Certificate(current.raw)
+    if (chain.some(({ fingerprint256 }) => fingerprint256 === certificate.fingerprint256)) break
+    chain.push(certificate)
+    current = current.issuerCertificate
+  }
+  return chain
+}
+
+/** Credentials for a server that clients on this machine trust, or whose certificate is from the mirror's own CA. */
+export async function createLogin(authorization: string, { config, env }: CheckContext): Promise<Login> {
+  const { certificates } = await readGoRoots(env)
+  const own = await readCertificates(join(trustDirectoryOf(config), 'ca.pem'))
+  return { authorization, roots: [...certificates, ...own].map(String) }
+}
