@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { GitStage, itemOf, operate } from '../../../fixtures/git-stage.ts'
-import { type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
+import { NO_PUBLIC_ROOTS, type SpawnedMirror, spawnMirror } from '../../../fixtures/mirror-fixture.ts'
 import { HOST } from '../../../fixtures/mirror-workspace.ts'
 import { fetchModule } from '../../../fixtures/module-client.ts'
 import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
@@ -19,8 +19,9 @@ async function spawnWith(stage: GitStage, line: string, options = stage.options(
   await stage.folder.write({
     'bin/git': { run: `#!/bin/sh\nNOTES='${stage.folder.path}/notes'\n${line}\nexec '${git}' "$@"\n` },
   })
-  const path = `PATH=${join(stage.folder.path, 'bin')}:${process.env.PATH}`
-  return await spawnMirror({ ...options, program: ['env', path, ...PROGRAM] })
+  const env = { ...NO_PUBLIC_ROOTS, PATH: `${join(stage.folder.path, 'bin')}:${process.env.PATH}` }
+  const variables = Object.entries(env).map(([name, value]) => `${name}=${value}`)
+  return await spawnMirror({ ...options, program: ['env', ...variables, ...PROGRAM] })
 }
 
 /** The lines that were noted since the last call. */
