@@ -49,7 +49,7 @@ export interface AssembledMirror extends AsyncDisposable {
  * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then
  */
 export async function assembleMirror(parts: ServerParts): Promise<AssembledMirror> {
-  const { config, version, wrapBlobs, onFatal, now = Date.now, log } = parts
+  const { config, version, wrapBlobs, graceMs, onFatal, now = Date.now, log } = parts
   await using opened = new AsyncDisposableStack()
   const controller = new AbortController()
   const shutdown = controller.signal
@@ -85,7 +85,7 @@ export async function assembleMirror(parts: ServerParts): Promise<AssembledMirro
   })
   const sources = createSources(upstreams, { hasBucket: sharedStore !== undefined, inHouse })
   const stored = { folder, state, blobs, checked, space, workspaces, pins, sharedStore }
-  const shared = { ...stored, config, upstreams, sources, origins, metrics, shutdown, now, log }
+  const shared = { ...stored, config, upstreams, sources, origins, metrics, shutdown, now, graceMs, log }
   const useCases = await createUseCases(shared, (...list) => access.observeList(...list))
   const access: ConfiguredAccess = new ConfiguredAccess(shared, useCases, view)
   const git =

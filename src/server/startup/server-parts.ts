@@ -14,6 +14,8 @@ export interface ServerParts {
   readonly now?: () => number
   /** Wraps the blob store; tests inject faults. */
   readonly wrapBlobs?: (blobs: BlobStore) => BlobStore
+  /** How long a request waits for an origin before it gets the cached answer; tests wait longer. Undefined: the default. */
+  readonly graceMs?: () => number | undefined
   /** Called if the server cannot continue: the caller should close it and exit. */
   readonly onFatal?: (error: MirrorError) => void
 }

@@ -39,6 +39,8 @@ export interface UseCaseParts {
   readonly sources: OriginSources
   readonly shutdown: AbortSignal
   readonly now: () => number
+  /** As in `ServerParts`. */
+  readonly graceMs?: (() => number | undefined) | undefined
   readonly log: Log
 }
 

@@ -118,7 +118,7 @@ export async function createUseCases(parts: UseCaseParts, onList?: OriginListsPa
   }
 }
 
-function listsParts({ config, folder, origins, shutdown, now, log }: UseCaseParts, clientWork: ClientWork) {
+function listsParts({ config, folder, origins, shutdown, now, graceMs, log }: UseCaseParts, clientWork: ClientWork) {
   return {
     cache: folder.metadata,
     freshness: (hostname?: Hostname) => {
@@ -127,7 +127,7 @@ function listsParts({ config, folder, origins, shutdown, now, log }: UseCasePart
       return {
         freshForMs: Math.min(maxMs, config.freshness.versions),
         notFoundForMs: Math.min(maxMs, config.freshness.notFound),
-        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : GRACE_MS,
+        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : (graceMs?.() ?? GRACE_MS),
         backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),
         refreshForMs: Math.max(MIN_REFRESH_MS, config.upstream.idleTimeout),
       }
