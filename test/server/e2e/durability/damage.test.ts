@@ -1,16 +1,5 @@
 import { execFileSync } from 'node:child_process'
-import {
-  appendFile,
-  mkdir,
-  mkdtempDisposable,
-  open,
-  readdir,
-  readFile,
-  rm,
-  truncate,
-  writeFile,
-} from 'node:fs/promises'
-import { tmpdir } from 'node:os'
+import { appendFile, mkdir, open, readdir, readFile, rm, stat, truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, afterEach, beforeAll, describe, expect, test, vi } from 'vitest'
 import {
@@ -19,14 +8,13 @@ import {
   assertRight,
   blobFile,
   PLATFORM,
-  PROVIDER,
   publishArchive,
   sha256,
   startWarmMirror,
   VERSION,
 } from '../../../fixtures/cached-archive.ts'
 import { openDownload } from '../../../fixtures/download.ts'
-import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { type LocalMirror, prepareFolder, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -40,11 +28,7 @@ beforeAll(async () => {
   archive = await publishArchive(origin)
 })
 
-afterEach(async () => {
-  await origin.stop()
-  await origin.start()
-  origin.reset()
-})
+afterEach(() => origin.reset())
 
 afterAll(() => origin[Symbol.asyncDispose]())
 
@@ -71,86 +55,144 @@ const damages: { name: string; damage: (file: string) => Promise<void>; setAside
   {
     name: 'replaced by another whole file',
     damage: async (file) => {
+      const { size } = await stat(file)
       await rm(file)
-      await writeFile(file, Buffer.alloc(archive.body.size, 7))
+      await writeFile(file, Buffer.alloc(size, 7))
     },
     setAside: true,
   },
 ]
 
-async function assertSetAside(mirror: TestMirror, expected: boolean): Promise<void> {
+type Damage = (typeof damages)[number]
+
+interface Damaged {
+  readonly provider: string
+  readonly archive: PublishedPackage
+}
+
+/** Has the mirror cache the archive of a new provider, and damages the file. */
+async function cacheAndDamage(mirror: TestMirror, { damage }: Damage): Promise<Damaged> {
+  const provider = origin.unusedProvider()
+  const release = await origin.publish({ provider, version: VERSION, platforms: [PLATFORM], archiveBytes: 1_000_000 })
+  const archive = release.package(PLATFORM)
+  assertRight(await askArchive(mirror, provider), archive)
+  await damage(blobFile(mirror, archive.sha256))
+  origin.reset()
+  return { provider, archive }
+}
+
+async function countDamaged(mirror: TestMirror): Promise<number> {
+  return Number(/^terramirror_damaged_blobs_total (\d+)$/m.exec(await mirror.metrics())?.[1] ?? 0)
+}
+
+/** `before`: what `countDamaged` returned before the archive was requested. */
+async function assertSetAside(
+  mirror: TestMirror,
+  archive: PublishedPackage,
+  expected: boolean,
+  before: number,
+): Promise<void> {
   const aside = await readdir(join(mirror.dataDir, 'quarantine'))
   expect(aside.filter((name) => name.startsWith(archive.sha256))).toHaveLength(expected ? 1 : 0)
   if (!expected) return
   expect(mirror.logLines).toContainEqual(expect.objectContaining({ digest: archive.sha256, level: 'error' }))
-  expect(await mirror.metrics()).toMatch(/^terramirror_damaged_blobs_total 1$/m)
+  expect(await countDamaged(mirror)).toBe(before + 1)
 }
 
-describe.each(damages)('a stored archive that is $name', ({ damage, setAside, unnoticed }) => {
-  test('is found at its first use after a restart, set aside and fetched again', async () => {
-    await using mirror = await startWarmMirror({ origin }, archive)
-    await damage(blobFile(mirror, archive.sha256))
+describe('after a restart, a stored archive', () => {
+  let mirror: TestMirror
+  // One restart for all tests, each of which is the first to use its archive.
+  const fetched = new Map<string, Damaged>()
+  const unreachable = new Map<string, Damaged>()
+  const announced = new Map<string, Damaged>()
+  beforeAll(async () => {
+    mirror = await startMirror({ origin, config: { upstream: { retries: 1 } } })
+    for (const archives of [fetched, unreachable, announced]) {
+      for (const each of damages) archives.set(each.name, await cacheAndDamage(mirror, each))
+    }
     await mirror.restart()
-    assertRight(await askArchive(mirror), archive)
-    expect(origin.count('archive')).toBe(1)
-    await assertSetAside(mirror, setAside)
-    expect((await askArchive(mirror)).headers['terramirror-cache']).toBe('hit')
-    expect(sha256(await readFile(blobFile(mirror, archive.sha256)))).toBe(archive.sha256)
+    return () => mirror[Symbol.asyncDispose]()
   })
 
-  test('is found without a restart, at the latest when it is time to check again', async () => {
-    let now = Date.now()
-    await using mirror = await startWarmMirror(
-      { origin, now: () => now, config: { archives: { recheckAfter: '2h' } } },
-      archive,
-    )
-    await damage(blobFile(mirror, archive.sha256))
-    if (unnoticed) now += 2 * HOUR_MS + 1
-    const answers = await Promise.all([askArchive(mirror), askArchive(mirror), askArchive(mirror)])
+  test.each(damages)(
+    'that is $name is found at its first use, set aside and fetched again',
+    async ({ name, setAside }) => {
+      const { provider, archive } = fetched.get(name) ?? expect.unreachable()
+      const before = await countDamaged(mirror)
+      assertRight(await askArchive(mirror, provider), archive)
+      expect(origin.count('archive')).toBe(1)
+      await assertSetAside(mirror, archive, setAside, before)
+      expect((await askArchive(mirror, provider)).headers['terramirror-cache']).toBe('hit')
+      expect(sha256(await readFile(blobFile(mirror, archive.sha256)))).toBe(archive.sha256)
+    },
+  )
+
+  test.each(damages)(
+    'that is $name is a clear error while the origin is away, and right again when it is back',
+    async ({ name }) => {
+      const { provider, archive } = unreachable.get(name) ?? expect.unreachable()
+      await origin.stop()
+      for (let turn = 0; turn < 2; turn++) {
+        const refused = await askArchive(mirror, provider)
+        expect(refused.status).toBe(502)
+        expect(refused.json()).toMatchObject({
+          code: 'UPSTREAM_UNREACHABLE',
+          request_id: refused.headers['x-request-id'],
+        })
+      }
+      expect((await mirror.version(provider, VERSION)).status).toBe(200)
+      await origin.start()
+      assertRight(await askArchive(mirror, provider), archive)
+    },
+  )
+
+  test.each(damages)('that is $name is not announced with a wrong length by HEAD', async ({ name }) => {
+    const { provider, archive } = announced.get(name) ?? expect.unreachable()
+    const head = await mirror.archive(provider, VERSION, PLATFORM, { method: 'HEAD' })
+    expect(head.status).toBe(200)
+    expect([undefined, String(archive.body.size)]).toContain(head.headers['content-length'])
+    assertRight(await askArchive(mirror, provider), archive)
+  })
+})
+
+describe('without a restart, a stored archive', () => {
+  let now = Date.now()
+  let mirror: TestMirror
+  beforeAll(async () => {
+    mirror = await startMirror({ origin, now: () => now, config: { archives: { recheckAfter: '2h' } } })
+    return () => mirror[Symbol.asyncDispose]()
+  })
+
+  test.each(damages)('that is $name is found at the latest when it is time to check again', async (each) => {
+    const before = await countDamaged(mirror)
+    const { provider, archive } = await cacheAndDamage(mirror, each)
+    if (each.unnoticed) now += 2 * HOUR_MS + 1
+    const answers = await Promise.all([1, 2, 3].map(() => askArchive(mirror, provider)))
     for (const answer of answers) assertRight(answer, archive)
     expect(origin.count('archive')).toBe(1)
-    await assertSetAside(mirror, setAside)
+    await assertSetAside(mirror, archive, each.setAside, before)
+  })
+})
+
+describe('in a sealed mirror, a stored archive', () => {
+  let mirror: LocalMirror
+  const archives = new Map<string, Damaged>()
+  beforeAll(async () => {
+    mirror = await startMirror({ origin })
+    for (const each of damages) archives.set(each.name, await cacheAndDamage(mirror, each))
+    await mirror.stop()
+    await prepareFolder({ origin, folder: mirror.folder, config: { mode: 'sealed' } })
+    await mirror.start()
+    origin.reset()
+    return () => mirror[Symbol.asyncDispose]()
   })
 
-  test('is never served while the origin is away: a clear error, and right again when it is back', async () => {
-    await using mirror = await startWarmMirror({ origin, config: { upstream: { retries: 1 } } }, archive)
-    await damage(blobFile(mirror, archive.sha256))
-    await mirror.restart()
-    await origin.stop()
-    for (let turn = 0; turn < 2; turn++) {
-      const refused = await askArchive(mirror)
-      expect(refused.status).toBe(502)
-      expect(refused.json()).toMatchObject({
-        code: 'UPSTREAM_UNREACHABLE',
-        request_id: refused.headers['x-request-id'],
-      })
-    }
-    expect((await mirror.version(PROVIDER, VERSION)).status).toBe(200)
-    await origin.start()
-    assertRight(await askArchive(mirror), archive)
-  })
-
-  test('is never served by a sealed mirror, which says that it has not cached it', async () => {
-    await using folder = await mkdtempDisposable(join(tmpdir(), 'test-damage-'))
-    {
-      await using warm = await startWarmMirror({ origin, folder: folder.path }, archive)
-      await damage(blobFile(warm, archive.sha256))
-    }
-    await using sealed = await startMirror({ origin, folder: folder.path, config: { mode: 'sealed' } })
-    const refused = await askArchive(sealed)
+  test.each(damages)('that is $name is never served: the mirror says that it has not cached it', async ({ name }) => {
+    const { provider } = archives.get(name) ?? expect.unreachable()
+    const refused = await askArchive(mirror, provider)
     expect(refused.status).toBe(404)
     expect(refused.json()).toMatchObject({ code: 'NOT_CACHED' })
     expect(origin.requests).toEqual([])
-  })
-
-  test('is not announced with a wrong length by HEAD', async () => {
-    await using mirror = await startWarmMirror({ origin }, archive)
-    await damage(blobFile(mirror, archive.sha256))
-    await mirror.restart()
-    const head = await mirror.archive(PROVIDER, VERSION, PLATFORM, { method: 'HEAD' })
-    expect(head.status).toBe(200)
-    expect([undefined, String(archive.body.size)]).toContain(head.headers['content-length'])
-    assertRight(await askArchive(mirror), archive)
   })
 })
 

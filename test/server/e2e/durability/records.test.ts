@@ -12,7 +12,7 @@ import {
   startWarmMirror,
   VERSION,
 } from '../../../fixtures/cached-archive.ts'
-import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
@@ -27,17 +27,13 @@ beforeAll(async () => {
   archive = await publishArchive(origin)
 })
 
-afterEach(async () => {
-  await origin.stop()
-  await origin.start()
-  origin.reset()
-})
+afterEach(() => origin.reset())
 
 afterAll(() => origin[Symbol.asyncDispose]())
 
-function recordFile({ dataDir }: TestMirror, name: string): string {
-  const provider = join(dataDir, 'records', 'providers', 'registry.example.test', 'acme', 'widget')
-  return join(provider, name === 'trust' ? 'trust.json' : `versions/${VERSION}/${name}.json`)
+function recordFile({ dataDir }: TestMirror, provider: string, name: string): string {
+  const folder = join(dataDir, 'records', 'providers', 'registry.example.test', provider)
+  return join(folder, name === 'trust' ? 'trust.json' : `versions/${VERSION}/${name}.json`)
 }
 
 const tearings: [string, (file: string) => Promise<void>][] = [
@@ -49,31 +45,53 @@ const tearings: [string, (file: string) => Promise<void>][] = [
 ]
 const records = ['release', 'pin', `archives/${PLATFORM}`, 'trust']
 
-describe.each(records)('a damaged record %s', (name) => {
-  test.each(tearings)('%s: the next answers are right', async (_, tear) => {
-    await using mirror = await startWarmMirror({ origin }, archive)
-    await tear(recordFile(mirror, name))
-    await mirror.restart()
-    expect((await mirror.index(PROVIDER)).json()).toEqual({ versions: { [VERSION]: {} } })
-    assertRight(await askArchive(mirror), archive)
-    await assertListed(mirror, archive)
+describe('after a restart, with a damaged record', () => {
+  const online = records.flatMap((record) => tearings.map(([how, tear]) => ({ record, how, tear })))
+  const offline = records.map((record) => ({ record, tear: (file: string) => truncate(file, 0) }))
+  const cached = new Map<object, { provider: string; archive: PublishedPackage }>()
+  let mirror: LocalMirror
+
+  // One restart for all tests, each of which has a provider of its own.
+  beforeAll(async () => {
+    mirror = await startMirror({ origin, config: { upstream: { retries: 0 } } })
+    for (const each of [...online, ...offline]) {
+      const provider = origin.unusedProvider()
+      const archive = (await origin.publish({ provider, version: VERSION })).package(PLATFORM)
+      await assertListed(mirror, archive, provider)
+      assertRight(await askArchive(mirror, provider), archive)
+      cached.set(each, { provider, archive })
+    }
+    await mirror.stop()
+    for (const each of [...online, ...offline])
+      await each.tear(recordFile(mirror, cached.get(each)?.provider ?? '', each.record))
+    await mirror.start()
+    origin.reset()
+    return () => mirror[Symbol.asyncDispose]()
+  })
+
+  test.each(online)('$record that is $how, the next answers are right', async (each) => {
+    const { provider, archive } = cached.get(each) ?? expect.unreachable()
+    expect((await mirror.index(provider)).json()).toEqual({ versions: { [VERSION]: {} } })
+    assertRight(await askArchive(mirror, provider), archive)
+    await assertListed(mirror, archive, provider)
     expect(origin.count('archive')).toBe(0)
   })
 
-  test('with the origin away, the answers are right or a clear error, and right again when it is back', async () => {
-    await using mirror = await startWarmMirror({ origin, config: { upstream: { retries: 0 } } }, archive)
-    await truncate(recordFile(mirror, name), 0)
-    await mirror.restart()
-    await origin.stop()
-    for (const answer of [await askArchive(mirror), await mirror.version(PROVIDER, VERSION)]) {
-      if (answer.status === 200) continue
-      expect(answer.status).toBe(502)
-      expect(answer.json()).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
-    }
-    await origin.start()
-    assertRight(await askArchive(mirror), archive)
-    await assertListed(mirror, archive)
-  })
+  test.each(offline)(
+    '$record and the origin away, the answers are right or a clear error, and right again when it is back',
+    async (each) => {
+      const { provider, archive } = cached.get(each) ?? expect.unreachable()
+      await origin.stop()
+      for (const answer of [await askArchive(mirror, provider), await mirror.version(provider, VERSION)]) {
+        if (answer.status === 200) continue
+        expect(answer.status).toBe(502)
+        expect(answer.json()).toMatchObject({ code: 'UPSTREAM_UNREACHABLE' })
+      }
+      await origin.start()
+      assertRight(await askArchive(mirror, provider), archive)
+      await assertListed(mirror, archive, provider)
+    },
+  )
 })
 
 test('a pinned version whose release record was lost is not replaced by other bytes of the origin', async () => {
@@ -82,7 +100,7 @@ test('a pinned version whose release record was lost is not replaced by other by
   const digest = first.package(PLATFORM).sha256
   await using mirror = await startMirror({ origin })
   expect((await mirror.archive(provider, VERSION, PLATFORM)).status).toBe(200)
-  await truncate(recordFile(mirror, 'release').replace('/widget/', '/changing/'), 0)
+  await truncate(recordFile(mirror, provider, 'release'), 0)
   await origin.publish({ provider, version: VERSION })
   await mirror.restart()
   const document = await mirror.version(provider, VERSION)
@@ -110,6 +128,7 @@ test('a clock that is set back by a year, and forward by a year, stops nothing',
   await origin.stop()
   now -= YEAR_MS
   await assertServes()
+  await origin.start()
   expect(origin.count('archive')).toBe(0)
 })
 

@@ -1,32 +1,42 @@
 import { createHash } from 'node:crypto'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { refreshVersion } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { Behaviour } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 
-const PROVIDER = 'acme/widget'
+const VERSION = '1.0.0'
 const PLATFORM = 'linux_amd64'
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+let shared: TestMirror
+let provider: string
 
 beforeAll(async () => {
-  origin = await startOrigin()
+  origin = opened.use(await startOrigin())
+  shared = opened.use(await startMirror({ origin, config: { upstream: { retries: 3 } } }))
 })
+beforeEach(() => {
+  origin.reset()
+  shared.clearLog()
+  provider = origin.unusedProvider()
+})
+afterAll(() => opened.disposeAsync())
 
-afterEach(() => origin.reset())
-
-afterAll(() => origin[Symbol.asyncDispose]())
-
-/** Silence counts after half a second, so that a stall is noticed soon. */
+/** Only for an origin that falls silent: on a busy machine, any other could exceed the limit too. */
 function startImpatientMirror(): Promise<TestMirror> {
   return startMirror({ origin, config: { upstream: { idleTimeout: '500ms', retries: 3 } } })
 }
 
-function publish(version: string) {
-  return origin.publish({ provider: PROVIDER, version, archiveBytes: 3_000_000 })
+function isSilent({ hang, stall }: Behaviour): boolean {
+  return hang !== undefined || stall !== undefined
+}
+
+function publish() {
+  return origin.publish({ provider, version: VERSION, platforms: [PLATFORM], archiveBytes: 3_000_000 })
 }
 
 function sha256(bytes: Uint8Array): string {
@@ -70,25 +80,23 @@ const passing: [string, Behaviour[]][] = [
 ]
 
 describe('an archive whose transfer fails for a while reaches the client right, and never as a failure', () => {
-  test.each(passing.map(([name, behaviours], index) => ({ name, behaviours, version: `1.0.${index}` })))(
-    '$name',
-    async ({ behaviours, version }) => {
-      const release = await publish(version)
-      await using mirror = await startImpatientMirror()
-      // The newest fault wins while it lasts.
-      const faults = behaviours.toReversed().map((behaviour) => origin.fault({ kind: 'archive', times: 1 }, behaviour))
-      const answer = await mirror.archive(PROVIDER, version, PLATFORM)
-      const { sha256: digest, body } = release.package(PLATFORM)
-      expect(answer.status).toBe(200)
-      expect(answer.headers['content-length']).toBe(String(body.size))
-      expect(sha256(answer.body)).toBe(digest)
-      expect(faults.map(({ struck }) => struck)).toEqual(behaviours.map(() => 1))
-      await assertNothingUnfinished(mirror)
-      await origin.stop()
-      expect(sha256((await mirror.archive(PROVIDER, version, PLATFORM)).body)).toBe(digest)
-      await origin.start()
-    },
-  )
+  test.each(passing)('%s', async (_name, behaviours) => {
+    const release = await publish()
+    await using impatient = behaviours.some(isSilent) ? await startImpatientMirror() : undefined
+    const mirror = impatient ?? shared
+    // The newest fault wins while it lasts.
+    const faults = behaviours.toReversed().map((behaviour) => origin.fault({ kind: 'archive', times: 1 }, behaviour))
+    const answer = await mirror.archive(provider, VERSION, PLATFORM)
+    const { sha256: digest, body } = release.package(PLATFORM)
+    expect(answer.status).toBe(200)
+    expect(answer.headers['content-length']).toBe(String(body.size))
+    expect(sha256(answer.body)).toBe(digest)
+    expect(faults.map(({ struck }) => struck)).toEqual(behaviours.map(() => 1))
+    await assertNothingUnfinished(mirror)
+    await origin.stop()
+    expect(sha256((await mirror.archive(provider, VERSION, PLATFORM)).body)).toBe(digest)
+    await origin.start()
+  })
 })
 
 const lasting: [string, Behaviour, { status: number; code: string }][] = [
@@ -102,47 +110,45 @@ const lasting: [string, Behaviour, { status: number; code: string }][] = [
 ]
 
 describe('an archive that fails for good is a clear error, leaves nothing, and works once the origin does and is asked again', () => {
-  test.each(
-    lasting.map(([name, behaviour, expected], index) => ({ name, behaviour, expected, version: `2.0.${index}` })),
-  )('$name', async ({ behaviour, expected, version }) => {
-    const release = await publish(version)
+  test.each(lasting)('%s', async (_name, behaviour, expected) => {
+    const release = await publish()
     const { sha256: digest } = release.package(PLATFORM)
-    await using mirror = await startImpatientMirror()
+    await using impatient = isSilent(behaviour) ? await startImpatientMirror() : undefined
+    const mirror = impatient ?? shared
     const fault = origin.fault({ kind: 'archive' }, behaviour)
-    const failed = await mirror.archive(PROVIDER, version, PLATFORM)
+    const failed = await mirror.archive(provider, VERSION, PLATFORM)
     expect(failed.status).toBe(expected.status)
     expect(failed.json()).toMatchObject({
       code: expected.code,
-      upstream_url: expect.stringContaining('/releases/registry.example.test/acme/widget/'),
+      upstream_url: expect.stringContaining(`/releases/registry.example.test/${provider}/`),
       request_id: failed.headers['x-request-id'],
     })
     expect(await blobsOf(mirror)).not.toContain(digest)
     await assertNothingUnfinished(mirror)
-    expect((await mirror.version(PROVIDER, version)).status).toBe(200)
+    expect((await mirror.version(provider, VERSION)).status).toBe(200)
 
     fault.clear()
-    await refreshVersion(mirror, `registry.example.test/${PROVIDER}`, version)
-    const repaired = await mirror.archive(PROVIDER, version, PLATFORM)
+    await refreshVersion(mirror, `registry.example.test/${provider}`, VERSION)
+    const repaired = await mirror.archive(provider, VERSION, PLATFORM)
     expect(repaired.status).toBe(200)
     expect(sha256(repaired.body)).toBe(digest)
     expect(await blobsOf(mirror)).toContain(digest)
   })
 
   test('the refusal of wrong bytes names both digests, and no file under either name is stored', async () => {
-    const release = await publish('3.0.0')
+    const release = await publish()
     const archive = release.package(PLATFORM)
     const wrong = Buffer.from(await archive.bytes())
     const victim = Math.floor(wrong.length / 2)
     wrong.writeUInt8(wrong.readUInt8(victim) ^ 0xff, victim)
-    await using mirror = await startImpatientMirror()
     origin.fault({ kind: 'archive' }, { wrongBytes: true })
-    const { error } = (await mirror.archive(PROVIDER, '3.0.0', PLATFORM)).json()
+    const { error } = (await shared.archive(provider, VERSION, PLATFORM)).json()
     expect(error).toContain(archive.sha256)
     expect(error).toContain(sha256(wrong))
-    const blobs = await blobsOf(mirror)
+    const blobs = await blobsOf(shared)
     expect(blobs).not.toContain(archive.sha256)
     expect(blobs).not.toContain(sha256(wrong))
-    const refused = mirror.logLines.find(({ route, status }) => String(route).includes(':filename') && status === 502)
+    const refused = shared.logLines.find(({ route, status }) => String(route).includes(':filename') && status === 502)
     expect(refused?.err).toMatchObject({ expected: archive.sha256, actual: sha256(wrong) })
   })
 })
