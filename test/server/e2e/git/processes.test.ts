@@ -124,7 +124,10 @@ describe.runIf(gitHttpBackend())('a mirror starts git', () => {
 
   test.each(['SIGKILL', 'SIGTERM'] as const)('and leaves no process behind after %s', async (signal) => {
     await using stage = await GitStage.open()
-    await using mirror = await spawnWith(stage, 'sleep 600 & echo $PPID $$ $! > "$NOTES"; wait')
+    await using mirror = await spawnWith(
+      stage,
+      '[ "$1" = --version ] || { sleep 600 & echo $PPID $$ $! > "$NOTES"; wait; }',
+    )
     const asked = mirror.ask(REFS).catch(() => undefined)
     const pids: number[] = []
     const readPids = async () => pids.push(...(await readNotes(stage)).flatMap((line) => line.split(' ').map(Number)))

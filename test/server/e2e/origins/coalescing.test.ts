@@ -108,10 +108,13 @@ test.each(failures)(
   async (...[kind, things, ask]) => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin, config: { upstream: { retries: RETRIES } } })
-    // The failure comes when all 50 have shaken hands, on a busy machine too.
-    const fault = origin.fault({ kind }, { status: 500, delayMs: 1_500 })
-    const answers = await times(CLIENTS, () => ask(mirror))
-    for (const answer of answers) {
+    const arrived = Promise.withResolvers<void>()
+    const fault = origin.fault({ kind }, { status: 500, until: arrived.promise })
+    const answers = times(CLIENTS, () => ask(mirror))
+    await origin.until(() => fault.struck > 0)
+    await untilArrived(mirror)
+    arrived.resolve()
+    for (const answer of await answers) {
       expect(answer.status).toBe(502)
       expect(answer.json()).toMatchObject({
         code: 'UPSTREAM_STATUS',

@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { askAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { Behaviour } from '../../../fixtures/origin/fault.ts'
@@ -14,13 +14,20 @@ const INFO = { log: { format: 'json', level: 'info' } }
 let origin: TestOrigin
 let clock: TestClock
 
-beforeEach(async () => {
-  clock = new TestClock()
-  origin = await startOrigin()
-  await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-  await origin.publish({ provider: 'acme/widget', version: '1.1.0' })
+beforeAll(async () => {
+  origin = await startWidgetOrigin()
 })
-afterEach(() => origin[Symbol.asyncDispose]())
+beforeEach(() => {
+  clock = new TestClock()
+  origin.reset()
+})
+afterAll(() => origin[Symbol.asyncDispose]())
+
+async function startWidgetOrigin(): Promise<TestOrigin> {
+  const origin = await startOrigin()
+  for (const version of ['1.0.0', '1.1.0']) await origin.publish({ provider: 'acme/widget', version })
+  return origin
+}
 
 /** What the log warns of, but for requests of clients. */
 function warningsOf(mirror: TestMirror): string {
@@ -64,13 +71,6 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect((await mirror.archive('acme/widget', '1.1.0', 'linux_amd64')).status).toBe(200)
   })
 
-  test('429 for an archive: the client waits until the limit ends', async () => {
-    await using mirror = await startMirror({ origin })
-    const limit = origin.fault({ kind: 'archive', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
-    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
-    expect(limit.struck).toBe(1)
-  })
-
   test('429 for an archive, for longer than anybody waits: 503, and the archive is left alone until then', async () => {
     await using mirror = await startMirror({ origin, now: clock.now })
     const limit = origin.fault({ kind: 'archive' }, { status: 429, headers: { 'retry-after': '300' } })
@@ -107,25 +107,6 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect(limit.struck).toBe(2)
   })
 
-  test('429 for the document of an archive that the client was told of: the client waits for it too', async () => {
-    await using mirror = await startMirror({ origin })
-    const hanging = origin.fault({ kind: 'download', platform: 'windows_amd64' }, { hang: true })
-    expect((await mirror.version('acme/widget', '1.0.0')).json().archives).toHaveProperty('windows_amd64')
-    hanging.clear()
-    const limit = origin.fault({ kind: 'download', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
-    expect((await mirror.archive('acme/widget', '1.0.0', 'windows_amd64')).status).toBe(200)
-    expect(limit.struck).toBe(1)
-  })
-
-  test('a job waits for the end of a limit that clients do not wait for', async () => {
-    await using mirror = await startMirror({ origin })
-    const limit = origin.fault({ kind: 'versions', times: 1 }, { status: 429, headers: { 'retry-after': '10' } })
-    const body = { providers: [{ source: `${HOST}/acme/widget`, version: '1.0.0' }], platforms: ['linux_amd64'] }
-    const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
-    await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
-    expect(limit.struck).toBe(1)
-  })
-
   test('a limit of one host is not that of another', async () => {
     await origin.publish({ provider: 'other.example.test/acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
@@ -143,6 +124,43 @@ describe('a limit of the origin is not passed on as absence, nor broken', () => 
     expect(origin.count('versions')).toBe(1)
     const warm = await Promise.all(Array.from({ length: 200 }, () => mirror.index('acme/widget')))
     expect(warm.filter(({ headers }) => headers['terramirror-cache'] !== 'hit')).toEqual([])
+  })
+})
+
+// These tests wait for longer than the deadline of a client, so they wait together.
+describe.concurrent('a limit of the origin is waited for', () => {
+  test('429 for an archive: the client waits until the limit ends', async () => {
+    await using origin = await startWidgetOrigin()
+    await using mirror = await startMirror({ origin })
+    const limit = origin.fault({ kind: 'archive', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
+    expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
+    expect(limit.struck).toBe(1)
+  })
+
+  test('429 for the document of an archive that the client was told of: the client waits for it too', async ({
+    expect,
+  }) => {
+    await using origin = await startWidgetOrigin()
+    await using mirror = await startMirror({ origin })
+    const hanging = origin.fault({ kind: 'download', platform: 'windows_amd64' }, { hang: true })
+    // The response comes shortly before the deadline, or with the next request.
+    await expect
+      .poll(async () => (await mirror.version('acme/widget', '1.0.0')).json())
+      .toHaveProperty('archives.windows_amd64')
+    hanging.clear()
+    const limit = origin.fault({ kind: 'download', times: 1 }, { status: 429, headers: { 'retry-after': '9' } })
+    expect((await mirror.archive('acme/widget', '1.0.0', 'windows_amd64')).status).toBe(200)
+    expect(limit.struck).toBe(1)
+  })
+
+  test('a job waits for the end of a limit that clients do not wait for', async ({ expect }) => {
+    await using origin = await startWidgetOrigin()
+    await using mirror = await startMirror({ origin })
+    const limit = origin.fault({ kind: 'versions', times: 1 }, { status: 429, headers: { 'retry-after': '10' } })
+    const body = { providers: [{ source: `${HOST}/acme/widget`, version: '1.0.0' }], platforms: ['linux_amd64'] }
+    const { json: job } = await askAdmin(mirror, '/warm', { method: 'POST', body })
+    await expect.poll(async () => (await askAdmin(mirror, `/jobs/${job.id}`)).json.state).toBe('done')
+    expect(limit.struck).toBe(1)
   })
 })
 

@@ -1,18 +1,15 @@
-import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
 
 const MINUTE = 60_000
 
-let origin: TestOrigin
-
-beforeAll(async () => {
-  origin = await startOrigin()
+async function startWidgetOrigin(): Promise<TestOrigin> {
+  const origin = await startOrigin()
   await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-})
-beforeEach(() => origin.reset())
-afterAll(() => origin[Symbol.asyncDispose]())
+  return origin
+}
 
 async function warm(mirror: TestMirror, { archive }: { archive: boolean }): Promise<void> {
   expect((await mirror.index('acme/widget')).status).toBe(200)
@@ -20,12 +17,14 @@ async function warm(mirror: TestMirror, { archive }: { archive: boolean }): Prom
   if (archive) expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status).toBe(200)
 }
 
-describe('while an origin hangs, what is cached is served stale and at once', () => {
+// Nearly all of the time is spent waiting, so the tests wait together.
+describe.concurrent('while an origin hangs, what is cached is served stale and at once', () => {
   // A mirror that waited until the client's deadline would get the late response, and would not serve a stale one.
   test.each([{ hang: true }, { delayMs: 4_000 }] as const)(
     'documents without a cached archive, with %o',
     async (fault) => {
       const clock = new TestClock()
+      await using origin = await startWidgetOrigin()
       await using mirror = await startMirror({ origin, now: clock.now })
       await warm(mirror, { archive: false })
       clock.advance(10 * MINUTE)
@@ -40,8 +39,11 @@ describe('while an origin hangs, what is cached is served stale and at once', ()
     },
   )
 
-  test('everything about a cached archive; once the origin is known to be away, the document is marked too', async () => {
+  test('everything about a cached archive; once the origin is known to be away, the document is marked too', async ({
+    expect,
+  }) => {
     const clock = new TestClock()
+    await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin, now: clock.now, config: { upstream: { idleTimeout: '5s' } } })
     await warm(mirror, { archive: true })
     clock.advance(10 * MINUTE)
@@ -51,21 +53,18 @@ describe('while an origin hangs, what is cached is served stale and at once', ()
     const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
     expect([archive.status, archive.headers['terramirror-cache']]).toEqual([200, 'hit'])
     expect((await mirror.version('acme/widget', '1.0.0')).status).toBe(200)
-    await untilStale(mirror)
+    // Until the check in the background has failed; asking does not begin a second one.
+    await expect
+      .poll(async () => (await mirror.version('acme/widget', '1.0.0')).headers['terramirror-cache'])
+      .toBe('stale')
     // The mark stays when the time has passed in which the origin is left alone.
     clock.advance(MINUTE)
     expect((await mirror.version('acme/widget', '1.0.0')).headers['terramirror-cache']).toBe('stale')
   })
 
-  /** Until the check in the background has failed; asking does not begin a second one. */
-  async function untilStale(mirror: TestMirror): Promise<void> {
-    await expect
-      .poll(async () => (await mirror.version('acme/widget', '1.0.0')).headers['terramirror-cache'])
-      .toBe('stale')
-  }
-
   test('many clients at once, with one request to the origin', async () => {
     const clock = new TestClock()
+    await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin, now: clock.now })
     await warm(mirror, { archive: false })
     clock.advance(10 * MINUTE)
@@ -75,28 +74,33 @@ describe('while an origin hangs, what is cached is served stale and at once', ()
     expect(hanging.struck).toBe(1)
   })
 
-  test('a slow origin that answers within the grace is waited for', async () => {
+  test('a refresh that outlives its answer is not lost', async ({ expect }) => {
     const clock = new TestClock()
-    await using mirror = await startMirror({ origin, now: clock.now })
-    await warm(mirror, { archive: false })
-    clock.advance(10 * MINUTE)
-    origin.fault({ kind: 'versions' }, { delayMs: 300 })
-    expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('miss')
-  })
-
-  test('a refresh that outlives its answer is not lost', async () => {
-    const clock = new TestClock()
+    await using origin = await startWidgetOrigin()
     await using mirror = await startMirror({ origin, now: clock.now })
     await origin.publish({ provider: 'acme/late', version: '1.0.0' })
     expect((await mirror.index('acme/late')).status).toBe(200)
     await origin.publish({ provider: 'acme/late', version: '1.1.0' })
     clock.advance(10 * MINUTE)
-    const slow = origin.fault({ kind: 'versions' }, { delayMs: 2_500 })
+    const answered = Promise.withResolvers<void>()
+    const slow = origin.fault({ kind: 'versions' }, { until: answered.promise })
     const stale = await mirror.index('acme/late')
     expect([stale.headers['terramirror-cache'], stale.json()]).toEqual(['stale', { versions: { '1.0.0': {} } }])
+    answered.resolve()
     await origin.until(() => origin.inFlight === 0)
     await expect.poll(async () => (await mirror.index('acme/late')).headers['terramirror-cache']).toBe('hit')
     expect((await mirror.index('acme/late')).json()).toEqual({ versions: { '1.0.0': {}, '1.1.0': {} } })
     expect(slow.struck).toBe(1)
   })
+})
+
+// Not beside other tests, which would use up the grace.
+test('a slow origin that answers within the grace is waited for', async () => {
+  const clock = new TestClock()
+  await using origin = await startWidgetOrigin()
+  await using mirror = await startMirror({ origin, now: clock.now })
+  await warm(mirror, { archive: false })
+  clock.advance(10 * MINUTE)
+  origin.fault({ kind: 'versions' }, { delayMs: 300 })
+  expect((await mirror.index('acme/widget')).headers['terramirror-cache']).toBe('miss')
 })

@@ -47,22 +47,10 @@ describe.concurrent('with nothing cached, an origin that hangs is 504 before a c
   })
 })
 
-test('an origin that takes longer than clients wait is asked once, and the next question finds the answer', async () => {
-  await using origin = await startOrigin()
-  await origin.publish({ provider: 'acme/slow', version: '1.0.0' })
-  await using mirror = await startMirror({ origin })
-  const slow = origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { delayMs: 8_500 })
-  const ask = [() => mirror.index('acme/slow'), () => mirror.version('acme/slow', '1.0.0')]
-  for (const question of ask) {
-    expect((await question()).status).toBe(504)
-    await expect.poll(async () => (await question()).status).toBe(200)
-  }
-  expect(slow.struck).toBe(origin.count('versions') + origin.count('download') + 2)
-  expect([origin.count('versions'), origin.count('download')]).toEqual([1, 4])
-})
-
-describe('a version with many platforms', () => {
-  test('is answered from one document and its sums; the others come a few at a time, and no archive does', async () => {
+describe.concurrent('a version with many platforms', () => {
+  test('is answered from one document and its sums; the others come a few at a time, and no archive does', async ({
+    expect,
+  }) => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/broad', version: '1.0.0', platforms: PLATFORMS })
     await using mirror = await startMirror({ origin })
@@ -95,15 +83,19 @@ describe('a version with many platforms', () => {
     expect(archive.body.equals(await release.package('windows_386').bytes())).toBe(true)
   })
 
-  test('one that hangs and turns out to be another file is refused when its archive is asked for', async () => {
+  test('one that hangs and turns out to be another file is refused when its archive is asked for', async ({
+    expect,
+  }) => {
     const document = (each: Record<string, unknown>, platform: string) =>
       platform === 'linux_arm' ? { ...each, shasum: 'b'.repeat(64) } : each
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/liar', version: '1.0.0', platforms: ['linux_amd64', 'linux_arm'], document })
     await using mirror = await startMirror({ origin })
     const hanging = origin.fault({ kind: 'download', platform: 'linux_arm' }, { hang: true })
-    const { archives } = (await mirror.version('acme/liar', '1.0.0')).json()
-    expect(Object.keys(archives)).toEqual(['linux_amd64', 'linux_arm'])
+    // The response comes shortly before the deadline, or with the next request.
+    await expect
+      .poll(async () => Object.keys((await mirror.version('acme/liar', '1.0.0')).json().archives ?? {}))
+      .toEqual(['linux_amd64', 'linux_arm'])
     hanging.clear()
     const archive = await mirror.archive('acme/liar', '1.0.0', 'linux_arm')
     expect([archive.status, archive.json().code]).toEqual([502, 'CHECKSUM_MISMATCH'])
@@ -127,4 +119,18 @@ describe('a version with many platforms', () => {
     hanging.clear()
     expect((await mirror.version(provider, '1.0.0')).status).toBe(200)
   })
+})
+
+test('an origin that takes longer than clients wait is asked once, and the next question finds the answer', async () => {
+  await using origin = await startOrigin()
+  await origin.publish({ provider: 'acme/slow', version: '1.0.0' })
+  await using mirror = await startMirror({ origin })
+  const slow = origin.fault({ kind: ['versions', 'download', 'sums', 'signature'] }, { delayMs: 8_500 })
+  const ask = [() => mirror.index('acme/slow'), () => mirror.version('acme/slow', '1.0.0')]
+  for (const question of ask) {
+    expect((await question()).status).toBe(504)
+    await expect.poll(async () => (await question()).status).toBe(200)
+  }
+  expect(slow.struck).toBe(origin.count('versions') + origin.count('download') + 2)
+  expect([origin.count('versions'), origin.count('download')]).toEqual([1, 4])
 })
