@@ -1,4 +1,4 @@
-import { describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { ARCHIVE_FAILED, SELF_SIGNED } from '../../../fixtures/client-differences.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { createMirrorWorkspace, errorsLogged, HOST, requireWidget } from '../../../fixtures/mirror-workspace.ts'
@@ -148,15 +148,23 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with the mirror a
   })
 })
 
-describe.skipIf(terraformAvailable() === undefined)('terraform with a base URL that is not quite right', () => {
-  test.each([
+describe('a base URL that is not quite right', () => {
+  const opened = new AsyncDisposableStack()
+  let origin: TestOrigin
+  let mirror: TestMirror
+  beforeAll(async () => {
+    origin = opened.use(await startOrigin())
+    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    mirror = opened.use(await startMirror({ origin }))
+  })
+  beforeEach(() => mirror.clearLog())
+  afterAll(() => opened.disposeAsync())
+
+  test.skipIf(terraformAvailable() === undefined).each([
     ['without the slash at its end', 'providers'],
     ['without its path', ''],
     ['with another path', 'v1/providers/'],
   ])('%s: the client is told that nothing was found, the log names the right one', async (_, path) => {
-    await using origin = await startOrigin()
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
     await using terraform = await createMirrorWorkspace(mirror, { cliConfig: networkMirrorConfig(mirror.url + path) })
 
     const run = await terraform.run(['init'])
@@ -173,8 +181,6 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a base URL t
     `/v1/providers/${HOST}/index.json`,
     `/v1/providers/${HOST}/acme/widget/index.json`,
   ])('%s is a 404 that names the right base URL', async (path) => {
-    await using origin = await startOrigin()
-    await using mirror = await startMirror({ origin })
     const answer = await mirror.ask(path)
     expect(answer.status).toBe(404)
     expect(answer.headers['content-type']).toBe('application/json')
@@ -185,19 +191,17 @@ describe.skipIf(terraformAvailable() === undefined)('terraform with a base URL t
     })
     await expect.poll(() => mirror.logLines.filter(({ level }) => level === 'warn')).toHaveLength(1)
   })
-})
 
-test.each([
-  '/v1/providers/acme/widget/versions',
-  '/v1/providers/acme/widget/1.0.0/download/linux/amd64',
-  `/providers/${HOST}/acme/widget/versions`,
-])('%s, which speaks the registry protocol beside its base URL, is told that base URL', async (path) => {
-  await using origin = await startOrigin()
-  await using mirror = await startMirror({ origin })
-  const answer = await mirror.ask(path)
-  expect([answer.status, answer.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
-  expect(answer.json().base_url).toBe(`${mirror.url}v1/providers/REGISTRY/`)
-  expect(answer.json().error).toContain('host "REGISTRY" { services = { "providers.v1" = ')
+  test.each([
+    '/v1/providers/acme/widget/versions',
+    '/v1/providers/acme/widget/1.0.0/download/linux/amd64',
+    `/providers/${HOST}/acme/widget/versions`,
+  ])('%s, which speaks the registry protocol beside its base URL, is told that base URL', async (path) => {
+    const answer = await mirror.ask(path)
+    expect([answer.status, answer.json().code]).toEqual([404, 'ROUTE_NOT_FOUND'])
+    expect(answer.json().base_url).toBe(`${mirror.url}v1/providers/REGISTRY/`)
+    expect(answer.json().error).toContain('host "REGISTRY" { services = { "providers.v1" = ')
+  })
 })
 
 /**

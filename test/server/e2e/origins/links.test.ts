@@ -1,4 +1,4 @@
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { JsonDocument, Release } from '../../../fixtures/origin/release.ts'
@@ -6,12 +6,20 @@ import type { JsonDocument, Release } from '../../../fixtures/origin/release.ts'
 const HOST = 'registry.example.test'
 const CDN = 'cdn.example.test'
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+let mirror: TestMirror
+let provider: string
 
-beforeEach(async () => {
-  origin = await startOrigin()
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  mirror = opened.use(await start())
 })
-afterEach(() => origin[Symbol.asyncDispose]())
+beforeEach(() => {
+  origin.reset()
+  provider = origin.unusedProvider()
+})
+afterAll(() => opened.disposeAsync())
 
 /** Hosts that documents point to stand on loopback here, under `/at/HOST/` of another authority. */
 function start(more: Record<string, unknown> = {}): Promise<TestMirror> {
@@ -19,12 +27,12 @@ function start(more: Record<string, unknown> = {}): Promise<TestMirror> {
 }
 
 async function expectInstallable(mirror: TestMirror, release: Release): Promise<void> {
-  expect((await mirror.index('acme/widget')).json()).toEqual({ versions: { '1.0.0': {} } })
-  const { archives } = (await mirror.version('acme/widget', '1.0.0')).json()
+  expect((await mirror.index(provider)).json()).toEqual({ versions: { '1.0.0': {} } })
+  const { archives } = (await mirror.version(provider, '1.0.0')).json()
   expect(Object.keys(archives)).toHaveLength(4)
-  const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
+  const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
   expect(archive.body.equals(await release.package('linux_amd64').bytes())).toBe(true)
-  for (const answer of [await mirror.index('acme/widget'), await mirror.version('acme/widget', '1.0.0')]) {
+  for (const answer of [await mirror.index(provider), await mirror.version(provider, '1.0.0')]) {
     expect(`${answer.body}${JSON.stringify(answer.headers)}`).not.toMatch(/127\.0\.0\.1|cdn\.example|https:/)
   }
 }
@@ -67,7 +75,7 @@ describe('where service discovery points', () => {
   })
 
   test('services in the configuration are used instead, unasked', async () => {
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    const release = await origin.publish({ provider, version: '1.0.0' })
     await using mirror = await start({ services: { 'providers.v1': `${origin.url(HOST)}v1/providers/` } })
     origin.fault({ kind: 'discovery' }, { status: 500 })
     await expectInstallable(mirror, release)
@@ -76,7 +84,6 @@ describe('where service discovery points', () => {
 })
 
 describe('links in documents are resolved against the document', () => {
-  const base = `/releases/${HOST}/acme/widget/1.0.0`
   const shapes: [string, (document: JsonDocument) => JsonDocument][] = [
     ['relative to it', (each) => ({ ...each, download_url: `../../../../../../..${String(each.download_url)}` })],
     [
@@ -100,33 +107,30 @@ describe('links in documents are resolved against the document', () => {
       'relative, and the sums by root',
       (each) => {
         const file = String(each.download_url).split('/').slice(-2).join('/')
-        return { ...each, download_url: `../../../../../../..${base}/${file}` }
+        return { ...each, download_url: `../../../../../../../releases/${HOST}/${provider}/1.0.0/${file}` }
       },
     ],
   ]
   test.each(shapes)('%s', async (_what, document) => {
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
-    await using mirror = await start()
+    const release = await origin.publish({ provider, version: '1.0.0', document })
     await expectInstallable(mirror, release)
   })
 
   test('after a redirect of the document, against where it was found', async () => {
     const moved = '/moved/deep/down/document.json'
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: ['linux_amd64'] })
+    const release = await origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'] })
     const file = String(release.document('linux_amd64')?.download_url)
     answer(moved, {
       ...release.document('linux_amd64'),
       download_url: `../..${file.replace('/releases', '/../releases')}`,
     })
     origin.fault({ kind: 'download' }, { redirect: moved })
-    await using mirror = await start()
-    const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
+    const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
     expect(archive.body.equals(await release.package('linux_amd64').bytes())).toBe(true)
   })
 
   test.each([301, 302, 303, 307, 308])('archives and sums may redirect with %i', async (status) => {
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await start()
+    const release = await origin.publish({ provider, version: '1.0.0' })
     origin.fault(
       { kind: ['archive', 'sums', 'signature'], host: HOST },
       { status, redirect: ({ url }) => `${origin.url(CDN)}${url.slice(1)}` },
@@ -142,9 +146,9 @@ describe('links in documents are resolved against the document', () => {
   ]
   test.each(outOfBounds)('a link to %s is refused before anybody is called', async (_what, rules, link) => {
     const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: link() })
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
+    await origin.publish({ provider, version: '1.0.0', document })
     await using mirror = await start(rules)
-    const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
+    const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
     expect([archive.status, archive.json().code]).toEqual([502, 'UPSTREAM_REFUSED'])
     expect(origin.requests.filter(({ url }) => url.endsWith('x.zip'))).toEqual([])
   })
@@ -152,30 +156,34 @@ describe('links in documents are resolved against the document', () => {
 
 describe('a front that compresses changes nothing', () => {
   test.each([
-    ['everything', {}],
     ['the list', { kind: 'versions' }],
     ['SHA256SUMS and its signature', { kind: ['sums', 'signature'] }],
     ['the archive', { kind: 'archive' }],
   ] as const)('%s with Content-Encoding: gzip', async (_what, matcher) => {
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await start()
-    const packed = origin.fault(matcher, { gzip: true })
+    const release = await origin.publish({ provider, version: '1.0.0' })
+    const packed = origin.fault({ ...matcher, provider }, { gzip: true })
     await expectInstallable(mirror, release)
     expect(packed.struck).toBeGreaterThan(0)
   })
 
-  test.each(['br', 'gzip'])('an archive in a coding that it is not in (%s) is refused', async (encoding) => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+  test('everything with Content-Encoding: gzip, service discovery included', async () => {
+    const release = await origin.publish({ provider, version: '1.0.0' })
     await using mirror = await start()
+    origin.fault({}, { gzip: true })
+    await expectInstallable(mirror, release)
+    expect(origin.count('discovery')).toBe(1)
+  })
+
+  test.each(['br', 'gzip'])('an archive in a coding that it is not in (%s) is refused', async (encoding) => {
+    await origin.publish({ provider, version: '1.0.0' })
     origin.fault({ kind: 'archive' }, { headers: { 'content-encoding': encoding } })
-    const archive = await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')
+    const archive = await mirror.archive(provider, '1.0.0', 'linux_amd64')
     expect([archive.status, archive.json().code]).toEqual([502, 'UPSTREAM_INVALID'])
   })
 
   test('archives are asked for as they are', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await start()
-    await mirror.archive('acme/widget', '1.0.0', 'linux_amd64', { headers: { 'accept-encoding': 'gzip' } })
+    await origin.publish({ provider, version: '1.0.0' })
+    await mirror.archive(provider, '1.0.0', 'linux_amd64', { headers: { 'accept-encoding': 'gzip' } })
     const archives = origin.requests.filter(({ kind }) => kind === 'archive')
     expect(archives.map(({ headers }) => headers['accept-encoding'])).toEqual(['identity'])
   })

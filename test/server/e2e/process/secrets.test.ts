@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { askAdmin } from '../../../fixtures/admin-client.ts'
 import { freePort } from '../../../fixtures/free-port.ts'
 import { type Answer, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -18,12 +18,21 @@ const TRACE = { log: { format: 'json', level: 'trace' } }
 
 const closedPort = await freePort()
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+let mirror: TestMirror
+let provider: string
 
-beforeEach(async () => {
-  origin = await startOrigin({ tokens: { [HOST]: ORIGIN_TOKEN } })
+beforeAll(async () => {
+  origin = opened.use(await startOrigin({ tokens: { [HOST]: ORIGIN_TOKEN } }))
+  mirror = opened.use(await startTracing())
 })
-afterEach(() => origin[Symbol.asyncDispose]())
+beforeEach(() => {
+  origin.reset()
+  mirror.clearLog()
+  provider = origin.unusedProvider()
+})
+afterAll(() => opened.disposeAsync())
 
 /** A mirror with the origin's token, that logs everything. What documents point to is on loopback, thus private. */
 function startTracing(more: Record<string, unknown> = {}): Promise<TestMirror> {
@@ -32,13 +41,13 @@ function startTracing(more: Record<string, unknown> = {}): Promise<TestMirror> {
 }
 
 /** Asks all routes with a client's credentials of both kinds. */
-async function askAll(mirror: TestMirror, provider = 'acme/widget'): Promise<Answer[]> {
+async function askAll(mirror: TestMirror, address = provider): Promise<Answer[]> {
   const answers: Answer[] = []
   for (const authorization of [`Bearer ${CLIENT_TOKEN}`, `Basic ${btoa(`user:${CLIENT_TOKEN}`)}`]) {
     const ask = { headers: { authorization, cookie: `session=${CLIENT_TOKEN}` } }
-    answers.push(await mirror.index(provider, ask))
-    answers.push(await mirror.version(provider, '1.0.0', ask))
-    answers.push(await mirror.archive(provider, '1.0.0', 'linux_amd64', ask))
+    answers.push(await mirror.index(address, ask))
+    answers.push(await mirror.version(address, '1.0.0', ask))
+    answers.push(await mirror.archive(address, '1.0.0', 'linux_amd64', ask))
   }
   return answers
 }
@@ -64,8 +73,7 @@ const signLinks = (document: JsonDocument): JsonDocument => ({
 
 describe('a client’s credentials stop at the mirror', () => {
   test('the origin never sees them, it sees its own token', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startTracing()
+    await origin.publish({ provider, version: '1.0.0' })
     const answers = await askAll(mirror)
     expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 200, 200, 200])
     for (const { headers } of origin.requests) {
@@ -77,16 +85,17 @@ describe('a client’s credentials stop at the mirror', () => {
   })
 
   test('an origin without a token gets no credentials at all', async () => {
-    await origin.publish({ provider: `${OTHER}/acme/widget`, version: '1.0.0' })
-    await using mirror = await startTracing()
-    const answers = await askAll(mirror, `${OTHER}/acme/widget`)
+    await origin.publish({ provider: `${OTHER}/${provider}`, version: '1.0.0' })
+    const answers = await askAll(mirror, `${OTHER}/${provider}`)
     expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 200, 200, 200])
-    expect(origin.requests.filter(({ headers }) => headers.authorization !== undefined)).toEqual([])
+    expect(
+      origin.requests.filter(({ host, headers }) => host === OTHER && headers.authorization !== undefined),
+    ).toEqual([])
     await expectNoSecret(mirror, answers)
   })
 
   test('with a wrong token at the origin the answer is 502 and shows neither', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    await origin.publish({ provider, version: '1.0.0' })
     const origins = { [HOST]: { token: 'planted-wrong-token' } }
     await using mirror = await startMirror({ origin, config: { ...TRACE, origins } })
     const answers = await askAll(mirror)
@@ -104,11 +113,10 @@ describe('the origin’s token stays with the origin', () => {
     ['versions', 502],
     ['download', 502],
   ] as const)('a redirect of the %s to another host goes without it', async (kind, status) => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startTracing()
+    await origin.publish({ provider, version: '1.0.0' })
     const moved = ({ url }: { url: string }): boolean => url.startsWith('/at/')
     const redirect = ({ url }: { url: string }): string => `${origin.url(HOST)}${url.slice(1)}${SIGNED_QUERY}`
-    origin.fault({ kind, when: (request) => !moved(request) }, { redirect })
+    origin.fault({ provider, kind, when: (request) => !moved(request) }, { redirect })
     const answers = await askAll(mirror)
     expect(answers[2]?.status).toBe(status)
     const redirected = origin.requests.filter(moved)
@@ -122,8 +130,7 @@ describe('the origin’s token stays with the origin', () => {
       ...each,
       download_url: `${origin.url(HOST)}${String(each.download_url).slice(1)}${SIGNED_QUERY}`,
     })
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
-    await using mirror = await startTracing()
+    await origin.publish({ provider, version: '1.0.0', document })
     const answers = await askAll(mirror)
     expect(answers.map(({ status }) => status)).toEqual([200, 200, 200, 200, 200, 200])
     const [archive] = origin.requests.filter(({ kind }) => kind === 'archive')
@@ -140,7 +147,7 @@ describe('the origin’s token stays with the origin', () => {
       ...each,
       download_url: `${origin.url(OTHER)}${String(each.download_url).slice(1)}`,
     })
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
+    await origin.publish({ provider, version: '1.0.0', document })
     const hosts = { [`${name}:${origin.port}`]: { token: 'planted-host-token' } }
     await using mirror = await startTracing({ hosts })
     const answers = await askAll(mirror)
@@ -158,10 +165,9 @@ describe('an origin that repeats what it was sent', () => {
   test.each([401, 404, 500].flatMap((status) => bodies.map((body) => [status, ...body] as const)))(
     'with %i as %s does not make it known',
     async (status, contentType, body) => {
-      await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-      await using mirror = await startTracing()
+      await origin.publish({ provider, version: '1.0.0' })
       for (const kind of ['archive', 'sums', 'download', 'versions'] as const) {
-        origin.fault({ kind }, { status, contentType, body })
+        origin.fault({ provider, kind }, { status, contentType, body })
         await expectNoSecret(mirror, [...(await askAll(mirror))])
       }
     },
@@ -172,7 +178,7 @@ describe('an origin that repeats what it was sent', () => {
       ...each,
       download_url: `${origin.url(OTHER)}${String(each.download_url).slice(1)}`,
     })
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
+    await origin.publish({ provider, version: '1.0.0', document })
     const basic = 'robot:planted-host-password'
     const body = JSON.stringify({ message: `no access for ${basic} (${btoa(basic)}), password planted-host-password` })
     origin.fault({ kind: 'archive' }, { status: 403, contentType: 'application/json', body })
@@ -214,8 +220,7 @@ describe('signed links are secrets', () => {
     ],
   ]
   test.each(troubles)('when the archive behind one %s, it is shown nowhere', async (_situation, behaviour) => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document: signLinks })
-    await using mirror = await startTracing()
+    await origin.publish({ provider, version: '1.0.0', document: signLinks })
     origin.fault({ kind: 'archive' }, behaviour)
     const answers = await askAll(mirror)
     const asked = origin.requests.filter(({ kind }) => kind === 'archive')
@@ -225,9 +230,8 @@ describe('signed links are secrets', () => {
   })
 
   test.each(troubles.slice(1))('when SHA256SUMS behind one %s, it is shown nowhere', async (_situation, behaviour) => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document: signLinks })
-    await using mirror = await startTracing()
-    origin.fault({ kind: ['sums', 'signature'] }, behaviour)
+    await origin.publish({ provider, version: '1.0.0', document: signLinks })
+    origin.fault({ provider, kind: ['sums', 'signature'] }, behaviour)
     const answers = await askAll(mirror)
     expect(answers[1]?.status).toBeGreaterThanOrEqual(500)
     await expectNoSecret(mirror, answers)
@@ -238,19 +242,19 @@ describe('signed links are secrets', () => {
     async (_situation, behaviour) => {
       const secret = 'dmF1bHQ6djE6cGxhplantedU2VjcmV0'
       const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: `/v1/object/${secret}` })
-      const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
+      const release = await origin.publish({ provider, version: '1.0.0', document })
       origin.page(HOST, `/v1/object/${secret}`, {
         status: 200,
         headers: {},
         body: bufferBody(await release.package('linux_amd64').bytes()),
       })
-      await using mirror = await startTracing()
       origin.fault({ when: ({ url }) => url.includes(secret) }, behaviour)
       const answers = await askAll(mirror)
       expect(origin.requests.some(({ url }) => url.includes(secret))).toBe(true)
       await expectNoSecret(mirror, answers)
-      const { json, text } = await askAdmin(mirror, '/packages')
+      const { json, text } = await askAdmin(mirror, `/packages?q=${provider}`)
       expect(text).not.toContain('planted')
+      expect(json.items).toHaveLength(answers[2]?.status === 200 ? 1 : 0)
       for (const { archiveUrl } of json.items) expect(archiveUrl).toBe(`https://${HOST}/v1/object/…`)
     },
   )
@@ -262,8 +266,7 @@ describe('signed links are secrets', () => {
     ['nonsense', 'https://planted:planted@[planted/x.zip'],
   ])('a download URL with %s is refused without repeating it', async (_what, url) => {
     const document = (each: JsonDocument): JsonDocument => ({ ...each, download_url: url })
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
-    await using mirror = await startTracing()
+    await origin.publish({ provider, version: '1.0.0', document })
     const answers = await askAll(mirror)
     expect(answers[2]?.status).toBe(502)
     await expectNoSecret(mirror, answers)
@@ -272,7 +275,6 @@ describe('signed links are secrets', () => {
 
 describe('a request’s own secrets', () => {
   test('user-info, where a client takes it for a part of the host', async () => {
-    await using mirror = await startTracing()
     const answers = [
       await mirror.index('user:planted-password@registry.example.test/acme/widget'),
       await mirror.index(`${encodeURIComponent('planted:planted@')}${HOST}/acme/widget`),
@@ -284,7 +286,6 @@ describe('a request’s own secrets', () => {
   })
 
   test('a URL with a password, where an operator is asked for an address', async () => {
-    await using mirror = await startTracing()
     const url = `https://planted:planted-password@${HOST}/acme/widget?token=planted-query`
     const bare = `planted-password@${HOST}/acme/widget`
     const answers = [

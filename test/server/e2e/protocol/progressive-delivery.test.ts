@@ -1,7 +1,7 @@
 import { readdir } from 'node:fs/promises'
 import { setTimeout as delay } from 'node:timers/promises'
 import { connect } from 'node:tls'
-import { afterEach, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { refreshVersion } from '../../../fixtures/admin-client.ts'
 import { sha256 } from '../../../fixtures/cached-archive.ts'
 import { type Download, openDownload } from '../../../fixtures/download.ts'
@@ -11,23 +11,30 @@ import type { Behaviour } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import type { PublishedPackage } from '../../../fixtures/origin/release.ts'
 
-const PROVIDER = 'acme/widget'
 const PLATFORM = 'linux_amd64'
 const HELD_BACK = 65_536
 const BYTES = 1_500_000
 /** Slow enough that a client is there before the end, on a busy machine too. */
 const SLOWLY = { trickle: 2_000_000 }
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+let mirror: TestMirror
+let provider: string
 let archive: PublishedPackage
 
 beforeAll(async () => {
-  origin = await startOrigin()
-  const publication = { provider: PROVIDER, version: '1.0.0', platforms: [PLATFORM], archiveBytes: BYTES }
-  archive = (await origin.publish(publication)).package(PLATFORM)
-  return () => origin[Symbol.asyncDispose]()
+  origin = opened.use(await startOrigin())
+  mirror = opened.use(await startProgressive())
 })
-afterEach(() => origin.reset())
+beforeEach(async () => {
+  origin.reset()
+  mirror.clearLog()
+  provider = origin.unusedProvider()
+  const publication = { provider, version: '1.0.0', platforms: [PLATFORM], archiveBytes: BYTES }
+  archive = (await origin.publish(publication)).package(PLATFORM)
+})
+afterAll(() => opened.disposeAsync())
 
 function startProgressive(options: Partial<MirrorOptions> = {}): Promise<TestMirror> {
   const { config = {}, ...rest } = options
@@ -41,11 +48,11 @@ function startFor({ stall }: Behaviour): Promise<TestMirror> {
 }
 
 function open(mirror: TestMirror, options?: { bytesPerSecond: number }): Promise<Download> {
-  return openDownload(mirror, mirror.archivePath(PROVIDER, '1.0.0', PLATFORM), options)
+  return openDownload(mirror, mirror.archivePath(provider, '1.0.0', PLATFORM), options)
 }
 
 function ask(mirror: TestMirror, headers: Record<string, string> = {}, method = 'GET') {
-  return mirror.archive(PROVIDER, '1.0.0', PLATFORM, { headers, method })
+  return mirror.archive(provider, '1.0.0', PLATFORM, { headers, method })
 }
 
 async function assertWhole(download: Download, expected = archive): Promise<void> {
@@ -59,7 +66,6 @@ async function assertClean(mirror: TestMirror): Promise<void> {
 
 describe('an archive that is handed on while it comes in', () => {
   test('reaches any number of clients long before the origin is through, from its first byte, by one request', async () => {
-    await using mirror = await startProgressive()
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
     const early = await Promise.all(Array.from({ length: 10 }, () => open(mirror)))
     await early[0]?.until(300_000)
@@ -85,7 +91,6 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('goes out chunked where the origin states no length, and never to a client that could not see it break off', async () => {
-    await using mirror = await startProgressive()
     origin.fault({ kind: 'archive' }, { shortChunked: 1, ...SLOWLY })
     const download = await open(mirror)
     expect(download.headers['content-length']).toBeUndefined()
@@ -97,11 +102,10 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('is not slowed by a client that takes nothing, nor are the others, and that client gets all of it in the end', async () => {
-    await using mirror = await startProgressive()
-    const publication = { provider: PROVIDER, version: '2.0.0', platforms: [PLATFORM], archiveBytes: 30_000_000 }
+    const publication = { provider, version: '2.0.0', platforms: [PLATFORM], archiveBytes: 30_000_000 }
     const large = (await origin.publish(publication)).package(PLATFORM)
     origin.fault({ kind: 'archive', version: '2.0.0' }, { trickle: 60_000_000 })
-    const path = mirror.archivePath(PROVIDER, '2.0.0', PLATFORM)
+    const path = mirror.archivePath(provider, '2.0.0', PLATFORM)
     const stalled = await openDownload(mirror, path)
     stalled.pause()
     await assertWhole(await openDownload(mirror, path), large)
@@ -111,7 +115,6 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('is fetched to its end when its only client leaves', async () => {
-    await using mirror = await startProgressive()
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
     const download = await open(mirror)
     await download.until(100_000)
@@ -140,7 +143,6 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('HEAD begins its download and does not wait; a range waits until it is verified', async () => {
-    await using mirror = await startProgressive()
     origin.fault({ kind: 'archive' }, { ...SLOWLY })
     const head = await ask(mirror, {}, 'HEAD')
     expect([head.status, head.headers['content-length'], head.headers['accept-ranges']]).toEqual([
@@ -155,7 +157,6 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('HEAD tells no validator of it, by which the rest could be put behind a part of wrong bytes', async () => {
-    await using mirror = await startProgressive()
     const fault = origin.fault({ kind: 'archive' }, { wrongBytes: true, ...SLOWLY })
     const head = await ask(mirror, {}, 'HEAD')
     const download = await open(mirror)
@@ -170,7 +171,6 @@ describe('an archive that is handed on while it comes in', () => {
   })
 
   test('a range that could be put behind an unverified part is served only by its validator', async () => {
-    await using mirror = await startProgressive()
     await ask(mirror)
     const rest = `bytes=${BYTES / 2}-`
     expect((await ask(mirror, { range: rest })).status).toBe(200)
@@ -183,7 +183,7 @@ describe('an archive that is handed on while it comes in', () => {
 function askByHttp10(mirror: TestMirror): Promise<string> {
   const { port } = new URL(mirror.url)
   const socket = connect({ host: '127.0.0.1', port: Number(port), servername: 'localhost', ca: mirror.caPem })
-  socket.write(`GET ${mirror.archivePath(PROVIDER, '1.0.0', PLATFORM)} HTTP/1.0\r\n\r\n`)
+  socket.write(`GET ${mirror.archivePath(provider, '1.0.0', PLATFORM)} HTTP/1.0\r\n\r\n`)
   let text = ''
   socket.on('data', (chunk) => {
     text += chunk.toString('latin1')
@@ -212,7 +212,7 @@ describe('a download that fails after its first bytes were handed out', () => {
       await assertClean(mirror)
       await expect.poll(() => tornLines(mirror)).toEqual([code, code, code])
       fault.clear()
-      await refreshVersion(mirror, `registry.example.test/${PROVIDER}`, '1.0.0')
+      await refreshVersion(mirror, `registry.example.test/${provider}`, '1.0.0')
       expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
     },
   )
@@ -268,7 +268,6 @@ describe('before the first byte is handed out a failure is a status, as in verif
   })
 
   test('wrong bytes of an archive that is not larger than the part that is delivered last', async () => {
-    await using mirror = await startProgressive()
     await origin.publish({ provider: 'acme/small', version: '1.0.0', archiveBytes: 40_000 })
     origin.fault({ kind: 'archive' }, { wrongBytes: true })
     expect((await mirror.archive('acme/small', '1.0.0', PLATFORM)).json().code).toBe('CHECKSUM_MISMATCH')

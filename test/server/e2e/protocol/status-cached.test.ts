@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { startMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import type { Behaviour } from '../../../fixtures/origin/fault.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
@@ -15,13 +15,20 @@ const DOCUMENTS = ['discovery', 'versions', 'download', 'sums', 'signature'] as 
 const EVERYTHING = [...DOCUMENTS, 'archive'] as const
 const MINUTE = 60_000
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+let mirror: TestMirror
+let provider: string
 
 beforeAll(async () => {
-  origin = await startOrigin()
+  origin = opened.use(await startOrigin())
+  mirror = opened.use(await startMirror({ origin }))
 })
-beforeEach(() => origin.reset())
-afterAll(() => origin[Symbol.asyncDispose]())
+beforeEach(() => {
+  origin.reset()
+  provider = origin.unusedProvider()
+})
+afterAll(() => opened.disposeAsync())
 
 describe('what is cached is served whatever the origin does', () => {
   const rows: [string, Behaviour | 'stopped' | 'withdrawn' | 'version withdrawn'][] = [
@@ -87,9 +94,8 @@ describe('evidence that proves nothing is refused: the version is listed, its do
   test.each(rows)('%s', async (situation, publication, code) => {
     const stranger = await createOriginKey()
     const listedKeys = situation === 'a key that did not sign' ? { listedKeys: [stranger] } : {}
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', ...listedKeys, ...publication })
-    await using mirror = await startMirror({ origin })
-    await expectAnswers(mirror, {}, { index: 200, version: 502, archive: 502, code })
+    await origin.publish({ provider, version: '1.0.0', ...listedKeys, ...publication })
+    await expectAnswers(mirror, { provider }, { index: 200, version: 502, archive: 502, code })
     expect(origin.count('archive')).toBe(0)
   })
 
@@ -99,62 +105,63 @@ describe('evidence that proves nothing is refused: the version is listed, its do
     ['the signature is damaged', 'signature', { wrongBytes: true }, 502, 'SIGNATURE_INVALID'],
     ['SHA256SUMS is damaged', 'sums', { wrongBytes: true }, 502, 'SIGNATURE_INVALID'],
     ['SHA256SUMS is 500', 'sums', { status: 500 }, 502, 'UPSTREAM_STATUS'],
-    ['SHA256SUMS is 429', 'sums', { status: 429 }, 503, 'UPSTREAM_RATE_LIMITED'],
   ]
   test.each(missing)('%s', async (_situation, kind, behaviour, status, code) => {
+    await origin.publish({ provider, version: '1.0.0' })
+    origin.fault({ provider, kind }, behaviour)
+    await expectAnswers(mirror, { provider }, { index: 200, version: status, archive: status, code })
+  })
+
+  // A rate limit applies to the whole host, so this test has a mirror of its own.
+  test('SHA256SUMS is 429', async () => {
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     await using mirror = await startMirror({ origin })
-    origin.fault({ kind }, behaviour)
-    await expectAnswers(mirror, {}, { index: 200, version: status, archive: status, code })
+    origin.fault({ kind: 'sums' }, { status: 429, headers: { 'retry-after': '30' } })
+    await expectAnswers(mirror, {}, { index: 200, version: 503, archive: 503, code: 'UPSTREAM_RATE_LIMITED' })
   })
 
   test('the archive has other bytes: its document is 200, the archive 502 with both digests', async () => {
-    const release = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'archive' }, { wrongBytes: true })
-    await expectAnswers(mirror, {}, { index: 200, version: 200, archive: 502, code: 'CHECKSUM_MISMATCH' })
-    const { error } = (await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).json()
+    const release = await origin.publish({ provider, version: '1.0.0' })
+    origin.fault({ provider, kind: 'archive' }, { wrongBytes: true })
+    await expectAnswers(mirror, { provider }, { index: 200, version: 200, archive: 502, code: 'CHECKSUM_MISMATCH' })
+    const { error } = (await mirror.archive(provider, '1.0.0', 'linux_amd64')).json()
     expect(error).toContain(release.package('linux_amd64').sha256)
     expect(error.match(/[0-9a-f]{64}/g)).toHaveLength(2)
   })
 
   test('the archive is gone at the origin: its document is 200, the archive 502', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'archive' }, { status: 404 })
-    await expectAnswers(mirror, {}, { index: 200, version: 200, archive: 502, code: 'UPSTREAM_STATUS' })
+    await origin.publish({ provider, version: '1.0.0' })
+    origin.fault({ provider, kind: 'archive' }, { status: 404 })
+    await expectAnswers(mirror, { provider }, { index: 200, version: 200, archive: 502, code: 'UPSTREAM_STATUS' })
   })
 })
 
 describe('trouble with one platform is not the trouble of the others', () => {
   test('its download document is 404: left out, 404', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'download', platform: 'linux_amd64' }, { status: 404 })
+    await origin.publish({ provider, version: '1.0.0' })
+    origin.fault({ provider, kind: 'download', platform: 'linux_amd64' }, { status: 404 })
     const code = 'PLATFORM_NOT_FOUND'
-    await expectAnswers(mirror, {}, { index: 200, version: 200, download: 404, archive: 404, code })
-    await expectAnswers(mirror, { platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
-    const { archives } = (await mirror.version('acme/widget', '1.0.0')).json()
+    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 404, archive: 404, code })
+    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    const { archives } = (await mirror.version(provider, '1.0.0')).json()
     expect(Object.keys(archives)).toEqual(['darwin_arm64', 'linux_arm64', 'windows_amd64'])
   })
 
   test('its digest contradicts SHA256SUMS: left out, 502', async () => {
     const document = (each: Record<string, unknown>, platform: string) =>
       platform === 'linux_amd64' ? { ...each, shasum: 'a'.repeat(64) } : each
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0', document })
-    await using mirror = await startMirror({ origin })
+    await origin.publish({ provider, version: '1.0.0', document })
     const code = 'CHECKSUM_MISMATCH'
-    await expectAnswers(mirror, {}, { index: 200, version: 200, download: 502, archive: 502, code })
-    await expectAnswers(mirror, { platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 502, archive: 502, code })
+    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
   })
 
   test('its download document does not come in time: listed by its line of SHA256SUMS, 504', async () => {
-    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    await using mirror = await startMirror({ origin })
-    origin.fault({ kind: 'download', platform: 'linux_amd64' }, { hang: true })
+    await origin.publish({ provider, version: '1.0.0' })
+    origin.fault({ provider, kind: 'download', platform: 'linux_amd64' }, { hang: true })
     const code = 'UPSTREAM_TIMEOUT'
-    await expectAnswers(mirror, {}, { index: 200, version: 200, download: 504, archive: 504, code })
-    await expectAnswers(mirror, { platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
+    await expectAnswers(mirror, { provider }, { index: 200, version: 200, download: 504, archive: 504, code })
+    await expectAnswers(mirror, { provider, platform: 'darwin_arm64' }, { index: 200, version: 200, archive: 200 })
   })
 })
 

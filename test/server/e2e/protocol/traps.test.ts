@@ -26,13 +26,17 @@ const MINUTE = 60_000
 const YEAR = 365 * 24 * 60 * MINUTE
 const SLOW_HOST = 'other.example.test'
 
+const opened = new AsyncDisposableStack()
 let origin: TestOrigin
+/** For the tests that need nothing but a provider of their own. */
+let shared: TestMirror
 
 beforeAll(async () => {
-  origin = await startOrigin()
+  origin = opened.use(await startOrigin())
+  shared = opened.use(await startMirror({ origin }))
 })
 beforeEach(() => origin.reset())
-afterAll(() => origin[Symbol.asyncDispose]())
+afterAll(() => opened.disposeAsync())
 
 function jsonAnswer(document: unknown): Behaviour {
   return { status: 200, contentType: 'application/json', body: JSON.stringify(document) }
@@ -60,10 +64,9 @@ describe('an archive goes by the name that its origin gives it, never by a deriv
         sums: (text) => `${derived}${text}`,
         document: (each) => ({ ...each, download_url: `${each.download_url}`.replace(/[^/]+$/, 'blob') }),
       })
-      await using mirror = await startMirror({ origin })
-      const { archives } = (await mirror.version(provider, version)).json()
+      const { archives } = (await shared.version(provider, version)).json()
       for (const { platform, sha256 } of release.packages) expect(archives[platform].hashes[0]).toBe(`zh:${sha256}`)
-      assertRight(await mirror.archive(provider, version, 'linux_amd64'), release.package('linux_amd64'))
+      assertRight(await shared.archive(provider, version, 'linux_amd64'), release.package('linux_amd64'))
     },
   )
 })
@@ -90,8 +93,7 @@ describe('every key is tried with every signature, each with the whole input', (
     const provider = `keys/${[...signers, 'of', ...names].join('-')}`
     const [key, listedKeys] = [signers, names].map((some) => some.map((name) => keys[name]))
     const release = await origin.publish({ provider, version: '1.0.0', key: key ?? null, listedKeys: listedKeys ?? [] })
-    await using mirror = await startMirror({ origin })
-    assertRight(await mirror.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
+    assertRight(await shared.archive(provider, '1.0.0', 'linux_amd64'), release.package('linux_amd64'))
   })
 })
 

@@ -51,10 +51,17 @@ async function storedFiles(mirror: TestMirror): Promise<string[]> {
 }
 
 describe('an archive that nobody signed', () => {
+  /** Only for archives that are refused, so it never stores one. */
+  let mirror: TestMirror
+  beforeAll(async () => {
+    mirror = await startMirror({ origin, config: WHEN_LISTED })
+    return () => mirror[Symbol.asyncDispose]()
+  })
+
   test.each(unsafe)('is refused with $name, and nothing of it is kept', async (zip) => {
-    const release = await publish('acme/widget', zip)
-    await using mirror = await startMirror({ origin, config: WHEN_LISTED })
-    const answer = await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
+    const provider = origin.unusedProvider()
+    const release = await publish(provider, zip)
+    const answer = await mirror.archive(provider, '1.0.0', CURRENT_PLATFORM)
     expect(answer.status).toBe(502)
     const upstream_url = expect.stringMatching(/^https:\/\/registry\.example\.test\/releases\/.*\.zip$/)
     const error = expect.stringContaining(zip.unsafe ?? '')
@@ -78,7 +85,6 @@ describe('an archive that nobody signed', () => {
   test('is refused by the checksum of its document too', async () => {
     const document: Publication['document'] = ({ shasums_url: _, ...rest }) => rest
     await publish('acme/widget', climbing, { document })
-    await using mirror = await startMirror({ origin, config: WHEN_LISTED })
     expect(await ask(mirror, 'acme/widget')).toEqual([502, 'ARCHIVE_UNSAFE'])
   })
 
