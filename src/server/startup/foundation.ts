@@ -59,6 +59,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     /** The name of this mirror in the hop header. */
     instanceId,
     clientWork: new ClientWork(),
+    staleAfterMs: options.staleAfterMs,
     /** Reads the files that the origins of a configuration name, and returns the function that applies it. */
     async prepareOrigins(next: Config): Promise<() => void> {
       const steps = [await upstreams?.prepare(next), await inHouse.prepare(next)]

@@ -113,7 +113,7 @@ function createModules(foundation: Foundation, lists: OriginListsParts, fleet: F
 }
 
 function listsParts(
-  { config, dataDirectory, origins, clientWork, shutdown, now, log }: Foundation,
+  { config, dataDirectory, origins, clientWork, staleAfterMs, shutdown, now, log }: Foundation,
   onList: OnList,
 ): OriginListsParts {
   return {
@@ -124,7 +124,7 @@ function listsParts(
       return {
         freshForMs: Math.min(maxMs, config.freshness.versions),
         notFoundForMs: Math.min(maxMs, config.freshness.notFound),
-        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : GRACE_MS,
+        graceMs: isInHouse && config.shared !== undefined ? BUCKET_GRACE_MS : (staleAfterMs?.() ?? GRACE_MS),
         backOffMs: Math.min(MAX_BACK_OFF_MS, config.freshness.versions),
         refreshForMs: Math.max(MIN_REFRESH_MS, config.upstream.idleTimeout),
       }
