@@ -1,6 +1,5 @@
-import { statSync } from 'node:fs'
+import { stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { attempt } from '../base/errors.ts'
 import type { CheckContext } from './check-context.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 
@@ -13,14 +12,14 @@ const DANGER_MS = 10 * 60_000
  * Compares this machine's clock with those of the origins (milliseconds since 1970; the median, because one may be wrong),
  * or with the files that the mirror wrote last.
  */
-export function judgeClock(dates: readonly number[], { config, now }: CheckContext): Finding {
+export async function judgeClock(dates: readonly number[], { config, now }: CheckContext): Promise<Finding> {
   const about = findingsAbout('clock')
   const here = now()
   const remedy = 'Set the clock (NTP). In a virtual machine or container, set the clock of its host.'
   const sorted = dates.map((date) => here.getTime() - date).sort((a, b) => a - b)
   const ahead = sorted[Math.floor((sorted.length - 1) / 2)]
   if (ahead === undefined) {
-    const written = findNewest(config.dataDir)
+    const written = await findNewest(config.dataDir)
     if (written !== undefined && written.at - here.getTime() > DANGER_MS) {
       const at = new Date(written.at).toISOString()
       return about.problem(`the time here is ${here.toISOString()}, but ${written.file} was written at ${at}`, remedy)
@@ -37,9 +36,15 @@ export function judgeClock(dates: readonly number[], { config, now }: CheckConte
 }
 
 /** The lock is touched every few seconds while the mirror runs. */
-function findNewest(dataDir: string): { file: string; at: number } | undefined {
-  const found = ['format', 'lock']
-    .map((name) => join(dataDir, name))
-    .map((file) => attempt(() => ({ file, at: statSync(file).mtimeMs })))
+async function findNewest(dataDir: string): Promise<{ file: string; at: number } | undefined> {
+  const files = ['format', 'lock'].map((name) => join(dataDir, name))
+  const found = await Promise.all(
+    files.map((file) =>
+      stat(file).then(
+        ({ mtimeMs: at }) => ({ file, at }),
+        () => undefined,
+      ),
+    ),
+  )
   return found.filter((each) => each !== undefined).sort((a, b) => b.at - a.at)[0]
 }

@@ -44,7 +44,7 @@ function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckConte
   if (config.mode === 'sealed' || isOffline) {
     const why = isOffline ? 'no origin is contacted (--offline)' : 'the mirror is sealed and contacts no origin'
     return [
-      { name: 'clock', run: async () => [judgeClock([], context)] },
+      { name: 'clock', run: async () => [await judgeClock([], context)] },
       { name: 'origins', run: async () => [findingsAbout('origins').skipped(why)] },
     ]
   }
@@ -55,7 +55,7 @@ function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckConte
       run: async () => {
         const all = await Promise.allSettled(tried.map(({ connection }) => connection.promise))
         const dates = all.flatMap((each) => (each.status === 'fulfilled' ? (each.value.date ?? []) : []))
-        return [judgeClock(dates, context)]
+        return [await judgeClock(dates, context)]
       },
     },
     ...tried.map(({ origin, connection }) => ({

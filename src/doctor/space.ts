@@ -1,5 +1,4 @@
-import { existsSync } from 'node:fs'
-import { statfs } from 'node:fs/promises'
+import { stat, statfs } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import prettyBytes from 'pretty-bytes'
 import type { Config } from '../config/schema.ts'
@@ -15,7 +14,7 @@ export async function checkSpace({
   archives,
 }: Pick<Config, 'dataDir' | 'archives'>): Promise<readonly Finding[]> {
   const about = findingsAbout('space')
-  const { bavail, blocks, bsize, files, ffree } = await statfs(findNearest(dataDir))
+  const { bavail, blocks, bsize, files, ffree } = await statfs(await nearest(dataDir))
   const free = bavail * bsize
   const total = blocks * bsize
   const { maxSize, minFree, maxArchiveSize } = archives
@@ -51,6 +50,12 @@ export async function checkSpace({
   return findings.length > 0 ? findings : [about.ok(`${prettyBytes(free)} of ${prettyBytes(total)} is free`)]
 }
 
-function findNearest(path: string): string {
-  return existsSync(path) || path === dirname(path) ? path : findNearest(dirname(path))
+async function nearest(path: string): Promise<string> {
+  for (let found = path; ; found = dirname(found)) {
+    const isThere = await stat(found).then(
+      () => true,
+      () => false,
+    )
+    if (isThere || found === dirname(found)) return found
+  }
 }
