@@ -16,7 +16,7 @@ test('git trusts the authorities of SSL_CERT_FILE, of the system and of the conf
     const { makeGitEnvironment } = await import(${JSON.stringify(module)})
     const ca = [readFileSync('configured.pem', 'utf8')]
     const proxy = { credentials: 'a:b', port: 1 }
-    await makeGitEnvironment({ folder: '.', proxy, credentials: new Map(), ca, userAgent: 'test', allowFile: false })`
+    await makeGitEnvironment({ directory: '.', proxy, credentials: new Map(), ca, userAgent: 'test', allowFile: false })`
   await promisify(execFile)(process.execPath, ['--input-type=module', '-e', script], {
     cwd: join(folder.path, 'work'),
     env: { ...process.env, SSL_CERT_FILE: join(folder.path, 'system.pem') },
