@@ -2,7 +2,7 @@ import { globSync, readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
 import { basename, join, relative, resolve, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { rolldown } from 'rolldown'
+import { type Plugin, rolldown } from 'rolldown'
 import { findCommit } from './commit.ts'
 
 /** The project's folder. */
@@ -25,6 +25,13 @@ const PROGRAMS = [
   'src/server/upstream/git/launcher/git-launcher.ts',
 ]
 
+/** An `import` of node:http reads all of its exports, and the one for WebSocket loads a whole HTTP client in 30 ms or more. */
+const REQUIRE_HTTP: Plugin = {
+  name: 'require-http',
+  resolveId: (id, _, { kind }) => (id === 'node:http' && kind === 'import-statement' ? '\0http' : undefined),
+  load: (id) => (id === '\0http' ? "module.exports = require('node:http')" : undefined),
+}
+
 /** What a bundle was made from. */
 export interface Bundle {
   /** Folders of the packages whose code is in it, from the project's folder: `node_modules/zod`, sorted. */
@@ -45,6 +52,7 @@ export async function writeBundle(folder: string, { also = [] }: { also?: readon
     ),
     platform: 'node',
     external: [...UNBUNDLED],
+    plugins: [REQUIRE_HTTP],
   })
   const { output } = await build.write({
     dir: resolve(folder),
