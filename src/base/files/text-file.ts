@@ -2,7 +2,9 @@ import { readFile } from 'node:fs/promises'
 import { describeErrno } from './storage-error.ts'
 
 /** The text of a file that people wrote, or why it has none: words that follow its name in a message. */
-export type DecodedText = { readonly text: string; readonly hasByteOrderMark: boolean } | { readonly problem: string }
+export type DecodedText =
+  | { readonly text: string; readonly hasByteOrderMark: boolean }
+  | { readonly problem: string; readonly isBinary?: true }
 
 /** How files begin that are often saved in the place of a text. */
 const OTHER_KINDS: readonly { readonly start: readonly number[]; readonly name: string }[] = [
@@ -19,7 +21,7 @@ export function decodeText(bytes: Uint8Array): DecodedText {
   const other = OTHER_KINDS.find(({ start }) => start.every((byte, index) => bytes[index] === byte))
   if (other !== undefined) return { problem: `is ${other.name}, not a text file` }
   if (isUtf16(bytes)) return { problem: 'is saved as UTF-16; save it as UTF-8' }
-  if (bytes.includes(0)) return { problem: 'is a binary file, not a text file' }
+  if (bytes.includes(0)) return { problem: 'is a binary file, not a text file', isBinary: true }
   const hasByteOrderMark = bytes[0] === 0xef && bytes[1] === 0xbb && bytes[2] === 0xbf
   const text = new TextDecoder().decode(bytes)
   if (/^\s*<(?:!doctype\s+html|html|head)\b/i.test(text)) {

@@ -137,7 +137,7 @@ async function readKeyFile(file: string, key: string): Promise<string> {
   })
   const decoded = decodeText(bytes)
   if ('text' in decoded && decoded.text.includes('-----BEGIN PGP')) return decoded.text
-  if ('problem' in decoded && !decoded.problem.includes('binary')) {
+  if ('problem' in decoded && !decoded.isBinary) {
     throw new MirrorError('CONFIGURATION', `${key}: ${file} ${decoded.problem}`, { key })
   }
   // Latin-1 keeps the bytes of a binary key.
