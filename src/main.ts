@@ -1,19 +1,16 @@
 #!/usr/bin/env node
 import { existsSync, readFileSync } from 'node:fs'
-import { styleText } from 'node:util'
 import { Command, CommanderError } from 'commander'
-import { isMirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
 import { pinProgramFiles } from './base/runtime/program-files.ts'
 import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
-import { nameSources } from './base/runtime/source-stack.ts'
 import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
 import { addClientConfig } from './client/commands/client-config.ts'
 import { CommandError } from './command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
 import { HELP_LAYOUT } from './command-line/help.ts'
 import { addLazyCommands } from './command-line/lazy-commands.ts'
-import { printable } from './command-line/terminal/printable.ts'
+import { reportFailure } from './command-line/report-failure.ts'
 import { describeConfig } from './config/describe.ts'
 import { findNearestWord } from './config/nearest-word.ts'
 import { hasEndMarker, watchFile } from './config/watch.ts'
@@ -72,7 +69,7 @@ addConfigOptions(program.command('healthcheck'))
 
 // The arguments of `exec` are another program's, and name none of our commands.
 const args = process.argv.slice(2)
-const words = args[0]?.startsWith('exec') ? args.slice(0, 1) : args
+const words = args[0] === 'exec' ? args.slice(0, 1) : args
 await addLazyCommands(program, CLIENT_COMMANDS, words)
 addClientConfig(program)
 addConfig(program)
@@ -185,20 +182,10 @@ function exitCodeOf(error: unknown): number {
   return error instanceof CommandError ? error.exitCode : 1
 }
 
-/** Our own errors say all in their message. */
 function report(error: unknown): void {
   process.exitCode = exitCodeOf(error)
   // Commander has printed its message, or the reader of the output is gone.
-  if (error instanceof CommanderError || process.exitCode === 0) return
-  const isOurs = isMirrorError(error) || error instanceof CommandError
-  const text = isOurs
-    ? error.message
-    : error instanceof Error
-      ? nameSources(error.stack ?? error.message)
-      : String(error)
-  const lines = isOurs ? printable(text).split('\n') : [text]
-  const name = styleText('red', 'terramirror:', { stream: process.stderr })
-  process.stderr.write(lines.map((line) => `${name} ${line}\n`).join(''))
+  if (!(error instanceof CommanderError) && process.exitCode !== 0) reportFailure(error)
 }
 
 // `terramirror … | head` closes the pipe early, and the program that reads the log may end before the mirror: neither is a

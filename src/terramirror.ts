@@ -44,7 +44,7 @@ async function start(): Promise<void> {
     const directory = findCacheDirectory()
     if (directory !== undefined) nodeModule.enableCompileCache(directory)
   }
-  await import('./main.ts')
+  await (process.argv[2] === 'exec-client' ? import('./client/exec/exec-client.ts') : import('./main.ts'))
 }
 
 /** @returns false if there is no other Node.js */

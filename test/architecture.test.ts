@@ -8,7 +8,7 @@ const ROOT = fileURLToPath(new URL('..', import.meta.url))
 const SHARED = ['command-line', 'config', 'admin-api', 'terraform', 'base']
 /** What each entry of `src/` may import. */
 const PARTS: Readonly<Record<string, readonly string[]>> = {
-  'terramirror.ts': ['main.ts', 'base'],
+  'terramirror.ts': ['main.ts', 'client', 'base'],
   'main.ts': ['server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
   server: ['config', 'admin-api', 'terraform', 'base'],
   client: ['server', ...SHARED],

@@ -8,7 +8,7 @@ const built = process.env[BUILT_PROGRAMS]
 
 /** The file of the mirror and its commands: as built, or its source outside of Vitest. */
 export const MAIN =
-  built === undefined ? fileURLToPath(new URL('../src/main.ts', import.meta.url)) : join(built, 'terramirror.js')
+  built === undefined ? fileURLToPath(new URL('../src/terramirror.ts', import.meta.url)) : join(built, 'terramirror.js')
 
 /** The file of a mirror that the chaos test leads. */
 export const CHAOS_MIRROR =

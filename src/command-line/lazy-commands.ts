@@ -2,8 +2,7 @@ import type { Command } from 'commander'
 
 export interface LazyCommand {
   readonly name: string
-  /** Undefined for a command that only Terramirror itself calls. */
-  readonly description?: string
+  readonly description: string
   /** Resolves to the function that defines the command's arguments, options and action. */
   readonly load: () => Promise<(command: Command) => void>
 }
@@ -15,7 +14,7 @@ export async function addLazyCommands(
   words: readonly string[],
 ): Promise<void> {
   for (const { name, description, load } of commands) {
-    const command = program.command(name, { hidden: description === undefined }).description(description ?? '')
+    const command = program.command(name).description(description)
     if (words.includes(name)) (await load())(command)
   }
 }

@@ -7,7 +7,6 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
     description: 'run terraform, tofu or any other command through a mirror, with no setup',
     load: async () => (await import('./exec.ts')).defineExec,
   },
-  { name: 'exec-client', load: async () => (await import('./exec.ts')).defineExecClient },
   {
     name: 'lock',
     description: 'complete lock files for several platforms, without downloading providers',

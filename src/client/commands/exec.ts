@@ -1,16 +1,12 @@
-import { isUtf8 } from 'node:buffer'
-import { readFile, writeFile } from 'node:fs/promises'
-import { constants } from 'node:os'
+import { writeFile } from 'node:fs/promises'
 import { type Command, Option } from 'commander'
 import { CommandError } from '../../command-line/command-error.ts'
 import { note } from '../../command-line/terminal/output.ts'
 import { collect } from '../../command-line/text-files.ts'
 import { parseHostname } from '../../terraform/protocol/hostname.ts'
-import { CommandRunner, type Ending } from '../exec/child-process.ts'
+import { endLike } from '../exec/end-like.ts'
 import { execute } from '../exec/exec.ts'
-import { identifyClient, runClient } from '../exec/run-client.ts'
-import { LINK_MODES, Session, type SessionSettings } from '../exec/session.ts'
-import { NODE_OPTIONS_VARIABLE } from '../exec/shims.ts'
+import { LINK_MODES, type SessionSettings } from '../exec/session.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
 
 const HELP = `
@@ -71,45 +67,10 @@ export function defineExec(command: Command): void {
     })
 }
 
-/** `terramirror exec-client SESSION -- CLIENT ARGUMENTS…`, which a shim calls if the client will download something. */
-export function defineExecClient(command: Command): void {
-  command.arguments('<session> <command...>').action(async (directory: string, words: string[]) => {
-    await endLike(words, async () => {
-      using runner = new CommandRunner()
-      const { [NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
-      const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
-      const client = identifyClient(words[0] ?? '')
-      const session = await Session.find(directory)
-      if (!client || !session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
-      // The client itself reports a mirror that cannot be reached.
-      using mirror = await session.openMirror().catch(() => undefined)
-      return await runClient(client, words, { session, mirror, runner, env, warn: note })
-    })
-  })
-}
-
 function parseLinkMode(text: string | undefined): SessionSettings['linkMode'] {
   const mode = LINK_MODES.find((each) => each === (text || 'link'))
   if (mode !== undefined) return mode
   throw new CommandError(`--link-mode and TERRAMIRROR_LINK_MODE take link or copy, not "${text}"`)
-}
-
-/** Makes this process end as the command did, or as a shell does that cannot start it. */
-async function endLike([program, ...args]: readonly string[], run: () => Promise<Ending>): Promise<void> {
-  if (
-    args.some((arg) => arg.includes('\uFFFD')) &&
-    !isUtf8(await readFile('/proc/self/cmdline').catch(() => Buffer.of()))
-  )
-    throw new CommandError('an argument is not valid UTF-8 and would be changed; pass it in a variable or a script')
-  const ending = await run().catch((error: NodeJS.ErrnoException) => {
-    if (!error.syscall?.startsWith('spawn')) throw error
-    const isMissing = error.code === 'ENOENT'
-    note(isMissing ? `${program}: command not found` : `cannot run ${program} (${error.code})`)
-    return isMissing ? 127 : 126
-  })
-  process.exitCode = typeof ending === 'number' ? ending : 128 + constants.signals[ending]
-  // A shell stops a script or a loop only if the command died of the signal.
-  if (/^SIG(?:INT|TERM|HUP|KILL|USR2|ALRM)$/.test(String(ending))) process.kill(process.pid, ending)
 }
 
 function formatRecord(items: readonly string[], hasFailed: boolean): string {

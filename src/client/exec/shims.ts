@@ -99,7 +99,7 @@ function formatClientShim(client: string, session: Session): string[] {
   const [, program = ''] = process.argv
   // `env` would take a path with "=" for a variable.
   const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
-  const words = [...node, program, 'exec-client', directory, '--'].map(quote).join(' ')
+  const words = [...node, program, 'exec-client', directory].map(quote).join(' ')
   return [
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
     'case $terramirror_word in',

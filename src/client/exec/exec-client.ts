@@ -1,0 +1,31 @@
+import { CommandError } from '../../command-line/command-error.ts'
+import { reportFailure } from '../../command-line/report-failure.ts'
+import { note } from '../../command-line/terminal/output.ts'
+import { CommandRunner } from './child-process.ts'
+import { endLike } from './end-like.ts'
+import { identifyClient, runClient } from './run-client.ts'
+import { Session } from './session.ts'
+import { NODE_OPTIONS_VARIABLE } from './shims.ts'
+
+/*
+ * `terramirror exec-client SESSION CLIENT ARGUMENTS…`, which a shim calls if the client will download something. It runs
+ * once for every root module, so it loads nothing of the other commands.
+ */
+
+const [directory, ...words] = process.argv.slice(3)
+process.stderr.on('error', () => undefined)
+
+await endLike(words, async () => {
+  using runner = new CommandRunner()
+  const { [NODE_OPTIONS_VARIABLE]: nodeOptions, ...given } = process.env
+  const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
+  const client = identifyClient(words[0] ?? '')
+  const session = await Session.find(directory)
+  if (!client || !session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
+  // The client itself reports a mirror that cannot be reached.
+  using mirror = await session.openMirror().catch(() => undefined)
+  return await runClient(client, words, { session, mirror, runner, env, warn: note })
+}).catch((error: unknown) => {
+  process.exitCode = 1
+  reportFailure(error)
+})
