@@ -110,6 +110,15 @@ export class Session {
     await writeFile(this.#noteOf(key), text).catch(() => undefined)
   }
 
+  /** Of all processes of this session, one at a time runs `work`, until it has succeeded once. @throws what `work` throws */
+  async once(key: string, work: () => Promise<void>, signal: AbortSignal): Promise<void> {
+    if (await this.recall(key)) return
+    await using _lock = await lockDirectory(`${this.#noteOf(key)}.lock`, signal)
+    if (await this.recall(key)) return
+    await work()
+    await this.remember(key, 'done')
+  }
+
   async addReport(report: ClientReport): Promise<void> {
     await appendFile(join(this.directory, 'reports'), `${JSON.stringify(report)}\n`)
   }

@@ -48,14 +48,14 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const lockFile = await openLockFile(join(init.directory, LOCK_FILE))
   const sources = new ProviderSources(init, await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8'), session.settings)
   const canWriteLockFile = !init.isLockReadOnly && (await isWritable(lockFile.path))
-  const forecast = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
+  const { clientVersion, ...forecast } = await findExpected(init, { ...given, lockFile, sources }, canWriteLockFile)
   const { expected } = forecast
   if (expected.length === 0) return { ...forecast, env, providers: [], store: undefined, withdraw: async () => true }
 
   const store = new ProviderStore(await createCacheDirectory())
   const signal = AbortSignal.any([runner.interrupted, AbortSignal.timeout(PREPARE_LIMIT_MS)])
-  let clientVersion: Promise<string> | undefined
-  const getClientVersion = () => (clientVersion ??= runVersionCommand(init, env))
+  let version = clientVersion === undefined ? undefined : Promise.resolve(clientVersion)
+  const getClientVersion = () => (version ??= runVersionCommand(init, env))
   const parts = { init, env, session, store, connection, canWriteLockFile, getClientVersion, signal }
   const installed = (await listInstalledProviders(init.dataDirectory)).filter(({ platform }) => platform === PLATFORM)
   const findInstalled = (entry: LockEntry) => installed.find((each) => isSameRelease(entry, each))
@@ -116,7 +116,7 @@ async function findExpected(
   init: InitCommand,
   parts: TrialParts,
   canWriteLockFile: boolean,
-): Promise<Pick<Offer, 'expected' | 'otherwise' | 'words'>> {
+): Promise<Pick<Offer, 'expected' | 'otherwise' | 'words'> & { readonly clientVersion?: string | undefined }> {
   const { lockFile, sources, env } = parts
   if (lockFile.entries === undefined) throw new Error(`${lockFile.path} is not understood`)
   const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
@@ -129,10 +129,11 @@ async function findExpected(
   if (!canWriteLockFile) return withoutTrial('it was not locked, and the lock file is read-only or a link')
   if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
-  const { chosen, hasInstalledModules } = await runTrialInit(init, parts)
+  const { chosen, clientVersion, hasInstalledModules } = await runTrialInit(init, parts)
   const withHashes = chosen.map((entry) => locked.find((each) => isSameRelease(each, entry)) ?? entry)
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],
+    clientVersion,
     otherwise: 'a trial without the backend and without input did not choose it',
     // The client would download all modules once more.
     words: init.isUpgrade && hasInstalledModules ? [...init.words, '-get=false'] : init.words,

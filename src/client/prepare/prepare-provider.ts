@@ -1,4 +1,5 @@
 import { execFile } from 'node:child_process'
+import { hash } from 'node:crypto'
 import { promisify } from 'node:util'
 import { parseJsonObject } from '../../base/json.ts'
 import type { Session } from '../exec/session.ts'
@@ -56,13 +57,17 @@ export async function prepareProvider(
   parts: PreparationParts,
 ): Promise<PreparedProvider | undefined> {
   const { init, env, session, connection, store, canWriteLockFile, signal } = parts
-  const isLocked = (hash: string): boolean => entry.hashes.includes(hash)
+  const isLocked = (text: string): boolean => entry.hashes.includes(text)
   const request = { client: init.client, env, platform: PLATFORM, signal }
   const published = await fetchPublishedPackage(connection, entry, request)
   const { digest } = published
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
-  if (!hasHashes) await Promise.all([verifyPackage(connection, published, signal), parts.getClientVersion()])
+  if (!hasHashes) {
+    await parts.getClientVersion()
+    const key = `signature of ${hash('sha256', `${entry.source} ${published.checksums}`)}`
+    await session.once(key, () => verifyPackage(connection, published, signal), signal)
+  }
   // The client rewrites an entry only when it installs the provider.
   const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING))
   const isKept = mayKeep && (stored === undefined || (await isUsable(installed, stored)))
@@ -122,7 +127,7 @@ async function findMissingHashes(
   { statedHashes }: PublishedPackage,
   { init, canWriteLockFile, getClientVersion }: PreparationParts,
 ): Promise<string[]> {
-  const isMissing = (hash: string): boolean => !entry.hashes.includes(hash)
+  const isMissing = (text: string): boolean => !entry.hashes.includes(text)
   if (![h1, ...signed, ...statedHashes].some(isMissing) || (init.isLockReadOnly && !isMissing(h1))) return []
   const [major = 0, minor = 0] = (await getClientVersion()).split('.').map(Number)
   const missing = [...new Set([h1, ...signed, ...(major > 1 || minor >= 12 ? statedHashes : [])])].filter(isMissing)

@@ -15,13 +15,16 @@ import type { Session } from '../exec/session.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { InitCommand } from './init-command.ts'
 import { createEntry, type LockEntry, type LockFile, openLockFile, restoreLockFile } from './lock-entries.ts'
+import { PLATFORM } from './prepare-provider.ts'
 import { type ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 
-const REGISTRY_REQUEST = /^((?:[^/]+\/){2}[^/]+)\/(?:versions|([^/]+)\/download\/\w+\/\w+)$/
+const REGISTRY_REQUEST = /^((?:[^/]+\/){2}[^/]+)\/(?:versions|([^/]+)\/download\/(\w+\/\w+))$/
 /** What clients print about the modules that they install. The real `init` finds them installed, and says nothing. */
 const MODULE_PROGRESS = /^(?:Upgrading modules|Downloading |- \S+ in )/
 /** What a trial needs of a data directory to see the same modules. */
 const MODULE_STATE = ['modules/modules.json', 'environment']
+
+type OnChoice = (entry: LockEntry, client: { readonly version: string; readonly platform: string }) => void
 
 export interface TrialParts {
   readonly lockFile: LockFile
@@ -35,6 +38,8 @@ export interface TrialParts {
 export interface Trial {
   /** The versions that the client would install from the mirror, without hashes. Empty if it failed before it chose any. */
   readonly chosen: readonly LockEntry[]
+  /** As `runVersionCommand` finds it. Undefined if the requests did not tell. */
+  readonly clientVersion: string | undefined
   /** True if the trial has installed all modules. */
   readonly hasInstalledModules: boolean
 }
@@ -49,7 +54,13 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   const { lockFile, sources, session, runner, env } = parts
   await using opened = new AsyncDisposableStack()
   const chosen: LockEntry[] = []
-  const registry = await startRegistry((entry) => chosen.push(entry), parts, opened)
+  let clientVersion: string | undefined
+  const onChoice: OnChoice = (entry, client) => {
+    chosen.push(entry)
+    // Terraform 0.13 has no lock file.
+    if (client.platform === PLATFORM && /^[1-9]/.test(client.version)) clientVersion = client.version
+  }
+  const registry = await startRegistry(onChoice, parts, opened)
   const work = opened.adopt(await mkdtemp(join(session.directory, 'trial-')), (path) => rm(path, { recursive: true }))
   const config = join(work, 'cli.tfrc')
   await writeFile(config, sources.withRegistry(registry), { mode: 0o600 })
@@ -76,7 +87,7 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   )
   // If no module needs a provider, the client drops the entries of those that only the state needs.
   if (ending === 0 && (await hasLostEntries(lockFile))) await restoreLockFile(lockFile)
-  return { chosen, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
+  return { chosen, clientVersion, hasInstalledModules: isInPlace && (ending === 0 || chosen.length > 0) }
 }
 
 /** If so, no trial must run: it would take the variables from the real `init`, or choose modules without them. */
@@ -96,19 +107,21 @@ async function hasLostEntries({ path, entries: before = [] }: LockFile): Promise
 
 /** Resolves to the URL that takes the place of the mirror's `v1/providers/`. */
 async function startRegistry(
-  onChoice: (entry: LockEntry) => void,
+  onChoice: OnChoice,
   { sources, connection, runner }: TrialParts,
   opened: AsyncDisposableStack,
 ): Promise<string> {
   const base = `/${randomBytes(24).toString('hex')}/`
   const respond = async ({ url = '', headers }: IncomingMessage, outgoing: ServerResponse): Promise<void> => {
-    const [path, name = '', text] = REGISTRY_REQUEST.exec(url.startsWith(base) ? url.slice(base.length) : '') ?? []
+    const [path, name = '', text, platform = ''] =
+      REGISTRY_REQUEST.exec(url.startsWith(base) ? url.slice(base.length) : '') ?? []
     const address = parseProviderAddressText(decodeURIComponent(name))
     // The name of a provider that the user installs from elsewhere may be private.
     if (sources.findOtherSource(address) !== undefined) return void outgoing.writeHead(403).end()
     if (text !== undefined) {
       const version = parseVersion(decodeURIComponent(text))
-      if (version !== undefined) onChoice(createEntry(address, version))
+      const client = { version: String(headers['x-terraform-version']), platform: platform.replace('/', '_') }
+      if (version !== undefined) onChoice(createEntry(address, version), client)
       return void outgoing.writeHead(403).end()
     }
     const request = { headers: { 'accept-encoding': headers['accept-encoding'] ?? '' }, signal: runner.interrupted }
