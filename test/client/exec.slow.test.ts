@@ -91,7 +91,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       const run = await laptop.exec([commandOf(client), 'init'], { cwd })
       expect(run).toMatchObject({
         code: 0,
-        summary: expect.stringMatching(/^(0 cache hits, 4 downloads|4 cache hits, 0 downloads) through localhost:\d+$/),
+        summary: expect.stringMatching(
+          /^(0 cache hits, 4 downloads|4 cache hits, 0 downloads), 1 provider prepared through localhost:\d+$/,
+        ),
       })
       await expectInstalled(cwd)
       expect((await readdir(laptop.home)).filter((name) => name !== '.terraform.d')).toEqual(['mirror-ca.pem'])
@@ -108,10 +110,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       await expectInstalled(cwd)
       return { code, summary }
     }
-    expect(await run()).toEqual({ code: 0, summary: '0 cache hits, 4 downloads through the built-in mirror' })
+    expect(await run()).toEqual({
+      code: 0,
+      summary: '0 cache hits, 4 downloads, 1 provider prepared through the built-in mirror',
+    })
     // The changed configuration starts another background process.
     await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
-    expect(await run()).toEqual({ code: 0, summary: '4 cache hits, 0 downloads through the built-in mirror' })
+    expect(await run()).toEqual({
+      code: 0,
+      summary: '4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror',
+    })
   })
 
   test("gives the command no token, and the mirror none of the user's tokens", async () => {
@@ -312,7 +320,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     const there = await offline.project(EVERYTHING)
     expect(await offline.exec(init, { cwd: there })).toMatchObject({
       code: 0,
-      summary: '4 cache hits, 0 downloads through the built-in mirror',
+      summary: '4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror',
     })
   })
 

@@ -134,7 +134,7 @@ async function findExpected(
   return {
     expected: [...new Map([...withHashes, ...binding].map((entry) => [entry.source, entry])).values()],
     clientVersion,
-    otherwise: 'a trial without the backend and without input did not choose it',
+    otherwise: 'the trial init, which has no backend, input or registry tokens, did not choose it',
     // The client would download all modules once more.
     words: init.isUpgrade && hasInstalledModules ? [...init.words, '-get=false'] : init.words,
   }

@@ -13,7 +13,7 @@ import { commandOf, finish, type Laptop, LOCK_FILE, type Run, requireProviders }
 import { listFiles, normalize } from './observations.ts'
 import { World } from './world.ts'
 
-/** The order of the steps of `init` differs between versions of Terraform. */
+/** Versions of Terraform differ in the order of their steps. The tests of preparing have most of `CASES` for the first client. */
 const clients = findClients()
 const ANY_WIDGET = requireProviders({ widget: '>= 1.0.0' })
 /** The module allows only an older widget than the root does, and alone needs the gadget. */
@@ -160,7 +160,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       return world.compare(laptop, [...init, ...args], { cwd, env, observe })
     }
 
-    test.each(CASES)(
+    test.each(client === clients[0] ? CASES.slice(0, 1) : CASES)(
       'has the same effect with $name',
       async ({ main, earlier, lock, args = [], code = 0, summary }) => {
         const cwd = earlier === undefined ? await laptop.project({}) : await initialize(earlier)
