@@ -1,7 +1,7 @@
 import { note, print, printRaw } from '../command-line/terminal/output.ts'
 import { type Column, Table } from '../command-line/terminal/table.ts'
 import type { Page } from './api/client.ts'
-import { noteIndexAge } from './fleet-option.ts'
+import { noteIndexAge } from './commands/fleet-option.ts'
 
 export interface PageOptions<Item> {
   /** One JSON document, `{ "items": […], "next": … }`, instead of a table. */

@@ -1,0 +1,37 @@
+import type { Command } from 'commander'
+import { stringify } from 'yaml'
+import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { note, printJson, printRaw } from '../../command-line/terminal/output.ts'
+import { listEffectiveSettings } from '../../config/effective-settings.ts'
+
+const HELP = `
+Examples:
+  terramirror config
+  terramirror config --config /etc/terramirror/config.yaml --quiet
+  terramirror config --set listen.port=9443 --json
+
+Exit codes:
+  0 valid, possibly with warnings   1 invalid   2 usage error
+`
+
+/** `terramirror config`: validates the configuration as `serve` reads it, and prints the result. */
+export function addConfig(program: Command): void {
+  addConfigOptions(program.command('config'))
+    .description('validate the configuration, and print it with all defaults and without secrets')
+    .option('--json', 'print JSON instead of YAML', false)
+    .option('-q, --quiet', 'print only errors and warnings', false)
+    .addHelpText('after', HELP)
+    .action(async (options: ConfigOptions & { json: boolean; quiet: boolean }) => {
+      let source = options.config ?? 'the defaults; there is no configuration file'
+      const config = await loadConfigFor(options, {
+        isForServer: true,
+        onWarning: (text) => note(`warning: ${text}`),
+        onFile: ({ path }) => {
+          source = path
+        },
+      })
+      if (options.quiet) return
+      const settings = listEffectiveSettings(config)
+      await (options.json ? printJson(settings) : printRaw(`# From ${source}\n${stringify(settings)}`))
+    })
+}

@@ -1,0 +1,173 @@
+import { createHash } from 'node:crypto'
+import { createWriteStream } from 'node:fs'
+import { realpath, stat } from 'node:fs/promises'
+import { unescape as unescapeText } from 'node:querystring'
+import { pipeline } from 'node:stream/promises'
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { Statistics } from '../../admin-api/stock.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
+import { pluralize } from '../../base/plural.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { parseTime } from '../../config/units.ts'
+import type { AdminClient, Query } from '../api/client.ts'
+import { TooOld } from '../api/failure.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { findPrefix } from '../cached-items.ts'
+import { unpackMirrorDirectory } from '../mirror-directory.ts'
+import { withProgress } from '../transfer-progress.ts'
+
+/** Writes all that comes. @throws CommandError; what `bytes` throws */
+type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
+
+const EXAMPLES = [
+  'terramirror export mirror.tar                                          everything cached or published',
+  'terramirror export aws.tar hashicorp/aws                               one provider or module',
+  'terramirror export hashicorp.tar registry.terraform.io/hashicorp/      names with this prefix',
+  'terramirror export release.tar --pins release                          what a pin set includes',
+  'terramirror export week.tar --since 14d                                what was cached in the last two weeks',
+  'terramirror export ./providers --layout mirror                         a directory for filesystem_mirror or a web server',
+  'terramirror export - | ssh inside terramirror import -',
+]
+
+interface Options extends AdminOptions {
+  readonly layout: 'export' | 'mirror'
+  readonly pins?: string
+  readonly since?: string
+  readonly replica: boolean
+  readonly quiet: boolean
+}
+
+/** `terramirror export`: writes what is cached to one file for another mirror. */
+export function defineExport(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('<file>', 'the tar to write, - for standard output; with --layout mirror, a directory')
+      .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
+      .option('--pins <set>', 'only what this pin set includes')
+      .option(
+        '--since <time>',
+        'only what was cached since this time: 2026-12-01, or 14d for the last two weeks',
+        parseSince,
+      )
+      .addOption(
+        new Option(
+          '--layout <name>',
+          'export: for another mirror; mirror: provider archives as "providers mirror" writes them',
+        )
+          .choices(['export', 'mirror'])
+          .default('export'),
+      )
+      .option('--replica', 'in a fleet: only what this replica has, not the whole bucket', false)
+      .option('-q, --quiet', 'do not show progress', false),
+    EXAMPLES,
+  ).action((file: string, words: string[], options: Options) => exportTo(command, file, { ...options, words }))
+}
+
+async function exportTo(command: Command, file: string, options: Options & { words: string[] }): Promise<void> {
+  const { words, pins, since, quiet, json, replica } = options
+  // Older mirrors know no layout, and none is needed for an export.
+  const layout = options.layout === 'mirror' ? 'mirror' : undefined
+  const isPiped = file === '-'
+  if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
+  if (isPiped && json) throw wrongUse('--json uses standard output, so write the tar to a file')
+  if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
+  const write: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(file)
+  const client = await openAdminClient(command, options)
+  const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
+  const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
+  const { items, bytes, sha256 } = await receive(client, { query, write, quiet })
+  if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }) })
+  const summary = layout
+    ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
+    : `exported ${pluralize(items, 'item')}, ${prettyBytes(bytes)}; SHA-256 ${sha256}`
+  await (isPiped ? note(summary) : print(`${summary}\n`))
+}
+
+function receive(
+  client: AdminClient,
+  { query, write, quiet }: { query: Query; write: Write; quiet: boolean },
+): Promise<{ items: number; bytes: number; sha256: string }> {
+  // A response that is not read to its end would keep the process waiting for it.
+  const leaving = new AbortController()
+  const hash = createHash('sha256')
+  let bytes = 0
+  return withProgress({ what: 'exporting', quiet, ifInterrupted: 'nothing was exported' }, async (watch, signal) => {
+    const { headers, body } = await download(client, query, AbortSignal.any([signal, leaving.signal]))
+    const [items = 0, total = 0] = ['items', 'bytes'].map((name) => Number(headers[`terramirror-${name}`]))
+    const warning = headers['terramirror-warning']
+    if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
+    if (items === 0) throw nothingFits(query)
+    const measured = async function* () {
+      for await (const piece of watch(body, total)) {
+        hash.update(piece)
+        bytes += piece.length
+        yield piece
+      }
+    }
+    await write(measured())
+    return { items, bytes, sha256: hash.digest('hex') }
+  }).finally(() => leaving.abort())
+}
+
+/** An older mirror has no `scope`, and exports its own directory. On a replica, that must not pass for the whole fleet. */
+async function download(client: AdminClient, { scope, ...query }: Query, signal: AbortSignal) {
+  try {
+    return await client.download({ path: ['export'], query: { scope, ...query } }, signal)
+  } catch (error) {
+    if (!(error instanceof TooOld) || error.unknown.join() !== 'query.scope') throw error
+    if (scope === 'fleet' && (await client.request({ path: ['stats'], schema: Statistics })).replica !== undefined) {
+      const advice = 'upgrade it, or pass --replica to export only what this replica has'
+      throw new CommandError(`the mirror at ${client.name} is too old to export its whole fleet; ${advice}`)
+    }
+    return await client.download({ path: ['export'], query }, signal)
+  }
+}
+
+function nothingFits({ prefix = '', pins, since }: Query): CommandError {
+  const conditions = [
+    ...(prefix === '' ? [] : [`begins with ${JSON.stringify(prefix)}`]),
+    ...(pins === undefined ? [] : [`is in the pin set ${pins}`]),
+    ...(since === undefined ? [] : [`was added since ${since}`]),
+  ]
+  const example = prefix === '' ? '' : `; names look like "registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64"`
+  const what = conditions.length === 0 ? 'nothing is cached' : `nothing that is cached ${conditions.join(' and ')}`
+  return new CommandError(`${what}: no file was written${example}`)
+}
+
+/** The moment as the API takes it. */
+function parseSince(text: string): string {
+  const ago = parseTime(text)
+  const isDate = /^\d{4}-\d{2}-\d{2}(?:T|$)/.test(text)
+  const moment = new Date(ago === undefined ? (isDate ? text : Number.NaN) : Date.now() - ago)
+  if (!Number.isNaN(moment.getTime())) return moment.toISOString()
+  throw new InvalidArgumentError('Expected a date such as 2026-12-01, or a time span such as 14d.')
+}
+
+/**
+ * Where something large is written, `-` for standard output. A file is there when it is whole, and not before; a link is
+ * followed, and a pipe or a device is written to as it is.
+ * @throws CommandError for a directory
+ */
+export async function openOutput(name: string): Promise<Write> {
+  if (name === '-') return explained(name, (bytes) => pipeline(bytes, process.stdout, { end: false }))
+  const path = await realpath(name).catch(() => name)
+  const facts = await stat(path).catch(() => undefined)
+  if (facts?.isDirectory()) throw new CommandError(`${name} is a directory: name a file`)
+  const isFile = facts === undefined || facts.isFile()
+  return explained(name, (bytes) => (isFile ? writeAtomically(path, bytes) : pipeline(bytes, createWriteStream(path))))
+}
+
+function explained(name: string, write: Write): Write {
+  return async (bytes) => {
+    try {
+      await write(bytes)
+    } catch (error) {
+      if (error instanceof CommandError) throw error
+      const { code, message } = error as NodeJS.ErrnoException
+      const reason = code === 'EPIPE' ? 'the pipe was closed' : message
+      throw new CommandError(`cannot write ${name === '-' ? 'to standard output' : name}: ${reason}`, { cause: error })
+    }
+  }
+}

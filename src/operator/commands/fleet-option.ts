@@ -1,0 +1,26 @@
+import { Option } from 'commander'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { note } from '../../command-line/terminal/output.ts'
+
+/** A large bucket is listed only every few minutes. */
+const NOTABLE_AGE_MS = 60_000
+
+export interface FleetOption {
+  readonly fleet: boolean
+}
+
+/** `--fleet`, for commands that show one replica by default. */
+export function fleetOption(): Option {
+  return new Option('--fleet', 'in a fleet: everything in the bucket, not only this replica').default(false)
+}
+
+/** The `scope` of a query. Undefined by default, so that older mirrors accept the request. */
+export function scopeOf({ fleet }: FleetOption): 'fleet' | undefined {
+  return fleet ? 'fleet' : undefined
+}
+
+/** Says on standard error if a response about the bucket is not recent. */
+export function noteIndexAge(indexedAt: string | undefined): void {
+  if (indexedAt !== undefined && Date.now() - Date.parse(indexedAt) > NOTABLE_AGE_MS)
+    note(`the bucket was listed ${formatAge(indexedAt)}; newer changes may be missing`)
+}

@@ -1,0 +1,116 @@
+import { createReadStream } from 'node:fs'
+import { stat } from 'node:fs/promises'
+import { Readable } from 'node:stream'
+import type { Command } from 'commander'
+import { JobOutcome } from '../../admin-api/jobs.ts'
+import { type ImportedItem, ImportResult } from '../../admin-api/transfer.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { collect, readTextFile } from '../../command-line/text-files.ts'
+import type { AdminClient } from '../api/client.ts'
+import { Refusal } from '../api/failure.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItemResult, formatOutcomes, isBad } from '../job/progress-text.ts'
+import { packMirrorDirectory, readMirrorDirectory } from '../mirror-directory.ts'
+import { withProgress } from '../transfer-progress.ts'
+
+const EXAMPLES = [
+  'terramirror import mirror.tar',
+  'terramirror import mirror.tar --server https://mirror.inside.example:8444/ --ca-file ca.pem',
+  'terramirror import ./providers --lock-file infra/.terraform.lock.hcl',
+]
+
+const NOTES = `
+A directory must be the output of "terraform providers mirror" or "tofu providers mirror". Its archives are verified against
+the checksums from their origins or from an earlier import. If neither is available, they must match a lock file.`
+
+interface Options extends AdminOptions {
+  readonly lockFile: readonly string[]
+  readonly quiet: boolean
+}
+
+/** `terramirror import`: takes in what another mirror has exported. */
+export function defineImport(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('<file...>', 'a file from "terramirror export", - for standard input, or a directory')
+      .option('--lock-file <file>', 'a lock file to verify the archives of a directory; may be repeated', collect, [])
+      .option('-q, --quiet', 'do not show progress', false)
+      .addHelpText('after', NOTES),
+    EXAMPLES,
+  ).action((files: string[], options: Options) => importAll(command, files, options))
+}
+
+async function importAll(command: Command, files: readonly string[], options: Options): Promise<void> {
+  const lockFiles = await Promise.all(options.lockFile.map(readTextFile))
+  const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
+  const client = await openAdminClient(command, options)
+  const items: ImportedItem[] = []
+  for (const upload of uploads) items.push(...(await send(client, upload, options)))
+  await (options.json ? printJson({ items, next: null }) : print(formatResult(items)))
+  if (items.some(({ outcome }) => isBad(outcome))) process.exitCode = 1
+}
+
+interface Upload {
+  readonly file: string
+  readonly layout: 'export' | 'mirror'
+  readonly open: () => Readable
+  /** In bytes, if known. */
+  readonly size: number | undefined
+  /** Undefined unless it is exact. */
+  readonly length: number | undefined
+}
+
+async function openUpload(file: string, lockFiles: readonly string[]): Promise<Upload> {
+  if (file === '-') return { file, layout: 'export', open: () => process.stdin, size: undefined, length: undefined }
+  const facts = await stat(file).catch((error: Error) => {
+    throw new CommandError(`cannot read ${file}: ${error.message}`, { cause: error })
+  })
+  if (facts.isDirectory()) {
+    const directory = await readMirrorDirectory(file)
+    const open = () => packMirrorDirectory(directory, lockFiles)
+    return { file, layout: 'mirror', open, size: directory.bytes, length: undefined }
+  }
+  const size = facts.isFile() ? facts.size : undefined
+  return { file, layout: 'export', open: () => createReadStream(file), size, length: size }
+}
+
+async function send(
+  client: AdminClient,
+  { file, layout, open, size, length }: Upload,
+  { quiet }: Options,
+): Promise<ImportedItem[]> {
+  const source = open()
+  const ifInterrupted = 'the items that arrived completely are cached'
+  // Older mirrors know no layout, and none is needed for an export.
+  const request = { path: ['import'], query: layout === 'export' ? {} : { layout }, schema: ImportResult }
+  return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (watch, signal) => {
+    const watched = Readable.from(watch(source, size), { objectMode: false })
+    try {
+      return (await client.upload(request, { source: watched, size: length, signal })).items
+    } catch (error) {
+      // Else it looks as if the mirror had closed the connection.
+      if (source.errored !== null) {
+        throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
+      }
+      if (!(error instanceof Refusal) || error.status !== 400 || layout === 'mirror') throw error
+      const advice = `compare its SHA-256 with the output of "terramirror export". The items before the damage are cached`
+      throw new CommandError(`${file}: ${error.message}\n${advice}`, { cause: error })
+    }
+  })
+}
+
+function formatResult(items: readonly ImportedItem[]): string {
+  const counts = Object.fromEntries(JobOutcome.options.map((outcome) => [outcome, 0])) as Record<JobOutcome, number>
+  for (const { outcome } of items) counts[outcome] += 1
+  const alike = Map.groupBy(
+    items.filter(({ outcome }) => isBad(outcome)),
+    ({ outcome, reason }) => `${outcome} ${reason}`,
+  )
+  // A host that is not among the origins is the same trouble for thousands.
+  const bad = Array.from(alike.values(), ([first, ...others]) => {
+    const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
+    return first === undefined ? '' : formatItemResult('import', { ...first, item: String(item) })
+  })
+  return [...bad, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
+}

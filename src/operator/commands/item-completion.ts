@@ -1,0 +1,49 @@
+import type { RootCommand } from '@bomb.sh/tab'
+import type { Command } from 'commander'
+import { ModulePage, PackagePage } from '../../admin-api/stock.ts'
+import type { AdminClient } from '../api/client.ts'
+import { type AdminOptions, openAdminClient } from '../api/options.ts'
+import { findCached } from '../cached-items.ts'
+import { parseItem } from '../item.ts'
+
+/** Commands whose words name cached items. */
+const ITEM_COMMANDS = ['show', 'purge', 'refresh', 'explain']
+/** Longer than this, nobody waits for a completion. */
+const LIMIT_MS = 2000
+
+/** Offers the cached items that match the last typed word. Without a running mirror there are none. */
+export async function offerItems(program: Command, completion: RootCommand, typed: readonly string[]): Promise<void> {
+  const command = program.commands.find((each) => each.name() === typed[0] && ITEM_COMMANDS.includes(each.name()))
+  const [argument] = completion.commands.get(typed[0] ?? '')?.arguments.values() ?? []
+  if (command === undefined || argument === undefined) return
+  try {
+    const { operands } = command.parseOptions(typed.slice(1, -1))
+    const client = await openAdminClient(command, command.opts<AdminOptions>())
+    const names =
+      operands.length === 0 ? await listAddresses(client, typed.at(-1) ?? '') : await listNext(client, operands)
+    argument.handler = (complete) => {
+      for (const each of new Set(names)) complete(each, '')
+    }
+  } catch {
+    // A message would stand in the middle of the line that is being typed.
+  }
+}
+
+/** Addresses of cached providers and modules, with their host, and without it once something else is typed. */
+async function listAddresses(client: AdminClient, start: string): Promise<string[]> {
+  const query = { q: start, limit: 500 }
+  const [packages, modules] = await Promise.all([
+    client.request({ path: ['packages'], query, schema: PackagePage, limitMs: LIMIT_MS }),
+    client.request({ path: ['modules'], query, schema: ModulePage, limitMs: LIMIT_MS }),
+  ])
+  const addresses = [...packages.items, ...modules.items].map(({ item }) => item.split(' ', 1).join())
+  return start === '' ? addresses : [...addresses, ...addresses.map((address) => address.replace(/^[^/]+\//, ''))]
+}
+
+/** What can follow an address: its cached versions; what can follow a version: its platforms. */
+async function listNext(client: AdminClient, operands: readonly string[]): Promise<string[]> {
+  const item = parseItem(operands)
+  const { items } = await findCached(client, item)
+  if (item.version === undefined) return items.map(({ version }) => version)
+  return items.flatMap((each) => ('platform' in each ? each.platform : []))
+}

@@ -1,0 +1,140 @@
+import { type Command, Option } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { Job, type JobItem, JobOutcome, JobPage, JobWithItems } from '../../admin-api/jobs.ts'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { formatFacts } from '../../command-line/terminal/facts.ts'
+import { print, printJson, printRaw } from '../../command-line/terminal/output.ts'
+import type { Column } from '../../command-line/terminal/table.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatCoverage } from '../job/coverage-text.ts'
+import { followJob } from '../job/follow.ts'
+import { countBad, formatBytes, formatOutcomes } from '../job/progress-text.ts'
+import { jobExitCode, printResult } from '../job/result.ts'
+import { watchJob } from '../job/watch.ts'
+import { printPages } from '../pages.ts'
+
+interface ListOptions extends AdminOptions {
+  readonly all: boolean
+}
+
+interface ShowOptions extends ListOptions {
+  readonly outcome?: JobOutcome
+}
+
+interface WatchOptions extends AdminOptions {
+  readonly quiet: boolean
+}
+
+const jobColumns: readonly Column<Job>[] = [
+  { title: 'JOB', cell: ({ id }) => id },
+  { title: 'KIND', cell: ({ kind }) => kind },
+  { title: 'STATE', cell: ({ state }) => state },
+  { title: 'CREATED', cell: ({ createdAt }) => formatAge(createdAt) },
+  { title: 'ITEMS', align: 'right', cell: ({ progress }) => `${progress.done}/${progress.total}` },
+  { title: 'BYTES', align: 'right', cell: ({ progress }) => prettyBytes(progress.bytes) },
+  { title: 'FAILED', align: 'right', cell: (job) => String(countBad(job)) },
+]
+
+const itemColumns: readonly Column<JobItem>[] = [
+  { title: 'OUTCOME', cell: ({ outcome }) => outcome ?? '' },
+  { title: 'SIZE', align: 'right', cell: ({ totalBytes, bytes }) => prettyBytes(totalBytes ?? bytes) },
+  { title: 'ITEM', cell: ({ item }) => item },
+  { title: 'REASON', cell: ({ reason, code }) => [reason, code && `(${code})`].filter(Boolean).join(' ') },
+]
+
+/** `terramirror jobs`: background work. */
+export function defineJobs(command: Command): void {
+  defineList(command.command('list', { isDefault: true }))
+  defineShow(command.command('show'))
+  defineWatch(command.command('watch'))
+  defineCancel(command.command('cancel'))
+}
+
+function defineList(command: Command): void {
+  addAdminOptions(
+    command.description('list the jobs, newest first').option('--all', 'list all jobs, not only the first page', false),
+    ['terramirror jobs', 'terramirror jobs list --all'],
+  ).action(async (options: ListOptions) => {
+    const { json, all } = options
+    const client = await openAdminClient(command, options)
+    const pages = client.pages({ path: ['jobs'], query: { limit: all ? 500 : 50 }, schema: JobPage })
+    await printPages(pages, { json, all, columns: jobColumns, empty: 'there are no jobs' })
+  })
+}
+
+function defineShow(command: Command): void {
+  addAdminOptions(
+    command
+      .description('show a job and its items')
+      .argument('<id>', 'the job ID')
+      .addOption(
+        new Option('--outcome <outcome>', 'only items with this outcome; failed: everything that went wrong').choices(
+          JobOutcome.options,
+        ),
+      )
+      .option('--all', 'all items', false),
+    ['terramirror jobs show JOB', 'terramirror jobs show JOB --outcome failed --all'],
+  ).action((id: string, options: ShowOptions) => show(command, id, options))
+}
+
+async function show(command: Command, id: string, options: ShowOptions): Promise<void> {
+  const { json, all, outcome } = options
+  const client = await openAdminClient(command, options)
+  const query = { outcome, limit: all ? 500 : 100 }
+  if (json && !all) return printJson(await client.request({ path: ['jobs', id], query, schema: JobWithItems }))
+  if (!json) {
+    const job = await client.request({ path: ['jobs', id], query: { limit: 1 }, schema: JobWithItems })
+    await print(`${formatJob(job)}${formatCoverage(job.coverage)}\n`)
+  }
+  const pages = client.pages({ path: ['jobs', id], query, schema: JobWithItems })
+  await printPages(pages, { json, all, columns: itemColumns, empty: 'it has no such items' })
+}
+
+function formatJob(job: Job): string {
+  const { id, kind, state, reason, createdAt, startedAt, finishedAt, progress } = job
+  return formatFacts([
+    ['job', `${id}, ${kind}, ${state}`],
+    ['reason', reason],
+    ['created', createdAt],
+    ['started', startedAt],
+    ['finished', finishedAt],
+    ['progress', `${progress.done} of ${progress.total} items, ${formatBytes(progress)}`],
+    ['outcomes', formatOutcomes(job)],
+  ])
+}
+
+function defineWatch(command: Command): void {
+  addAdminOptions(
+    command
+      .description('show the progress of a job until it ends')
+      .argument('<id>', 'the job ID')
+      .option('-q, --quiet', 'do not show progress', false),
+    [
+      'terramirror jobs watch JOB              Ctrl-C stops watching; the job continues',
+      'terramirror jobs watch JOB --json       its events, one JSON object per line',
+    ],
+  ).action(async (id: string, options: WatchOptions) => {
+    const client = await openAdminClient(command, options)
+    if (!options.json) {
+      const finished = await watchJob(client, id, { quiet: options.quiet, onInterrupt: 'leave' })
+      process.exitCode = await printResult(finished, options)
+      return
+    }
+    const { signal } = new AbortController()
+    for await (const { event, data } of followJob(client, id, { signal, onLost: () => undefined })) {
+      await printRaw(`${JSON.stringify({ event, data })}\n`)
+      if (event === 'job') process.exitCode = jobExitCode(data)
+    }
+  })
+}
+
+function defineCancel(command: Command): void {
+  addAdminOptions(
+    command.description('cancel a job; what it has fetched stays cached').argument('<id>', 'the job ID'),
+    ['terramirror jobs cancel JOB'],
+  ).action(async (id: string, options: AdminOptions) => {
+    const client = await openAdminClient(command, options)
+    const job = await client.request({ method: 'DELETE', path: ['jobs', id], schema: Job })
+    await (options.json ? printJson(job) : print(formatJob(job)))
+  })
+}

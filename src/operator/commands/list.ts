@@ -1,0 +1,143 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import {
+  type CachedModule,
+  type CachedPackage,
+  type CachedRepository,
+  ModulePage,
+  PackagePage,
+  RepositoryPage,
+  Statistics,
+  type UncachedModule,
+  type UncachedPackage,
+} from '../../admin-api/stock.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { note } from '../../command-line/terminal/output.ts'
+import type { Column } from '../../command-line/terminal/table.ts'
+import type { AdminClient } from '../api/client.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { pagesWithPublished } from '../cached-items.ts'
+import { printPages } from '../pages.ts'
+import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
+
+/** The most that one page of the API has. */
+const MAX_LIMIT = 500
+
+const EXAMPLES = [
+  'terramirror list                                         the first 100 packages',
+  'terramirror list aws --all                               every package with "aws" in its name',
+  'terramirror list --origin registry.acme.example',
+  'terramirror list --modules --namespace terraform-aws-modules',
+  'terramirror list --repositories --origin github.com',
+  "terramirror list --all --json | jq -r '.items[].item'    names only",
+]
+
+interface Options extends AdminOptions, FleetOption {
+  readonly modules: boolean
+  readonly repositories: boolean
+  readonly origin?: string
+  readonly namespace?: string
+  readonly type?: string
+  readonly name?: string
+  readonly limit: number
+  readonly cursor?: string
+  readonly all: boolean
+}
+
+type ListedPackage = CachedPackage | UncachedPackage
+type ListedModule = CachedModule | UncachedModule
+
+const usage: readonly Column<ListedPackage | ListedModule | CachedRepository>[] = [
+  { title: 'SIZE', align: 'right', cell: ({ size }) => prettyBytes(size) },
+  { title: 'CACHED', cell: ({ cachedAt }) => (cachedAt === null ? 'no' : formatAge(cachedAt)) },
+  { title: 'LAST USED', cell: ({ lastUsedAt }) => formatAge(lastUsedAt) },
+  { title: 'HITS', align: 'right', cell: ({ hits }) => String(hits) },
+  { title: 'PINS', cell: ({ pins }) => pins.join(',') },
+]
+
+const packageColumns: readonly Column<ListedPackage>[] = [
+  { title: 'PROVIDER', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.type}` },
+  { title: 'VERSION', cell: ({ version }) => version },
+  { title: 'PLATFORM', cell: ({ platform }) => platform },
+  ...usage,
+]
+
+const moduleColumns: readonly Column<ListedModule>[] = [
+  { title: 'MODULE', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.name}/${cached.targetSystem}` },
+  { title: 'VERSION', cell: ({ version }) => version },
+  ...usage,
+]
+
+const repositoryColumns: readonly Column<CachedRepository>[] = [
+  { title: 'REPOSITORY', cell: ({ item }) => item },
+  { title: 'RELEASES', align: 'right', cell: ({ releaseTags }) => String(releaseTags) },
+  ...usage,
+]
+
+/** `terramirror list`: cached and in-house packages, modules or git repositories, as a table or as JSON. */
+export function defineList(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('[text]', 'only names that contain this, e.g. aws or linux_arm64')
+      .option('--modules', 'list modules instead of provider packages', false)
+      .addOption(
+        new Option('--repositories', 'list git repositories instead')
+          .default(false)
+          .conflicts(['modules', 'namespace', 'type', 'name']),
+      )
+      .option('--origin <host>', 'only from this registry or git host')
+      .option('--namespace <name>', 'only in this namespace')
+      .option('--type <type>', 'only providers of this type; with --modules: for this target system')
+      .option('--name <name>', 'with --modules: only modules with this name')
+      .option('--limit <n>', `the maximum number of items, up to ${MAX_LIMIT}`, parseLimit, 100)
+      .option('--cursor <cursor>', 'continue where a previous list ended')
+      .option('--all', 'list all items, not only the first page', false)
+      .addOption(fleetOption()),
+    EXAMPLES,
+  ).action((text: string | undefined, options: Options) => list(command, text, options))
+}
+
+async function list(command: Command, text: string | undefined, options: Options): Promise<void> {
+  const { modules, origin, namespace, type, name, limit, cursor, all, json } = options
+  if (name !== undefined && !modules)
+    throw wrongUse('--name is for modules; add --modules, or use --type for providers')
+  const client = await openAdminClient(command, options)
+  const query = {
+    scope: scopeOf(options),
+    q: text,
+    origin,
+    namespace,
+    type,
+    name,
+    cursor,
+    limit: all ? MAX_LIMIT : limit,
+  }
+  if (options.repositories) {
+    const pages = client.pages({ path: ['repositories'], query, schema: RepositoryPage })
+    await printPages(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
+  } else if (modules) {
+    const pages = pagesWithPublished(client, { path: ['modules'], query, schema: ModulePage })
+    await printPages(pages, { json, all, columns: moduleColumns, empty: 'no such module is cached' })
+  } else {
+    const pages = pagesWithPublished(client, { path: ['packages'], query, schema: PackagePage })
+    await printPages(pages, { json, all, columns: packageColumns, empty: 'no such package is cached' })
+    if (!json) await noteOtherKinds(client, options)
+  }
+}
+
+async function noteOtherKinds(client: AdminClient, options: FleetOption): Promise<void> {
+  const query = { scope: scopeOf(options) }
+  // The list is complete without this hint.
+  const statistics = await client.request({ path: ['stats'], query, schema: Statistics }).catch(() => undefined)
+  for (const kind of ['modules', 'repositories'] as const) {
+    const count = (statistics?.fleet ?? statistics)?.[kind]?.count
+    if (count) note(`cached ${kind}: ${count}; --${kind} lists them`)
+  }
+}
+
+function parseLimit(text: string): number {
+  const limit = /^\d+$/.test(text) ? Number(text) : 0
+  if (limit >= 1 && limit <= MAX_LIMIT) return limit
+  throw new InvalidArgumentError(`Expected a number from 1 to ${MAX_LIMIT}.`)
+}

@@ -1,0 +1,90 @@
+import type { LazyCommand } from '../../command-line/lazy-commands.ts'
+
+/** The commands that call the admin API. */
+export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
+  {
+    name: 'warm',
+    description: 'fetch providers and modules before clients request them',
+    load: async () => (await import('./warm.ts')).defineWarm,
+  },
+  {
+    name: 'list',
+    description: 'list what is cached or published',
+    load: async () => (await import('./list.ts')).defineList,
+  },
+  {
+    name: 'show',
+    description: 'show the details of a cached provider or module',
+    load: async () => (await import('./show.ts')).defineShow,
+  },
+  {
+    name: 'purge',
+    description: 'remove a provider or module from the cache',
+    load: async () => (await import('./purge.ts')).definePurge,
+  },
+  {
+    name: 'refresh',
+    description: 'check the origin for changes now',
+    load: async () => (await import('./refresh.ts')).defineRefresh,
+  },
+  {
+    name: 'pin',
+    description: 'protect providers and modules from eviction and purge',
+    load: async () => (await import('./pin.ts')).definePin,
+  },
+  {
+    name: 'verify',
+    description: 'verify the hashes of cached files, and repair damaged files',
+    load: async () => (await import('./verify.ts')).defineVerify,
+  },
+  {
+    name: 'export',
+    description: 'export cached items to a file, for an air-gapped mirror',
+    load: async () => (await import('./export.ts')).defineExport,
+  },
+  {
+    name: 'import',
+    description: "import another mirror's export",
+    load: async () => (await import('./import.ts')).defineImport,
+  },
+  {
+    name: 'publish',
+    description: 'upload a version of an in-house provider or module',
+    load: async () => (await import('./publish.ts')).definePublish,
+  },
+  {
+    name: 'unpublish',
+    description: 'delete every copy of a version of an in-house provider or module',
+    load: async () => (await import('./unpublish.ts')).defineUnpublish,
+  },
+  {
+    name: 'explain',
+    description: 'explain why clients see a version, or do not',
+    load: async () => (await import('./explain.ts')).defineExplain,
+  },
+  {
+    name: 'policy',
+    description: 'show which items in use a policy hides, or would hide',
+    load: async () => (await import('./policy.ts')).definePolicy,
+  },
+  {
+    name: 'usage',
+    description: 'show which callers fetched which versions',
+    load: async () => (await import('./usage.ts')).defineUsage,
+  },
+  {
+    name: 'jobs',
+    description: 'list, show, watch and cancel background jobs',
+    load: async () => (await import('./jobs.ts')).defineJobs,
+  },
+  {
+    name: 'stats',
+    description: 'show how much the mirror has saved, and how full it is',
+    load: async () => (await import('./stats.ts')).defineStats,
+  },
+  {
+    name: 'origins',
+    description: 'show the health of the origin registries',
+    load: async () => (await import('./origins.ts')).defineOrigins,
+  },
+]

@@ -1,0 +1,111 @@
+import type { Command } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { z } from 'zod'
+import { PinPage, PinSet } from '../../admin-api/changes.ts'
+import { pluralize } from '../../base/plural.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { formatFacts } from '../../command-line/terminal/facts.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { collect, readTextFile } from '../../command-line/text-files.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItem, parseItem } from '../item.ts'
+import { printPages } from '../pages.ts'
+import { parseWholeRepository } from '../repository.ts'
+
+interface SetOptions extends AdminOptions {
+  readonly lockFile: readonly string[]
+  readonly job: readonly string[]
+}
+
+const columns = [
+  { title: 'NAME', cell: ({ name }: PinSet) => name },
+  { title: 'CACHED', align: 'right' as const, cell: ({ held }: PinSet) => String(held) },
+  { title: 'SIZE', align: 'right' as const, cell: ({ bytes }: PinSet) => prettyBytes(bytes) },
+  { title: 'UPDATED', cell: ({ updatedAt }: PinSet) => formatAge(updatedAt) },
+]
+
+/** `terramirror pin`: named sets of things that eviction and purge leave alone. */
+export function definePin(command: Command): void {
+  defineSet(command.command('set'))
+  defineShow(command.command('show'))
+  defineList(command.command('list', { isDefault: true }))
+  defineDelete(command.command('delete'))
+}
+
+function defineSet(command: Command): void {
+  addAdminOptions(
+    command
+      .description('create or replace a pin set')
+      .argument('<name>', 'the name of the set: a-z, 0-9, dot, dash, underscore')
+      .argument('[item...]', "quoted: 'ADDRESS VERSION PLATFORM', 'ADDRESS VERSION' or ADDRESS")
+      .option('--lock-file <file>', 'everything in a lock file; may be repeated', collect, [])
+      .option('--job <id>', 'everything that a job fetched or found; may be repeated', collect, []),
+    [
+      'terramirror pin set prod --lock-file infra/.terraform.lock.hcl',
+      "terramirror pin set base 'hashicorp/aws 5.100.0' hashicorp/random",
+      'terramirror pin set release-7 --job JOB                   everything that a job fetched or found',
+    ],
+  ).action((name: string, items: string[], options: SetOptions) => setPins(command, { name, items, options }))
+}
+
+async function setPins(
+  command: Command,
+  { name, items, options }: { name: string; items: readonly string[]; options: SetOptions },
+): Promise<void> {
+  const { lockFile, job: jobs, json } = options
+  if (items.length + lockFile.length + jobs.length === 0) throw wrongUse('name the items to pin')
+  const lockFiles = await Promise.all(lockFile.map(readTextFile))
+  const body = {
+    items: items.map((item) => parseWholeRepository([item]) ?? formatItem(parseItem([item]))),
+    lockFiles,
+    jobs,
+  }
+  const client = await openAdminClient(command, options)
+  const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
+  await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
+  if (set.held === 0) note('none of these items is cached yet; they are protected once they are cached')
+}
+
+function defineShow(command: Command): void {
+  addAdminOptions(command.description('show what is in a set').argument('<name>', 'the name of the set'), [
+    'terramirror pin show prod',
+  ]).action(async (name: string, options: AdminOptions) => {
+    const client = await openAdminClient(command, options)
+    const set = await client.request({ path: ['pins', name], schema: PinSet })
+    const facts = formatFacts([
+      ['name', set.name],
+      ['updated', `${set.updatedAt} (${formatAge(set.updatedAt)})`],
+      ['includes', describe(set)],
+      ['items', set.items],
+    ])
+    await (options.json ? printJson(set) : print(facts))
+  })
+}
+
+function defineList(command: Command): void {
+  addAdminOptions(command.description('list the sets'), ['terramirror pin list']).action(
+    async (options: AdminOptions) => {
+      const client = await openAdminClient(command, options)
+      const pages = client.pages({ path: ['pins'], query: { limit: 500 }, schema: PinPage })
+      const { json } = options
+      await printPages(pages, { json, all: true, columns, empty: 'nothing is pinned' })
+    },
+  )
+}
+
+function defineDelete(command: Command): void {
+  addAdminOptions(
+    command.description('delete a set; its items may then be evicted').argument('<name>', 'the name of the set'),
+    ['terramirror pin delete prod'],
+  ).action(async (name: string, options: AdminOptions) => {
+    const client = await openAdminClient(command, options)
+    await client.request({ method: 'DELETE', path: ['pins', name], schema: z.unknown() })
+    if (options.json) return printJson({ deleted: name })
+    note(`${name} is deleted; its items may be evicted now`)
+  })
+}
+
+function describe({ held, bytes, items }: PinSet): string {
+  return `${pluralize(items.length, 'name')}, ${held} cached, ${prettyBytes(bytes)}`
+}

@@ -1,0 +1,166 @@
+import { pipeline, Readable } from 'node:stream'
+import { createGzip } from 'node:zlib'
+import type { Command } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { PublishResult } from '../../admin-api/publish.ts'
+import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { printable } from '../../command-line/terminal/printable.ts'
+import { collect } from '../../command-line/text-files.ts'
+import { assertItemVersion, parseFullAddress } from '../../terraform/protocol/item-address.ts'
+import type { AdminClient, Query } from '../api/client.ts'
+import { TooOld } from '../api/failure.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { readModuleRelease } from '../publish/module-release.ts'
+import type { Patterns } from '../publish/module-selection.ts'
+import { readProviderRelease } from '../publish/provider-release.ts'
+import { packRelease, type Release } from '../publish/release.ts'
+import { withProgress } from '../transfer-progress.ts'
+
+const EXAMPLES = [
+  'terramirror publish dist tf.acme.example/team/tool',
+  'terramirror publish ./network tf.acme.example/team/network/aws 1.2.0',
+  'terramirror publish . tf.acme.example/team/network/aws 1.2.0 --include build/ --exclude test/ --dry-run',
+]
+
+const NOTES = `
+The host must be an origin with the setting "filesystem". A provider is the output of GoReleaser, or zips named
+terraform-provider-TYPE_VERSION_OS_ARCH.zip. A module is a directory, a .zip or a .tar.gz.
+From a git checkout, only tracked files are published. What .terraformignore lists is left out.
+A version is never replaced. Publishing the same files again succeeds.`
+
+interface Options extends AdminOptions, Patterns {
+  readonly dryRun: boolean
+  readonly force: boolean
+  readonly quiet: boolean
+}
+
+/** `terramirror publish`: uploads one version of an in-house provider or module. */
+export function definePublish(command: Command): void {
+  addAdminOptions(
+    command
+      .usage('[options] <file...> <address> [version]')
+      .argument('<argument...>', 'the files, then the address with its host, then the version of a module')
+      .option(
+        '--include <pattern>',
+        'also publish these files of a module, such as build outputs; repeatable',
+        collect,
+        [],
+      )
+      .option('--exclude <pattern>', 'leave out these files of a module; repeatable', collect, [])
+      .option('--dry-run', 'list and check the files without contacting the mirror', false)
+      .option('--force', 'publish even if the release looks broken', false)
+      .option('-q, --quiet', 'do not show progress or the published files', false)
+      .addHelpText('after', NOTES),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => publish(command, words, options))
+}
+
+async function publish(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const { files, address, version, isModule } = parseArguments(words)
+  if (!isModule && options.include.length + options.exclude.length > 0) {
+    throw wrongUse('--include and --exclude are for modules; for a provider, name the files to publish')
+  }
+  await using resources = new AsyncDisposableStack()
+  const release = await (isModule ? readModuleRelease(files, options, resources) : readProviderRelease(files))
+  const { errors } = release
+  const warnings = [...(options.force ? errors : []), ...release.warnings]
+  const listing = formatListing(release, warnings, options)
+  if (options.dryRun && !options.json) await print(listing)
+  else process.stderr.write(printable(listing))
+  if (errors.length > 0 && !options.force) {
+    const lines = ['nothing was published:', ...errors, 'If you are sure, pass --force.']
+    throw new CommandError(lines.join('\n'), { exitCode: isModule ? 2 : 1 })
+  }
+  const contents = {
+    files: [...release.files].map(([path, { size }]) => ({ path, size })),
+    leftOut: release.leftOut.map(({ path, reason }) => ({ path, reason })),
+  }
+  if (options.dryRun) {
+    if (options.json) return await printJson({ address, version, outcome: 'dry-run', warnings, ...contents })
+    const unchecked = isModule
+      ? 'that the version is new'
+      : 'the zips, checksums and signature, and that the version is new'
+    return await print(`Dry run: nothing was published. When you publish, the mirror also checks ${unchecked}.\n`)
+  }
+  const client = await openAdminClient(command, options)
+  const send = (force?: string) => upload(client, release, { query: { address, version, force }, isModule, ...options })
+  const result = await send(options.force ? 'true' : undefined).catch((error: unknown) =>
+    // An older mirror has neither the parameter nor the checks.
+    error instanceof TooOld && error.unknown.includes('query.force') ? send() : Promise.reject(error),
+  )
+  const added = result.warnings.filter((warning) => !warnings.includes(warning))
+  await (options.json
+    ? printJson({ ...result, warnings: [...warnings, ...added], ...contents })
+    : print(formatResult({ ...result, warnings: added })))
+}
+
+async function upload(
+  client: AdminClient,
+  release: Release,
+  { query, isModule, quiet }: { query: Query; isModule: boolean; quiet: boolean },
+): Promise<PublishResult> {
+  const tar = packRelease(release)
+  const request = { path: ['publish'], query, schema: PublishResult }
+  return await withProgress(
+    { what: 'publishing', quiet, ifInterrupted: 'it is safe to publish again' },
+    (watch, signal) => {
+      const watched = Readable.from(watch(tar, sizeOf(release)), { objectMode: false })
+      const source = isModule ? pipeline(watched, createGzip(), () => undefined) : watched
+      return client.upload(request, { source, size: undefined, signal }).catch((cause: unknown) => {
+        // Otherwise it looks as if the mirror had closed the connection.
+        const isUnreadable = tar.errored !== null && ('path' in tar.errored || tar.errored.message === 'Size mismatch')
+        throw isUnreadable ? new CommandError(`cannot read the files: ${tar.errored?.message}`, { cause }) : cause
+      })
+    },
+  )
+}
+
+function parseArguments(words: readonly string[]) {
+  const files = [...words]
+  const [beforeLast = '', last = ''] = words.slice(-2)
+  const tagged = /\/(v?\d+\.\d[^/]*)$/.exec(last)?.[1]
+  if (tagged !== undefined && isAddress(beforeLast)) {
+    throw wrongUse(`${last} is not a version; pass only the end of the tag, ${tagged} (in a shell, "\${TAG##*/}")`)
+  }
+  // Tags usually begin with a v.
+  const version = files.at(-1)?.includes('/') ? undefined : files.pop()?.replace(/^v(?=\d)/, '')
+  const address = files.pop() ?? ''
+  if (files.length === 0 || !isAddress(address)) {
+    throw wrongUse('name the files, then HOST/NAMESPACE/TYPE for a provider, or HOST/NAMESPACE/NAME/SYSTEM VERSION')
+  }
+  const { kind } = parseArgument(() => parseFullAddress(address))
+  if (version !== undefined) parseArgument(() => assertItemVersion(kind, version))
+  else if (kind === 'module') throw wrongUse(`a module needs a version: ${address} 1.2.0`)
+  return { files, address, version, isModule: kind === 'module' }
+}
+
+function isAddress(word: string): boolean {
+  return /^[^./][^/]*\.[^/]*(?:\/[^/]*){2,3}$/.test(word)
+}
+
+function sizeOf({ files }: Release): number {
+  return [...files.values()].reduce((sum, { size }) => sum + size, 0)
+}
+
+/** Even a quiet run says what is left out unexpectedly. */
+function formatListing(release: Release, warnings: readonly string[], { quiet, json }: Options): string {
+  const leftOut = release.leftOut.filter(({ isRoutine }) => !(quiet && isRoutine))
+  const lines = [
+    ...(quiet || json ? [] : formatFiles(release)),
+    ...(leftOut.length === 0 ? [] : ['Left out:', ...leftOut.map(({ path, reason }) => `  ${path} (${reason})`)]),
+    ...warnings.map((text) => `Warning: ${text}`),
+  ]
+  return lines.map((line) => `${line}\n`).join('')
+}
+
+function formatFiles(release: Release): string[] {
+  const rows = [...release.files].map(([path, { size }]) => `${prettyBytes(size).padStart(9)}  ${path}`)
+  return [`Files (${rows.length}, ${prettyBytes(sizeOf(release))}):`, ...rows]
+}
+
+function formatResult({ address, version, outcome, platforms, warnings }: PublishResult): string {
+  const subject = `${address} ${version}${platforms.length === 0 ? '' : ` (${platforms.join(', ')})`}`
+  const line = outcome === 'published' ? `Published ${subject}` : `${subject} is already published with these files`
+  return [...warnings.map((text) => `Warning: ${text}`), line].map((text) => `${printable(text)}\n`).join('')
+}

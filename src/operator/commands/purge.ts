@@ -1,0 +1,116 @@
+import type { Command } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { PurgeResult } from '../../admin-api/changes.ts'
+import { COLLECTIONS } from '../../admin-api/stock.ts'
+import { pluralize } from '../../base/plural.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { type CachedItems, findCached, nothingCached, soleOrigin } from '../cached-items.ts'
+import { formatItem, type Item, parseItem } from '../item.ts'
+import { findCachedRepository, parseWholeRepository } from '../repository.ts'
+
+/** A purge of thousands of files takes its time. */
+const LIMIT_MS = 600_000
+
+const EXAMPLES = [
+  'terramirror purge hashicorp/aws 5.99.0',
+  'terramirror purge hashicorp/aws 5.99.0 windows_amd64 --yes',
+  'terramirror purge terraform-aws-modules/vpc/aws 5.1.0',
+  'terramirror purge git::https://github.com/acme/net',
+  'terramirror purge registry.acme.example/acme/widget 1.0.0 --forget   also its checksums and signatures',
+]
+
+interface Options extends AdminOptions {
+  readonly forget: boolean
+  readonly yes: boolean
+}
+
+/** `terramirror purge`: removes what is cached of one provider, module or git repository, except what is pinned. */
+export function definePurge(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several')
+      .option(
+        '--forget',
+        'also delete checksums and signatures, so that the version may be fetched again with different content',
+        false,
+      )
+      .option('-y, --yes', 'do not ask for confirmation', false),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => purge(command, words, options))
+}
+
+async function purge(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const repository = parseWholeRepository(words)
+  if (repository !== undefined) return await purgeRepository(command, repository, options)
+  const { forget, yes, json } = options
+  const item = parseItem(words)
+  if (!yes) assertCanAsk()
+  const client = await openAdminClient(command, options)
+  const path = await choosePath(item, options, () => findCached(client, item))
+  const query = { forget: String(forget) }
+  const result = await client.request({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
+  await (json ? printJson(result) : print(formatResult(result)))
+  // With --forget there may have been evidence alone, which is not counted.
+  if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCached(item)
+  // What was named is still there.
+  if (result.pinned.length > 0) process.exitCode = 1
+}
+
+async function purgeRepository(command: Command, address: string, options: Options): Promise<void> {
+  const { forget, yes, json } = options
+  if (!yes) assertCanAsk()
+  const client = await openAdminClient(command, options)
+  if (!yes) {
+    const size = prettyBytes((await findCachedRepository(client, address))?.size ?? 0)
+    const also = forget ? ', and forget the commits of its release tags' : ''
+    if (!(await confirm(`Remove ${address}, ${size}${also}?`))) throw new CommandError('nothing was removed')
+  }
+  const target = { path: ['repositories'], query: { address, forget: String(forget) } }
+  const result = await client.request({ method: 'DELETE', ...target, schema: PurgeResult, limitMs: LIMIT_MS })
+  await (json ? printJson(result) : print(formatResult(result)))
+  if (result.pinned.length > 0) process.exitCode = 1
+}
+
+/** The path of the request. Gets the user's confirmation, and finds the origin if none was named. */
+async function choosePath(
+  item: Item,
+  { forget, yes }: Options,
+  find: () => Promise<CachedItems>,
+): Promise<readonly string[]> {
+  if (yes && item.origin !== undefined) return pathOf(item, item.origin)
+  const cached = await find()
+  const isFleet = cached.replica !== undefined
+  // One replica cannot tell from which origins the others have it.
+  if (isFleet && item.origin === undefined) {
+    throw wrongUse(`in a fleet, name the origin too, as in ${formatItem({ ...item, origin: 'registry.terraform.io' })}`)
+  }
+  const origin = item.origin ?? soleOrigin(item, cached)
+  const { items } = cached
+  // Evidence may be left where no archive is.
+  if (items.length === 0 && !forget && !isFleet) throw nothingCached(item)
+  const size = prettyBytes(items.reduce((sum, { size }) => sum + size, 0))
+  const name = formatItem({ ...item, origin })
+  const what = isFleet
+    ? `${name} from the bucket and all replicas`
+    : `${pluralize(items.length, 'item')} of ${name}, ${size}`
+  const also = forget ? ', including their checksums and signatures' : ''
+  if (!yes && !(await confirm(`Remove ${what}${also}?`))) throw new CommandError('nothing was removed')
+  return pathOf(item, origin)
+}
+
+function pathOf({ kind, path, version, platform }: Item, origin: string): readonly string[] {
+  return [COLLECTIONS[kind], origin, ...path, version, platform].filter((segment) => segment !== undefined)
+}
+
+function formatResult({ removed, pinned, bytes }: PurgeResult): string {
+  const kept = `; ${pinned.length} kept, because ${pinned.length === 1 ? 'it is' : 'they are'} pinned`
+  const lines = [
+    ...removed.map((name) => `removed  ${name}`),
+    ...pinned.map((name) => `pinned   ${name}`),
+    `${removed.length} removed, ${prettyBytes(bytes)} freed${pinned.length === 0 ? '' : kept}`,
+  ]
+  return `${lines.join('\n')}\n`
+}

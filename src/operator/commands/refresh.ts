@@ -1,0 +1,85 @@
+import type { Command } from 'commander'
+import { RefreshResult } from '../../admin-api/changes.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItem, parseItem } from '../item.ts'
+import { parseRepository } from '../repository.ts'
+
+/** Origins may be slow, and all retries are within it. */
+const LIMIT_MS = 300_000
+
+const EXAMPLES = [
+  'terramirror refresh hashicorp/aws                         the list of versions',
+  'terramirror refresh hashicorp/aws 5.100.0                 its platforms, checksums and signature',
+  'terramirror refresh registry.acme.example/acme/widget 1.0.0 --accept',
+  'terramirror refresh git::https://github.com/acme/net v1.0.0 --accept',
+]
+
+interface Options extends AdminOptions {
+  readonly accept: boolean
+}
+
+/** `terramirror refresh`: queries the origin again; the only way to replace a version that was published again with other content. */
+export function defineRefresh(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('<item...>', 'ADDRESS [VERSION]')
+      .option('--accept', 'replace a version that the origin republished with different content', false),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => refresh(command, words, options))
+}
+
+async function refresh(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const { accept, json } = options
+  const { version, address } = parseRepository(words) ?? parseWords(words)
+  if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
+  const body = { address, ...(version === undefined ? {} : { version }), accept }
+  const client = await openAdminClient(command, options)
+  const result = await client.request({
+    method: 'POST',
+    path: ['refresh'],
+    body,
+    schema: RefreshResult,
+    // For a moved tag, the message of the refusal has both commits.
+    ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
+    limitMs: LIMIT_MS,
+  })
+  await (json ? printJson(result) : print(formatResult(result)))
+  if (result.outcome === 'changed') process.exitCode = 1
+}
+
+/** A provider or module. @throws CommandError wrong use */
+function parseWords(words: readonly string[]): { address: string; version?: string | undefined } {
+  const { version, ...item } = parseItem(words)
+  if ('platform' in item) throw wrongUse('a version is refreshed with all its platforms; leave the platform out')
+  return { address: formatItem(item), version }
+}
+
+function formatResult({ address, version, outcome, added, changes }: RefreshResult): string {
+  const name = version === null ? address : `${address} ${version}`
+  const parts = version === null ? 'versions' : 'platforms'
+  const more = isRepositoryName(address) ? 'release tags' : parts
+  const [before, after] = outcome === 'replaced' ? ['was:', 'is:'] : ['cached:', 'offered:']
+  const lines = [
+    {
+      unchanged: `${name}: unchanged`,
+      grown: `${name}: ${added.length} new ${more}`,
+      changed: `${name}: the origin offers content that differs from the cache`,
+      replaced: `${name}: replaced by what the origin offers now`,
+    }[outcome],
+    ...added.map((text) => `  new: ${text}`),
+    ...changes.flatMap(({ filename, held, offered }) => [
+      `  ${filename}`,
+      `    ${before.padEnd(8)} ${held}`,
+      `    ${after.padEnd(8)} ${offered ?? 'nothing: it is not published any more'}`,
+    ]),
+  ]
+  if (outcome === 'changed') {
+    lines.push(
+      'Nothing was replaced. Ask the publisher why it changed. If the change is intended, run this again with --accept.',
+    )
+  }
+  return `${lines.join('\n')}\n`
+}

@@ -1,0 +1,120 @@
+import type { Command } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import type { CachedModule, CachedPackage, CachedRepository, UncachedItem } from '../../admin-api/stock.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { type Fact, formatFacts } from '../../command-line/terminal/facts.ts'
+import { print, printJson } from '../../command-line/terminal/output.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatAuthentication } from '../authentication-text.ts'
+import { findCached, nothingCached } from '../cached-items.ts'
+import { formatItem, parseItem } from '../item.ts'
+import { findCachedRepository, parseWholeRepository } from '../repository.ts'
+import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
+
+const EXAMPLES = [
+  'terramirror show hashicorp/aws 5.100.0 linux_amd64',
+  'terramirror show hashicorp/aws 5.100.0                    every cached platform',
+  'terramirror show terraform-aws-modules/vpc/aws 5.1.0      what it calls, too',
+  'terramirror show git::https://github.com/acme/net',
+  "terramirror show 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64' --json",
+]
+
+/** `terramirror show`: the details of a cached or in-house provider, module or git repository. */
+export function defineShow(command: Command): void {
+  addAdminOptions(
+    command.argument('<item...>', 'ADDRESS [VERSION [PLATFORM]], as one argument or several').addOption(fleetOption()),
+    EXAMPLES,
+  ).action((words: string[], options: AdminOptions & FleetOption) => show(command, words, options))
+}
+
+async function show(command: Command, words: readonly string[], options: AdminOptions & FleetOption): Promise<void> {
+  const repository = parseWholeRepository(words)
+  if (repository !== undefined) return await showRepository(command, repository, options)
+  const item = parseItem(words)
+  const client = await openAdminClient(command, options)
+  const { items, replica } = await findCached(client, item, { scope: scopeOf(options), published: true })
+  if (items.length === 0) {
+    if (replica !== undefined) throw nothingCached(item, replica)
+    throw new CommandError(`nothing is cached for ${formatItem(item)}; terramirror explain has the details`)
+  }
+  if (options.json) return printJson({ items, next: null })
+  const texts = items.map((each) =>
+    each.cachedAt === null ? formatUncached(each) : 'platform' in each ? formatPackage(each) : formatModule(each),
+  )
+  await print(texts.join('\n'))
+}
+
+async function showRepository(command: Command, name: string, options: AdminOptions & FleetOption): Promise<void> {
+  const cached = await findCachedRepository(await openAdminClient(command, options), name, scopeOf(options))
+  if (cached === undefined) throw new CommandError(`nothing is cached for ${name}; terramirror explain has the details`)
+  await (options.json ? printJson({ items: [cached], next: null }) : print(formatRepository(cached)))
+}
+
+function formatRepository(repository: CachedRepository): string {
+  const { item, size, releaseTags, movedTags } = repository
+  const moves = movedTags.map(
+    ({ tag, cached, offered }) => `${tag}: ${cached ?? 'nothing'} is cached, ${offered ?? 'nothing'} is offered`,
+  )
+  return formatFacts([
+    ['item', item],
+    ['size', `${prettyBytes(size)} (${size} bytes)`],
+    ['release tags', String(releaseTags)],
+    ['moved tags', moves],
+    ...usageFacts(repository),
+  ])
+}
+
+function formatPackage(cached: CachedPackage): string {
+  return formatFacts([
+    ['item', cached.item],
+    ['file', `${cached.filename}, ${prettyBytes(cached.size)} (${cached.size} bytes)`],
+    ['sha-256', cached.digest],
+    ['hashes', cached.hashes],
+    ['authenticated', formatAuthentication(cached.authentication)],
+    ['from', cached.archiveUrl],
+    ...usageFacts(cached),
+  ])
+}
+
+function formatModule(cached: CachedModule): string {
+  const { calls } = cached
+  const name = ({ source, version }: { source: string; version: string | null }) =>
+    version === null ? source : `${source} ${version}`
+  return formatFacts([
+    ['item', cached.item],
+    ['size', `${prettyBytes(cached.size)} (${cached.size} bytes)`],
+    ['sha-256', cached.digest],
+    ['from', cached.source],
+    ['revision', cached.revision],
+    ['calls', calls === null ? 'unknown: its files were not read' : calls.modules.map(name)],
+    ['calls, not mirrored', calls?.otherSources ?? []],
+    ['providers', calls?.providers.map(name) ?? []],
+    ...usageFacts(cached),
+  ])
+}
+
+function formatUncached({ item, size, publishedAt, pins }: UncachedItem): string {
+  return formatFacts([
+    ['item', item],
+    ['size', `${prettyBytes(size)} (${size} bytes)`],
+    ['published', moment(publishedAt)],
+    ['cached', 'no; the mirror serves it from its in-house origin'],
+    ['pins', pins],
+  ])
+}
+
+function moment(time: string | null): string {
+  return time === null ? 'never' : `${time} (${formatAge(time)})`
+}
+
+function usageFacts(cached: CachedPackage | CachedModule | CachedRepository): Fact[] {
+  const { cachedAt, lastUsedAt, hits, pins } = cached
+  return [
+    ['first seen', 'firstSeenAt' in cached ? moment(cached.firstSeenAt) : undefined],
+    ['cached', moment(cachedAt)],
+    ['last used', moment(lastUsedAt)],
+    ['hits', String(hits)],
+    ['pins', pins],
+  ]
+}

@@ -1,0 +1,104 @@
+import { hash, randomBytes } from 'node:crypto'
+import { type Command, Option } from 'commander'
+import { Document } from 'yaml'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { OPERATOR_ROLES, operatorName, publishPattern } from '../../config/admin-schema.ts'
+import { expiry, tokenName } from '../../config/token-schema.ts'
+import { parseTime } from '../../config/units.ts'
+
+/** Lets secret scanners recognize a token, and keeps it from beginning with a dash. */
+const TOKEN_PREFIX = 'tmr_'
+const RANDOM_BYTES = 32
+
+const EXAMPLES = `
+The command changes no file and needs no running mirror. The configuration gets only the token's SHA-256.
+
+Examples:
+  terramirror token ci-payments --policy payments --expires 90d
+  terramirror token alice --role write
+  terramirror token release-job --role publish --address 'tf.acme.example/team/*'
+  terramirror token --key > link-key
+`
+
+interface Options {
+  readonly policy?: string
+  readonly expires?: string
+  readonly inPath?: true
+  readonly role?: string
+  readonly address?: readonly string[]
+  readonly key?: true
+  readonly json?: true
+}
+
+/** `terramirror token`: prints a new token with its entry for the configuration, or a random key. */
+export function addToken(program: Command): void {
+  program
+    .command('token')
+    .description('create a token for a client or an operator, or a random key')
+    .argument('[name]', 'the name of the token in the configuration, the log and the audit')
+    .option('--policy <name>', 'the policy that limits what this client sees')
+    .option('--expires <when>', 'a date (valid through that day in UTC), a timestamp, or a time from now such as 90d')
+    .option('--in-path', 'allow the token in the path of URLs')
+    .addOption(
+      new Option('--role <role>', 'create a token for the admin API instead')
+        .choices(OPERATOR_ROLES)
+        .conflicts(['policy', 'inPath']),
+    )
+    .option(
+      '--address <pattern>',
+      'an address pattern that the publish role may publish; may be repeated',
+      (pattern, earlier: readonly string[] = []) => [...earlier, pattern],
+    )
+    .option('--json', 'print the result as JSON')
+    .addOption(
+      new Option('--key', 'print only a random key, for auth.linkKey or shared.key').conflicts([
+        'policy',
+        'expires',
+        'inPath',
+        'role',
+        'address',
+        'json',
+      ]),
+    )
+    .addHelpText('after', EXAMPLES)
+    .action((name: string | undefined, options: Options) => {
+      if (options.key && name !== undefined) throw wrongUse('--key takes no name')
+      if (!options.key && name === undefined) throw wrongUse('give the token a name: terramirror token NAME')
+      const text = name === undefined ? randomBytes(RANDOM_BYTES).toString('hex') : createToken(name, options)
+      process.stdout.write(`${text}\n`)
+    })
+}
+
+function createToken(name: string, { policy, expires, inPath, role, address: addresses, json }: Options): string {
+  const { error } = (role === undefined ? tokenName() : operatorName()).safeParse(name)
+  if (error !== undefined) throw wrongUse(`the name of the token: ${error.issues[0]?.message}`)
+  const wrongPolicy = tokenName().optional().safeParse(policy).error
+  if (wrongPolicy !== undefined) throw wrongUse(`--policy: ${wrongPolicy.issues[0]?.message}`)
+  if ((role === 'publish') !== (addresses !== undefined))
+    throw wrongUse('--role publish and --address must be used together')
+  const wrongAddress = publishPattern().array().optional().safeParse(addresses).error
+  if (wrongAddress !== undefined) throw wrongUse(`--address: ${wrongAddress.issues[0]?.message}`)
+  const token = TOKEN_PREFIX + randomBytes(RANDOM_BYTES).toString('base64url')
+  const section = role === undefined ? 'auth' : 'admin'
+  const end = expires === undefined ? undefined : readExpiry(expires)
+  const entry = { sha256: hash('sha256', token), role, addresses, policy, expires: end, inPath }
+  if (json) return JSON.stringify({ name, token, section: `${section}.tokens`, entry }, undefined, 2)
+  const settings = new Document()
+  settings.setIn([section, 'tokens', name], settings.createNode(entry, { flow: true }))
+  return [
+    `The token of ${name}. Copy it now, because it is not stored anywhere:`,
+    token,
+    "Add this to the mirror's configuration:",
+    settings.toString({ lineWidth: 0 }).trimEnd(),
+  ].join('\n\n')
+}
+
+/** The value for `expires`. A time from now becomes a timestamp. */
+function readExpiry(text: string): string {
+  const fromNow = new Date(Date.now() + (parseTime(text) ?? Number.NaN))
+  const value = Number.isNaN(fromNow.getTime()) ? text : fromNow.toISOString().replace(/\.\d+Z$/, 'Z')
+  const { data: end, error } = expiry().safeParse(value)
+  if (end === undefined) throw wrongUse(`--expires: ${error?.issues[0]?.message}, or a time from now such as 90d`)
+  if (end <= Date.now()) throw wrongUse(`--expires: ${text} is not in the future`)
+  return value
+}

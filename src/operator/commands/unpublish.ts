@@ -1,0 +1,110 @@
+import type { Command } from 'commander'
+import { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import { formatAge } from '../../command-line/terminal/age.ts'
+import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
+import { formatFacts } from '../../command-line/terminal/facts.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { printable } from '../../command-line/terminal/printable.ts'
+import { Refusal } from '../api/failure.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatItem, parseItem } from '../item.ts'
+
+/** In a fleet, the whole bucket is listed. */
+const LIMIT_MS = 600_000
+
+const EXAMPLES = [
+  'terramirror unpublish tf.acme.example/team/network/aws 1.2.0 --dry-run   where it is, and who fetched it',
+  'terramirror unpublish tf.acme.example/team/network/aws 1.2.0',
+  'terramirror unpublish tf.acme.example/team/tool 2.0.0 --yes',
+]
+
+const OTHER_REPLICAS =
+  'the other replicas delete their copies within seconds, or when they start; one without this command keeps pinned copies and those in its directory until it is upgraded'
+const FORGET_AT_ONCE =
+  'other replicas and mirrors may keep their copies once the number is free; to delete those too, first unpublish without --forget'
+const OUT_OF_REACH =
+  'clients, downstream mirrors, exports and backups keep their copies; if the version contained a secret, revoke the secret'
+
+interface Options extends AdminOptions {
+  readonly dryRun: boolean
+  readonly forget: boolean
+  readonly yes: boolean
+}
+
+/** `terramirror unpublish`: deletes every copy of one version of an in-house provider or module. */
+export function defineUnpublish(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('<item...>', 'HOST/ADDRESS VERSION, as one argument or two')
+      .option('--dry-run', 'only show where the version is, and who fetched it', false)
+      .option('--forget', 'also allow the version number to be published again', false)
+      .option('-y, --yes', 'do not ask for confirmation', false),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => unpublish(command, words, options))
+}
+
+async function unpublish(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const { dryRun, forget, yes, json } = options
+  const query = parseArguments(words)
+  if (!yes && !dryRun) assertCanAsk()
+  const client = await openAdminClient(command, options)
+  const request = { path: ['unpublish'], limitMs: LIMIT_MS }
+  const preview = await client.request({ ...request, query, schema: UnpublishPreview })
+  if (dryRun) return await (json ? printJson(preview) : print(formatPreview(preview)))
+  if (!json) await print(formatPreview(preview))
+  else if (!yes) process.stderr.write(printable(formatPreview(preview)))
+  if (forget && preview.unpublishedAt === null) note(FORGET_AT_ONCE)
+  const consequence = forget ? 'and allow its number to be used again' : 'so that its number cannot be used again'
+  if (
+    !yes &&
+    !(await confirm(`Unpublish ${preview.address} ${preview.version} and delete its files, ${consequence}?`))
+  ) {
+    throw new CommandError('nothing was unpublished')
+  }
+  const change = { method: 'POST', query: { ...query, forget: String(forget) }, schema: UnpublishResult } as const
+  const result = await client.request({ ...request, ...change }).catch((error: unknown) => {
+    if (!(error instanceof Refusal) || error.status >= 500) note('it may not have finished; run this command again')
+    throw error
+  })
+  await (json ? printJson({ ...preview, ...result }) : print(formatResult(result)))
+  if (forget && !result.forgotten) note('the version number stays reserved while copies remain')
+  if (result.replica !== undefined && !result.forgotten) note(OTHER_REPLICAS)
+  note(OUT_OF_REACH)
+  if (result.remaining.length > 0) process.exitCode = 1
+}
+
+function parseArguments(words: readonly string[]): { address: string; version: string } {
+  const { version, platform, ...item } = parseItem(words)
+  if (item.origin === undefined || version === undefined || platform !== undefined) {
+    throw wrongUse('name one whole version with its host, as in tf.acme.example/team/network/aws 1.2.0')
+  }
+  // Tags usually begin with a v.
+  return { address: formatItem(item), version: version.replace(/^v(?=\d)/, '') }
+}
+
+function formatPreview(preview: UnpublishPreview): string {
+  const { address, version, unpublishedAt, copies, pins, fetches, recording } = preview
+  const callers = fetches.map(
+    ({ caller, project, lastFetchedAt }) => `${caller}${project ? ` (${project})` : ''}, ${formatAge(lastFetchedAt)}`,
+  )
+  const nobody = recording ? 'no download is recorded' : 'unknown, because history.callers is off'
+  return formatFacts([
+    ['version', `${address} ${version}`],
+    ['unpublished', unpublishedAt === null ? undefined : formatAge(unpublishedAt)],
+    ['copies', copies],
+    ['pinned by', pins.length === 0 ? undefined : `${pins.join(', ')}; pins do not protect it`],
+    ['fetched by', callers.length === 0 ? nobody : callers],
+  ])
+}
+
+function formatResult({ address, version, removed, remaining, forgotten }: UnpublishResult): string {
+  const number = forgotten ? '; its number can be used again' : ''
+  const rest = remaining.length === 0 ? number : `, but ${remaining.length === 1 ? 'a copy remains' : 'copies remain'}`
+  const lines = [
+    ...removed.map((place) => `removed  ${place}`),
+    ...remaining.map(({ place, reason }) => `remains  ${place}: ${reason}`),
+    `Unpublished ${address} ${version}${rest}`,
+  ]
+  return `\n${lines.join('\n')}\n`
+}

@@ -1,0 +1,51 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import { Job } from '../../admin-api/jobs.ts'
+import { parseSize } from '../../config/units.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { findPrefix } from '../cached-items.ts'
+import { printResult, printStarted } from '../job/result.ts'
+import { watchJob } from '../job/watch.ts'
+
+const EXAMPLES = [
+  'terramirror verify                                   everything cached',
+  'terramirror verify hashicorp/aws 5.100.0             one provider or module',
+  'terramirror verify registry.terraform.io/hashicorp/  names with this prefix',
+  'terramirror verify --no-repair --rate 20MB           report only, at 20 MB per second',
+  'terramirror verify --detach',
+]
+
+interface Options extends AdminOptions {
+  readonly repair: boolean
+  readonly rate?: number
+  readonly detach: boolean
+  readonly quiet: boolean
+}
+
+/** `terramirror verify`: a job that hashes everything cached again. */
+export function defineVerify(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
+      .option('--no-repair', 'only report damage; do not fetch or remove anything')
+      .option('--rate <size>', 'the maximum to read per second, e.g. 50MB; default: as configured', parseRate)
+      .option('--detach', 'print the id of the job and let it run in the background', false)
+      .option('-q, --quiet', 'do not show progress', false),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => verify(command, words, options))
+}
+
+async function verify(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const { repair, rate, detach, quiet } = options
+  const client = await openAdminClient(command, options)
+  const prefix = await findPrefix(client, words)
+  const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
+  const job = await client.request({ method: 'POST', path: ['verify'], body, schema: Job })
+  if (detach) return printStarted(job, options)
+  process.exitCode = await printResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
+}
+
+function parseRate(text: string): number {
+  const rate = parseSize(text)
+  if (rate !== undefined && rate > 0) return rate
+  throw new InvalidArgumentError('Expected a size such as 20MB or 500kB.')
+}

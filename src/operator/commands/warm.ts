@@ -1,0 +1,163 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import prettyBytes from 'pretty-bytes'
+import { PinSet } from '../../admin-api/changes.ts'
+import { type Coverage, type Job, JobWithItems } from '../../admin-api/jobs.ts'
+import { type PlannedItem, WarmPlan, type WarmRequest, WarmStarted } from '../../admin-api/warm.ts'
+import { type ExitCode, wrongUse } from '../../command-line/command-error.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { type Column, Table } from '../../command-line/terminal/table.ts'
+import { collect } from '../../command-line/text-files.ts'
+import type { AdminClient } from '../api/client.ts'
+import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
+import { formatCoverage } from '../job/coverage-text.ts'
+import { formatItemResult } from '../job/progress-text.ts'
+import { printResult, printStarted } from '../job/result.ts'
+import { watchJob } from '../job/watch.ts'
+import { readWarmRequest, type WarmSelection } from '../warm/warm-request.ts'
+
+/** The sizes may have to be requested from many origins. */
+const PLAN_LIMIT_MS = 1_200_000
+
+/** Longer lists hide the summary above them. */
+const MOST_SHOWN = 30
+
+const CLIENT_NAMES = ['terraform', 'tofu']
+
+const EXAMPLES = [
+  "terramirror warm hashicorp/aws 'hashicorp/google@~> 6.0' hashicorp/random@3.7.2",
+  'terramirror warm ./infra --platform linux_amd64 --platform darwin_arm64',
+  'terramirror warm ./repo --exclude examples --strict',
+  'terramirror warm hashicorp/aws --for terraform --for tofu',
+  'terramirror warm --lock-file infra/.terraform.lock.hcl --pin prod',
+  'terramirror warm --module terraform-aws-modules/vpc/aws@5.1.0',
+  'terramirror warm --from-file providers.txt --platform all --dry-run',
+]
+
+const NOTES = `
+What to warm:
+  A provider or module as in the other commands, optionally with a host, a version and a platform: hashicorp/aws 5.100.0
+  linux_amd64. The version uses Terraform's syntax: 5.100.0, '~> 5.0' (in quotes, because > is special to the shell),
+  '>= 5.0, < 6.0', or latest, the default.
+  An argument that begins with ./, ../ or / is a directory. Every root module, Terraform Stack, and Terragrunt unit or stack in
+  and below it is read as init would. What cannot be fetched or resolved is listed as "not covered".
+  An address without a host means registry.terraform.io for Terraform and registry.opentofu.org for OpenTofu. In a directory,
+  .tofu files and lock files determine the registry; elsewhere it is the mirror's defaultOrigin. --for overrides both.
+  --from-file has one provider per line, or "module" and a module; # begins a comment.
+
+Ctrl-C cancels the job; what it has fetched stays cached. A second Ctrl-C leaves the job running.`
+
+interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
+  readonly detach: boolean
+  readonly pin?: string
+  readonly quiet: boolean
+  readonly strict: boolean
+}
+
+/** `terramirror warm`: a job that fetches things before anyone requests them. */
+export function defineWarm(command: Command): void {
+  addAdminOptions(
+    command
+      .argument('[what...]', "providers and modules, e.g. hashicorp/aws 5.100.0 or 'hashicorp/aws@~> 5.0', or ./DIR")
+      .option('--module <source>', 'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; may be repeated', collect, [])
+      .option('--lock-file <file>', 'everything in a lock file; may be repeated', collect, [])
+      .option('--from-file <file>', 'a list, one item per line; - is standard input; may be repeated', collect, [])
+      .option('--platform <os_arch>', 'may be repeated; all: every platform; default: linux_amd64', collect, [])
+      .addOption(
+        new Option(
+          '--for <client>',
+          'the client that will use it, which determines the registry of addresses without a host; may be repeated',
+        )
+          .choices(CLIENT_NAMES)
+          .argParser(collectClient),
+      )
+      .option('--no-recursive', 'read only the directory itself, not the root modules below it')
+      .option(
+        '--exclude <glob>',
+        'skip the root modules in and below matching directories; may be repeated',
+        collect,
+        [],
+      )
+      .option(
+        '--env <name=value>',
+        'a variable that sources depend on: TF_VAR_…, TF_CLI_ARGS, or for get_env(); may be repeated',
+        collect,
+        [],
+      )
+      .option('--strict', 'exit with 1 if anything is not covered', false)
+      .option('--no-follow-modules', 'do not fetch the dependencies of modules')
+      .option('--dry-run', 'fetch nothing; only show what would be fetched', false)
+      .option('--detach', 'print the id of the job and let it run in the background', false)
+      .option('--pin <name>', 'when the job is done, pin its items under this name to protect them from eviction')
+      .option('-q, --quiet', 'do not show progress', false)
+      .addHelpText('after', NOTES),
+    EXAMPLES,
+  ).action((words: string[], options: Options) => warm(command, words, options))
+}
+
+function collectClient(client: string, earlier: readonly string[] = []): readonly string[] {
+  if (!CLIENT_NAMES.includes(client)) throw new InvalidArgumentError(`Allowed choices are ${CLIENT_NAMES.join(', ')}.`)
+  return collect(client, earlier)
+}
+
+async function warm(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const { dryRun, detach, pin, quiet } = options
+  if (pin !== undefined && (dryRun || detach))
+    throw wrongUse('--pin waits for the job to finish, so it cannot be combined with --dry-run or --detach')
+  if (dryRun && detach) throw wrongUse('--dry-run starts no job, so it cannot be combined with --detach')
+  if (options.strict && detach)
+    throw wrongUse('--strict waits for the job to finish, so it cannot be combined with --detach')
+  const request = await readWarmRequest({ ...options, words })
+  const client = await openAdminClient(command, options)
+  if (dryRun) {
+    process.exitCode = await printPlan(client, request, options)
+    return
+  }
+  const job = await client.request({ method: 'POST', path: ['warm'], body: request, schema: WarmStarted })
+  if (detach) return printStarted(job, options)
+  const finished = await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' })
+  const details = options.json ? '' : await formatCached(client, finished.job)
+  const exitCode = await printResult(finished, { ...options, details })
+  process.exitCode = exitCode || strictExitCode(finished.job.coverage, options)
+  if (pin === undefined || finished.job.state !== 'done') return
+  const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
+  note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
+}
+
+/** Lists what is cached now, with full addresses: they show which registry it came from. */
+async function formatCached(client: AdminClient, { id, outcomes }: Job): Promise<string> {
+  const count = outcomes.done + outcomes.held
+  if (count === 0) return ''
+  const page = await client.request({ path: ['jobs', id], query: { limit: 500 }, schema: JobWithItems })
+  const items = page.items.filter(({ outcome }) => outcome === 'done' || outcome === 'held').slice(0, MOST_SHOWN)
+  const lines = items.map((item) => `  ${formatItemResult('warm', item)}\n`)
+  const isCut = items.length > 0 && count > items.length
+  return lines.join('') + (isCut ? `  and ${count - items.length} more: terramirror jobs show ${id} --all\n` : '')
+}
+
+function strictExitCode(coverage: Coverage | undefined, { strict }: Options): ExitCode {
+  return strict && coverage !== undefined && coverage.notCoveredCount > 0 ? 1 : 0
+}
+
+const planColumns: readonly Column<PlannedItem>[] = [
+  { title: 'OUTCOME', cell: ({ outcome }) => (outcome === 'held' ? 'cached' : outcome) },
+  { title: 'SIZE', align: 'right', cell: ({ size }) => (size === undefined ? '?' : prettyBytes(size)) },
+  { title: 'ITEM', cell: ({ item }) => item },
+  { title: 'REASON', cell: ({ reason }) => reason ?? '' },
+]
+
+async function printPlan(client: AdminClient, body: WarmRequest, options: Options): Promise<ExitCode> {
+  const plan = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmPlan, limitMs: PLAN_LIMIT_MS })
+  const { items, coverage } = plan
+  await (options.json ? printJson(plan) : print(formatPlan(plan) + formatCoverage(coverage)))
+  const unavailable = items.filter(({ outcome }) => outcome !== 'fetch' && outcome !== 'held').length
+  return unavailable > (coverage?.optionalFailures ?? 0) ? 1 : strictExitCode(coverage, options)
+}
+
+function formatPlan({ items, bytes, unknownSizes }: WarmPlan): string {
+  const count = (wanted: PlannedItem['outcome']) => items.filter(({ outcome }) => outcome === wanted).length
+  const rest = items.length - count('fetch') - count('held')
+  const sizes = [bytes > 0 ? prettyBytes(bytes) : '', unknownSizes > 0 ? `${unknownSizes} of unknown size` : '']
+  const size = sizes.filter(Boolean).join(' and ')
+  const sum = `to fetch: ${count('fetch')}${size === '' ? '' : ` (${size})`}, already cached: ${count('held')}`
+  return `${new Table(planColumns).format(items)}${sum}${rest === 0 ? '' : `, unavailable: ${rest}`}\n`
+}

@@ -1,0 +1,195 @@
+import { posix } from 'node:path'
+import type { NotCovered } from '../../admin-api/jobs.ts'
+import type { Checkout, WarmRequest } from '../../admin-api/warm.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { type WalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
+import { LocalDirectory } from '../../command-line/local-directory.ts'
+import { type FileKind, kindOfFile } from '../../terraform/hcl/file-names.ts'
+import { Needs, startReading } from '../../terraform/hcl/needs.ts'
+import { ROOT_FILES, readRoot } from '../../terraform/hcl/root-needs.ts'
+import { joinPath, parentOf, SourceTree } from '../../terraform/hcl/source-tree.ts'
+import { VariableFiles } from '../../terraform/hcl/variable-files.ts'
+import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import { reportOtherVariableFiles } from './other-variable-files.ts'
+import { RecordedFiles } from './recorded-files.ts'
+
+/** The API takes 10,000 files and 32 MB. The rest of the request needs room too. */
+const MAX_FILES = 10_000
+const MAX_BYTES = 30_000_000
+const MAX_REPORTED = 1_000
+
+/** A directory with configuration files: a root, unless it turns out to be a module of another. */
+interface Candidate {
+  readonly path: string
+  readonly kinds: ReadonlySet<FileKind | undefined>
+  /** It has regular `.tf`, `.tofu` or lock files, and is not hidden. */
+  readonly isPlain: boolean
+}
+
+type ReadCandidate = Candidate & {
+  readonly needs: Needs
+  /** Those that its sources depend on. */
+  readonly variables: readonly string[]
+}
+
+/**
+ * Finds the roots in and below a directory, and reads the files that the mirror needs to know their calls. The same
+ * reader runs here and in the mirror, so exactly the files that it opens are sent.
+ * @throws CommandError wrong use, if there is no configuration, or if the directory itself is unreadable or too large
+ */
+export async function readConfigurationDirectory(
+  directory: string,
+  {
+    environment,
+    ...options
+  }: Omit<WalkOptions, 'onSkipped'> & { readonly environment: Readonly<Record<string, string>> },
+): Promise<Pick<WarmRequest, 'configuration' | 'configurationRoots' | 'checkout'>> {
+  const local = new LocalDirectory(directory)
+  const notCovered: NotCovered[] = []
+  const candidates = findCandidates(local, { ...options, onSkipped: (skipped) => notCovered.push(skipped) })
+  const recorded = new RecordedFiles(local, environment)
+  const read = await readCandidates(candidates, recorded, local)
+  for (const { path } of candidates.slice(read.length)) {
+    const reason = `not read: one request is limited to ${MAX_FILES} files and ${MAX_BYTES / 1_000_000} MB`
+    notCovered.push({ file: path, reason, remedy: 'Warm this directory separately.' })
+  }
+  const required = listRequired(read)
+  for (const [path, gap] of recorded.skipped) {
+    const fails = recorded.skippedConfiguration.has(path) && required.has(parentOf(path))
+    notCovered.push(fails ? { ...gap, item: path } : gap)
+  }
+  const roots = chooseRoots(read.filter(({ path }) => recorded.listed.get(path) !== undefined))
+  if (roots.length === 0) {
+    const [skipped] = notCovered
+    if (skipped !== undefined) throw wrongUse(`${posix.join(directory, skipped.file)}: ${skipped.reason}`)
+    const where = options.recursive ? 'in it or below it' : 'in it'
+    throw wrongUse(
+      `${directory} has no Terraform configuration: no .tf, .tofu, Terragrunt, Stack or lock file ${where}`,
+    )
+  }
+  // Terragrunt files that name variable files also say which of them init gets.
+  const namesVariableFiles = [...recorded.texts].some(
+    ([path, text]) => /\.hcl(?:\.json)?$/.test(path) && /vars?[-_]file/.test(text),
+  )
+  for (const { path, kinds, variables } of roots) {
+    if (namesVariableFiles && kinds.has('terragruntUnit')) continue
+    const unset = variables.filter((name) => !Object.hasOwn(environment, `TF_VAR_${name}`))
+    notCovered.push(...reportOtherVariableFiles(local, path, unset))
+  }
+  const optional = listOptional(read, roots, recorded)
+  const usesPaths = [...recorded.texts.keys()].some(
+    (path) => kindOfFile(posix.basename(path)) === undefined || isTerragrunt(path),
+  )
+  const checkout: Checkout = {
+    ...(usesPaths && { location: recorded.files.location }),
+    ...(recorded.links.size > 0 && { links: Object.fromEntries(recorded.links) }),
+    ...(Object.keys(environment).length > 0 && { environment }),
+    ...(optional.length > 0 && { optional }),
+    ...(notCovered.length > 0 && { notCovered: notCovered.slice(0, MAX_REPORTED) }),
+  }
+  const paths = roots.map(({ path }) => path).sort()
+  return {
+    configuration: Object.fromEntries(recorded.texts),
+    ...(paths.join('/') !== '' && { configurationRoots: paths }),
+    ...(Object.keys(checkout).length > 0 && { checkout }),
+  }
+}
+
+function findCandidates(local: LocalDirectory, options: WalkOptions): Candidate[] {
+  const candidates: Candidate[] = []
+  for (const { path, entries } of walkDirectories(local, options)) {
+    const files = entries.filter(({ isDirectory }) => !isDirectory)
+    const kinds = new Set(files.map(({ name }) => kindOfFile(name)))
+    const hasPlainFile = files.some(({ name, isLink }) => !isLink && /^(?:module|lock)$/.test(kindOfFile(name) ?? ''))
+    if (ROOT_FILES.some((kind) => kinds.has(kind)))
+      candidates.push({ path, kinds, isPlain: hasPlainFile && !/(?:^|\/)\./.test(path) })
+  }
+  return candidates
+}
+
+/** Reads one candidate after the other, as long as their files fit into a request. */
+async function readCandidates(candidates: readonly Candidate[], recorded: RecordedFiles, local: LocalDirectory) {
+  const tree = new SourceTree(recorded.files)
+  const read: ReadCandidate[] = []
+  for (const candidate of candidates) {
+    const { path, kinds } = candidate
+    const before = recorded.texts.size
+    const needs = new Needs()
+    for (const client of ['terraform', 'tofu'] as const) {
+      await readRoot({ tree, path }, { ...startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] }), needs })
+    }
+    if (kinds.has('terragruntStack')) readSharedFiles(path, recorded, local)
+    // Terragrunt runs init in a copy of the module that a unit calls, so its variable files count too.
+    const called = kinds.has('terragruntUnit') || kinds.has('terragruntStack') ? needs.called : []
+    for (const directory of [path, ...called]) {
+      const variables = VariableFiles.of({ tree, path: directory }, recorded.listed.get(directory) ?? []).redacted()
+      if (variables !== undefined) recorded.record(joinPath(directory, 'terraform.tfvars'), variables)
+    }
+    recorded.recordUsedVariables()
+    if (recorded.texts.size > MAX_FILES || recorded.bytes > MAX_BYTES) {
+      if (read.length === 0)
+        throw wrongUse(
+          `${posix.join(local.top, path)} has or references more than ${MAX_FILES} configuration files or 30 MB`,
+        )
+      for (const late of [...recorded.texts.keys()].slice(before)) recorded.texts.delete(late)
+      break
+    }
+    const { requested } = VariableFiles.of({ tree, path }, recorded.listed.get(path) ?? [])
+    read.push({ ...candidate, needs, variables: requested })
+  }
+  return read
+}
+
+/** The units of a stack may be in other repositories, and include any `.hcl` file from its directory upward. */
+function readSharedFiles(stack: string, recorded: RecordedFiles, local: LocalDirectory): void {
+  for (let path = stack; local.contains(path); path = joinPath(path, '..')) {
+    for (const { name } of local.list(path)) if (/^[^.].*\.hcl$/.test(name)) recorded.files.read(joinPath(path, name))
+    if (posix.join(local.top, path) === '/') return
+  }
+}
+
+/** A directory that another one calls is a module, unless there is evidence that `init` runs in it. */
+function chooseRoots(candidates: readonly ReadCandidate[]): ReadCandidate[] {
+  const calledBy = (callers: readonly ReadCandidate[]) =>
+    new Set(callers.flatMap(({ path, needs }) => [...needs.called].filter((called) => called !== path)))
+  const called = calledBy(candidates)
+  const roots = candidates.filter(
+    ({ path, kinds, needs }) =>
+      !called.has(path) || kinds.has('lock') || needs.roots.has(path) || (path === '' && kinds.has('module')),
+  )
+  // What no root leads to is a root itself, such as directories that only call each other.
+  const reached = calledBy(roots)
+  return [...new Set([...roots, ...candidates.filter(({ path }) => !reached.has(path))])]
+}
+
+/**
+ * Only plain configuration decides the exit code: the named directory if it has any, else the roots below it. Everything
+ * else is best effort, unless there is nothing else.
+ */
+function listOptional(all: readonly Candidate[], roots: readonly ReadCandidate[], recorded: RecordedFiles): string[] {
+  if (!all.some(({ isPlain }) => isPlain)) return []
+  const isTopPlain = all.some(({ path, isPlain }) => path === '' && isPlain)
+  const called = new Set(roots.flatMap(({ needs }) => [...needs.called]))
+  const plain = new Set(all.filter(({ isPlain }) => isPlain).map(({ path }) => path))
+  const decides = ({ path, kinds, isPlain, needs }: ReadCandidate) => {
+    if (isTopPlain) return path === ''
+    return isPlain ? !called.has(path) || kinds.has('lock') : [...needs.called].some((each) => plain.has(each))
+  }
+  const files = [...recorded.texts.keys()].filter(
+    (path) =>
+      recorded.linkedFiles.has(path) ||
+      !/^(?:module|lock|test|variables)$/.test(kindOfFile(posix.basename(path)) ?? ''),
+  )
+  return [...roots.filter((root) => !decides(root)).map(({ path }) => path), ...files]
+}
+
+/** The directories in which a configuration file that cannot be read fails the job. */
+function listRequired(all: readonly ReadCandidate[]): Set<string> {
+  const plain = all.filter(({ isPlain }) => isPlain)
+  const deciding = plain[0]?.path === '' ? plain.slice(0, 1) : plain
+  return new Set(deciding.flatMap(({ path, needs }) => [path, ...needs.called]))
+}
+
+function isTerragrunt(path: string): boolean {
+  return posix.basename(path).startsWith('terragrunt.')
+}

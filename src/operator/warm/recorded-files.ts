@@ -1,0 +1,174 @@
+import { readFileSync, statSync } from 'node:fs'
+import { join, posix, sep } from 'node:path'
+import type { NotCovered } from '../../admin-api/jobs.ts'
+import { decodeText } from '../../base/files/text-file.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import type { Entry, LocalDirectory } from '../../command-line/local-directory.ts'
+import { kindOfFile } from '../../terraform/hcl/file-names.ts'
+import { joinPath, parentOf, type SourceFiles } from '../../terraform/hcl/source-tree.ts'
+import { NamedVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
+import type { ObjectValue } from '../../terraform/hcl/value.ts'
+
+/** The API takes no more than this. */
+const MAX_FILE_BYTES = 1_000_000
+const MAX_PATH_LENGTH = 1_000
+
+const PULL_THROUGH = 'or run init through the mirror before you export.'
+
+/** Reads the files of a local directory, and records what the mirror needs in order to come to the same results. */
+export class RecordedFiles {
+  /** By path, in the order of reading. A file whose existence alone mattered is empty. */
+  readonly texts = new Map<string, string>()
+  /** Called directories that are symbolic links, and where they lead. */
+  readonly links = new Map<string, string>()
+  readonly linkedFiles = new Set<string>()
+  /** By path. */
+  readonly skipped = new Map<string, NotCovered>()
+  /** Of those, the configuration and lock files that are not links, so that `init` certainly reads them. */
+  readonly skippedConfiguration = new Set<string>()
+  /** The configuration files of each directory that was listed. */
+  readonly listed = new Map<string, readonly string[] | undefined>()
+  /** The size of `texts` as JSON. */
+  bytes = 0
+  readonly files: SourceFiles
+  readonly #local: LocalDirectory
+  readonly #variableFiles = new Map<string, NamedVariableFile>()
+
+  constructor(local: LocalDirectory, environment: Readonly<Record<string, string>>) {
+    const slashed = (path: string) => posix.join('/', path.replaceAll(sep, '/'))
+    this.#local = local
+    this.files = {
+      list: async (directory) => this.#list(directory),
+      read: (path) => this.#read(path),
+      variables: (path) => this.#variables(path),
+      exists: (path) => this.#exists(path),
+      realPath: (directory) => this.#realPath(directory),
+      environment: new Map(Object.entries(environment)),
+      location: { directory: slashed(local.top), ...(local.workTree && { workTree: slashed(local.workTree) }) },
+    }
+  }
+
+  #list(directory: string): readonly string[] | undefined {
+    if (!this.listed.has(directory)) {
+      const entries = this.#local.find(directory)?.isDirectory ? this.#entries(directory) : []
+      const names = entries.filter((entry) => this.#counts(directory, entry)).map(({ name }) => name)
+      this.listed.set(directory, names.length === 0 ? undefined : names)
+    }
+    return this.listed.get(directory)
+  }
+
+  #counts(directory: string, { name, kind, isLink, isDirectory }: Entry): boolean {
+    if (isDirectory || kindOfFile(name) === undefined) return false
+    // A variable file that cannot be read only matters if a source needs a variable, which is then reported.
+    if (kindOfFile(name) === 'variables') return kind !== 'broken'
+    const path = joinPath(directory, name)
+    if (this.#local.find(path) === undefined)
+      this.#skip(path, 'its name is not UTF-8, or its directory lacks the execute permission')
+    if (this.#read(path) !== undefined) return true
+    if (kind === 'file' && !isLink && /^(?:module|lock)$/.test(kindOfFile(name) ?? ''))
+      this.skippedConfiguration.add(path)
+    return false
+  }
+
+  #entries(directory: string): Entry[] {
+    try {
+      return this.#local.list(directory)
+    } catch (error) {
+      this.#skip(directory, `it cannot be read (${(error as NodeJS.ErrnoException).code})`, 'Correct its permissions.')
+      return []
+    }
+  }
+
+  /** @throws CommandError wrong use, for a configuration file in the named directory itself that is not text */
+  #read(path: string, isSecret = false): string | undefined {
+    const known = this.texts.get(path)
+    if (known) return known
+    const entry = this.#local.find(path)
+    if (entry === undefined || entry.isDirectory) return undefined
+    const kind = kindOfFile(posix.basename(path))
+    if (entry.kind === 'broken') return this.#skip(path, 'the symbolic link is broken', 'Correct or remove the link.')
+    // Configuration may call modules anywhere, but must not make this command send arbitrary files.
+    if (entry.kind === 'outside' || (kind === undefined && !this.#local.contains(path) && !this.#isSharedHcl(path))) {
+      const reason = `${entry.isLink ? 'the symbolic link points' : 'the file is'} outside the directory and its git work tree`
+      return this.#skip(path, reason, `Warm a directory that contains it, ${PULL_THROUGH}`)
+    }
+    if (entry.kind !== 'file' || !isSendable(path))
+      return this.#skip(path, 'it is not a regular file, or its name is unusual')
+    const file = join(this.#local.top, path)
+    let bytes: Buffer
+    try {
+      if (statSync(file).size > MAX_FILE_BYTES) return this.#skip(path, `it is larger than ${MAX_FILE_BYTES} bytes`)
+      bytes = readFileSync(file)
+    } catch (error) {
+      return this.#skip(
+        path,
+        `it cannot be read (${(error as NodeJS.ErrnoException).code})`,
+        'Correct its permissions.',
+      )
+    }
+    const decoded = decodeText(bytes)
+    if ('problem' in decoded) {
+      const isOwn = parentOf(path) === '' && !entry.isLink && (kind === 'module' || kind === 'lock')
+      if (isOwn) throw wrongUse(`${file} ${decoded.problem}`)
+      return this.#skip(path, `it ${decoded.problem}`, 'Correct the file.')
+    }
+    if (entry.isLink) this.linkedFiles.add(path)
+    // Variable files are only sent in redacted form.
+    if (kind !== 'variables' && !isSecret) this.record(path, decoded.text)
+    return decoded.text
+  }
+
+  #variables(path: string): ObjectValue | undefined {
+    if (!this.#variableFiles.has(path)) {
+      const text = this.#read(path, true)
+      if (text !== undefined) this.#variableFiles.set(path, new NamedVariableFile(path, text))
+    }
+    return this.#variableFiles.get(path)?.values()
+  }
+
+  /** Records the values that were used so far from the variable files that Terragrunt files name. */
+  recordUsedVariables(): void {
+    for (const file of this.#variableFiles.values()) {
+      const { path, text } = file.redacted()
+      if (this.texts.get(path) !== text) this.record(path, text)
+    }
+  }
+
+  /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */
+  #isSharedHcl(path: string): boolean {
+    if (!path.endsWith('.hcl') || this.#local.workTree !== undefined) return false
+    const [ancestor = ''] = /^(?:\.\.\/)*/.exec(this.#local.realPath(path)) ?? []
+    return this.#entries(ancestor).some(({ name }) => /^[^.].*\.hcl$/.test(name))
+  }
+
+  record(path: string, text: string): void {
+    this.texts.set(path, text)
+    this.bytes += Buffer.byteLength(JSON.stringify([path, text]))
+  }
+
+  #exists(path: string): boolean {
+    if (path === '' || path.endsWith('..') || this.texts.has(path)) return true
+    if (this.#local.find(path) === undefined || !isSendable(path)) return false
+    this.record(path, '')
+    return true
+  }
+
+  #realPath(directory: string): string {
+    const real =
+      this.#local.find(directory)?.isDirectory && isSendable(directory) ? this.#local.realPath(directory) : directory
+    if (real !== directory) this.links.set(directory, real)
+    return real
+  }
+
+  #skip(file: string, reason: string, remedy = `Change that, ${PULL_THROUGH}`): undefined {
+    if (kindOfFile(posix.basename(file)) !== 'variables')
+      this.skipped.set(file, { file, reason: `not read: ${reason}`, remedy })
+    // An empty text would pass for its content.
+    this.texts.delete(file)
+    return undefined
+  }
+}
+
+function isSendable(path: string): boolean {
+  return path.length <= MAX_PATH_LENGTH && !/[\p{Cc}\\]/u.test(path)
+}

@@ -1,0 +1,124 @@
+import { posix } from 'node:path'
+import { WarmRequest } from '../../admin-api/warm.ts'
+import { isMirrorError } from '../../base/errors.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
+import { readTextFile } from '../../command-line/text-files.ts'
+import { isTofuFile, kindOfFile } from '../../terraform/hcl/file-names.ts'
+import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import { parsePlatform } from '../../terraform/protocol/platform.ts'
+import { parseWarmList, parseWarmSource, parseWarmWords } from '../../terraform/protocol/warm-source.ts'
+import { readConfigurationDirectory } from './configuration-directory.ts'
+
+/** What the command line says is to be warmed. */
+export interface WarmSelection {
+  /** Providers and at most one directory. */
+  readonly words: readonly string[]
+  readonly module: readonly string[]
+  readonly lockFile: readonly string[]
+  readonly fromFile: readonly string[]
+  /** `OS_ARCH`, or `all`. */
+  readonly platform: readonly string[]
+  readonly followModules: boolean
+  /** The clients that will use it; by default, the files of a configuration decide. */
+  readonly for?: readonly Client[]
+  /** Whether to look for roots below the directory; true by default. */
+  readonly recursive?: boolean
+  readonly exclude?: readonly string[]
+  /** `NAME=VALUE`. */
+  readonly env?: readonly string[]
+  readonly dryRun: boolean
+  readonly strict?: boolean
+}
+
+/** Makes the request for the API of it. @throws CommandError wrong use */
+export async function readWarmRequest(selection: WarmSelection): Promise<WarmRequest> {
+  try {
+    return await readSelection(selection)
+  } catch (error) {
+    throw isMirrorError(error) && error.is('REQUEST_INVALID') ? wrongUse(error.message) : error
+  }
+}
+
+async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
+  const { words, module: modules, lockFile, fromFile, followModules, dryRun } = selection
+  const { recursive = true, exclude = [], env = [] } = selection
+  const clients = [...new Set(selection.for)]
+  const directories = words.filter(isDirectory)
+  const [directory] = directories
+  if (directories.length > 1) throw wrongUse('name one directory at a time, or their parent directory')
+  if (directory === undefined && (!recursive || exclude.length + env.length > 0))
+    throw wrongUse('--no-recursive, --exclude and --env need a directory')
+  const configuration =
+    directory === undefined
+      ? {}
+      : await readConfigurationDirectory(directory, { recursive, exclude, environment: readEnvironment(env) })
+  const lists = await Promise.all(fromFile.map(async (file) => parseWarmList(await readTextFile(file), file)))
+  const named = [parseWarmWords(words.filter((word) => !isDirectory(word))), ...lists]
+  const request = {
+    providers: named.flatMap((each) => each.providers),
+    modules: [...modules.map(parseWarmSource), ...named.flatMap((each) => each.modules)],
+    lockFiles: await Promise.all(lockFile.map(readTextFile)),
+    ...guardAgainstOlderMirrors(configuration, selection),
+    ...(clients.length > 1 ? { clients } : clients.length === 1 ? { client: clients[0] } : {}),
+    platforms: readPlatforms(selection.platform),
+    followModules,
+    dryRun,
+  }
+  const isEmpty = [request.providers, request.modules, request.lockFiles].every((list) => list.length === 0)
+  if (isEmpty && directory === undefined) {
+    throw wrongUse('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
+  }
+  const parsed = WarmRequest.safeParse(request)
+  if (parsed.success) return parsed.data
+  const [issue] = parsed.error.issues
+  throw wrongUse(`${issue?.path.join('.')}: ${issue?.message}`)
+}
+
+/**
+ * An older mirror skips the kinds of files that it does not know, and reports nothing that `--strict` could fail on. It does reject
+ * unknown keys, so this spells out the defaults of the keys that came with those features.
+ */
+function guardAgainstOlderMirrors(
+  sent: Partial<WarmRequest>,
+  { strict, env = [] }: WarmSelection,
+): Partial<WarmRequest> {
+  const names = Object.keys(sent.configuration ?? {}).map((path) => posix.basename(path))
+  const kinds = new Set(names.map(kindOfFile))
+  const hasArguments = env.some((each) => /^TF_CLI_ARGS(?:_init)?=.*-var/s.test(each))
+  return {
+    ...((kinds.has('lock') || names.some(isTofuFile)) && { configurationRoots: [''] }),
+    ...((strict || kinds.has('test') || kinds.has('stack')) && { checkout: {} }),
+    ...sent,
+    ...(hasArguments && { checkout: { ...sent.checkout, hasArguments } }),
+  }
+}
+
+/** As Terraform tells local modules from others. */
+function isDirectory(word: string): boolean {
+  return /^(?:\.{1,2}(?:\/|$)|\/)/.test(word)
+}
+
+function readEnvironment(assignments: readonly string[]): Record<string, string> {
+  return Object.fromEntries(
+    assignments.map((assignment) => {
+      const [, name, value] = /^([^=]+)=(.*)$/s.exec(assignment) ?? []
+      if (name === undefined || value === undefined) throw wrongUse('--env: expected NAME=VALUE')
+      return [name, value]
+    }),
+  )
+}
+
+function readPlatforms(platforms: readonly string[]): string[] {
+  if (platforms.includes('all')) {
+    if (platforms.length > 1) throw wrongUse('--platform all cannot be combined with other platforms')
+    return ['*']
+  }
+  for (const platform of platforms) {
+    try {
+      parsePlatform(platform)
+    } catch (error) {
+      throw isMirrorError(error) ? wrongUse(`--platform: ${error.message}, e.g. linux_amd64, or all`) : error
+    }
+  }
+  return [...platforms]
+}

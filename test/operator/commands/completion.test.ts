@@ -1,0 +1,67 @@
+import { execFile } from 'node:child_process'
+import { chmod, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { ModulePage, PackagePage } from '../../../src/admin-api/stock.ts'
+import { PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
+import { PROGRAM } from '../../programs.ts'
+import { AdminStandIn } from '../admin-stand-in.ts'
+import { cachedModule, cachedPackage } from '../samples.ts'
+
+const run = promisify(execFile)
+
+let api: AdminStandIn
+
+beforeAll(async () => {
+  api = await AdminStandIn.start()
+  const items = [cachedPackage(), cachedPackage({ version: '5.99.0' }), cachedPackage({ platform: 'darwin_arm64' })]
+  api.answer('GET packages', PackagePage, { items, next: null })
+  api.answer('GET modules', ModulePage, { items: [cachedModule()], next: null })
+  const file = join(api.folder, 'terramirror')
+  await writeFile(file, `#!/bin/sh\nexec ${PROGRAM.join(' ')} "$@"\n`)
+  await chmod(file, 0o755)
+})
+afterAll(() => api[Symbol.asyncDispose]())
+
+/** What bash offers for the last of these words when the tab key is pressed. */
+async function complete(...words: string[]): Promise<string[]> {
+  const script = `source <(terramirror completion bash); COMP_WORDS=(terramirror "$@"); COMP_CWORD=$#
+    compopt() { :; }; __terramirror_complete; printf '%s\\n' "\${COMPREPLY[@]}"`
+  const env = { ...PROCESS_ENV, PATH: `${api.folder}:${process.env.PATH}` }
+  const { stdout } = await run('bash', ['--norc', '-c', script, 'bash', ...words], { env })
+  return stdout.split('\n').filter((line) => line !== '')
+}
+
+test('commands and their options are completed', async () => {
+  expect(await complete('pur')).toEqual(['purge'])
+  expect(await complete('')).toEqual(expect.arrayContaining(['serve', 'warm', 'completion']))
+  expect(await complete('purge', '--fo')).toEqual(['--forget'])
+})
+
+test('cached items are completed, word by word, with and without their host', async () => {
+  const words = ['show', ...api.options]
+  expect(await complete(...words, '')).toEqual([
+    'registry.terraform.io/hashicorp/aws',
+    'registry.terraform.io/terraform-aws-modules/vpc/aws',
+  ])
+  expect(await complete(...words, 'hashi')).toEqual(['hashicorp/aws'])
+  expect(await complete(...words, 'hashicorp/aws', '')).toEqual(['5.100.0', '5.99.0'])
+  expect(await complete(...words, 'hashicorp/aws', '5.100.0', '')).toEqual(['linux_amd64', 'darwin_arm64'])
+})
+
+test('where nothing else fits, file names are offered', async () => {
+  const env = { ...PROCESS_ENV, PATH: `${api.folder}:${process.env.PATH}` }
+  const script = 'source <(terramirror completion bash); complete -p terramirror; terramirror complete -- warm ../x'
+  const { stdout } = await run('bash', ['--norc', '-c', script], { env })
+  expect(stdout).toBe('complete -o default -F __terramirror_complete terramirror\n:0\n')
+})
+
+test('without a mirror there are no items, and no message', async () => {
+  expect(await complete('show', '--server', 'unix:/nonexistent/socket', 'ha')).toEqual([])
+})
+
+test.each(['zsh', 'fish'])('there is a script for %s', async (shell) => {
+  const { stdout } = await run(join(api.folder, 'terramirror'), ['completion', shell], { env: PROCESS_ENV })
+  expect(stdout).toContain('terramirror complete -- ')
+})

@@ -1,0 +1,248 @@
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { PinSet } from '../../../src/admin-api/changes.ts'
+import { Job, type JobEvent, JobPage, JobWithItems } from '../../../src/admin-api/jobs.ts'
+import { PackagePage } from '../../../src/admin-api/stock.ts'
+import { WarmPlan, WarmStarted } from '../../../src/admin-api/warm.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { problem } from '../admin-routes.ts'
+import { MockedAdminApi } from '../mocked-admin-api.ts'
+import { badItem, cachedPackage, finishedJob, job, TIME } from '../samples.ts'
+
+let api: MockedAdminApi
+
+beforeEach(() => {
+  api = new MockedAdminApi()
+})
+afterEach(() => api[Symbol.dispose]())
+
+const run = (...args: string[]) => runCommand([...args, ...api.options])
+const json = ({ stdout }: { stdout: string }) => JSON.parse(stdout)
+
+/** Answers for a job that ends so; each item that failed has its event. */
+function answerJob(end: Job, bad: ReturnType<typeof badItem>[] = []): void {
+  const route = end.kind === 'warm' ? 'POST warm' : 'POST verify'
+  api.answer(route, WarmStarted, job({ kind: end.kind, state: 'queued' }), 202)
+  api.route('GET jobs/job-1/events', async function* () {
+    const events: JobEvent[] = [
+      { event: 'job', data: job({ kind: end.kind }) },
+      ...bad.map((data) => ({ event: 'item' as const, data })),
+      { event: 'job', data: end },
+    ]
+    yield* events
+  })
+  api.answer('GET jobs/job-1', JobWithItems, { ...end, items: bad, next: null })
+}
+
+describe('terramirror warm', () => {
+  test('sends what is to be warmed, shows failures at once, and sums up', async () => {
+    answerJob(finishedJob({ done: 1, held: 1, refused: 1 }), [badItem()])
+    const { code, stdout, stderr } = await run('warm', 'hashicorp/aws@~> 5.0', '--platform', 'linux_amd64')
+    expect(code).toBe(1)
+    const reason =
+      'registry.terraform.io/acme/widget 1.0.0 linux_amd64: refused: no listed key made the signature (SIGNATURE_INVALID)'
+    expect(stderr).toBe(`terramirror: ${reason}\n`)
+    expect(stdout).toBe(`warm done in 3 min 20 s: 1 fetched, 1 already cached, 1 refused; 2 MB\n  ${reason}\n`)
+    expect(api.seen[0]?.body).toEqual({
+      providers: [{ source: 'hashicorp/aws', version: '~> 5.0' }],
+      modules: [],
+      lockFiles: [],
+      configuration: {},
+      platforms: ['linux_amd64'],
+      followModules: true,
+      dryRun: false,
+    })
+    expect(api.seen.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
+  })
+
+  test.each([
+    [finishedJob({ done: 2, held: 3 }), 0],
+    [finishedJob({}), 0],
+    [finishedJob({ done: 2, failed: 1 }), 1],
+    [finishedJob({ done: 2, notPublished: 1 }), 1],
+    [finishedJob({ done: 2 }, { state: 'failed', reason: 'the disk is full' }), 1],
+    [finishedJob({ done: 2 }, { state: 'cancelled' }), 1],
+  ])('ends with the code of what became of it (%#)', async (end, code) => {
+    answerJob(end)
+    expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(code)
+  })
+
+  test('--json prints the job with what failed', async () => {
+    answerJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+    const result = await run('warm', 'hashicorp/aws', '--json', '--quiet')
+    expect([result.code, result.stderr]).toEqual([1, ''])
+    const document = json(result)
+    expect(JobWithItems.parse(document)).toEqual(document)
+    expect(document).toMatchObject({ id: 'job-1', state: 'done', items: [badItem()], next: null })
+  })
+
+  test('ends with the roots and what is not covered; only --strict makes that a failure', async () => {
+    const gap = { file: 'a/main.tf', line: 2, reason: 'it is gone', remedy: 'Find it.', item: badItem().item }
+    const roots = [{ path: 'a', clients: ['tofu' as const] }]
+    const coverage = { roots, rootCount: 1, notCovered: [gap], notCoveredCount: 1, optionalFailures: 1 }
+    answerJob(finishedJob({ refused: 1 }, { coverage }), [badItem()])
+    const { code, stdout } = await run('warm', 'hashicorp/aws', '-q')
+    const report = ['roots: 1', '  for tofu: a', 'not covered: 1', '  a/main.tf:2: it is gone', '    Find it.', '']
+    expect([code, stdout.split('\n').slice(1)]).toEqual([0, report])
+    const strict = await run('warm', 'hashicorp/aws', '-q', '--strict', '--json')
+    expect([strict.code, json(strict)]).toMatchObject([1, { coverage }])
+    expect((await run('jobs', 'show', 'job-1')).stdout).toContain(report.join('\n'))
+    answerJob(finishedJob({ refused: 2 }, { coverage }), [badItem()])
+    expect((await run('warm', 'hashicorp/aws', '-q')).code).toBe(1)
+  })
+
+  test('--dry-run tells what would be fetched, with a sum', async () => {
+    const plan = {
+      items: [
+        {
+          item: 'registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64',
+          outcome: 'fetch' as const,
+          size: 120_000_000,
+        },
+        { item: 'registry.terraform.io/hashicorp/null 3.2.4 linux_amd64', outcome: 'held' as const, size: 5_000_000 },
+        { item: 'registry.terraform.io/a/b/c 1.0.0', outcome: 'fetch' as const },
+      ],
+      bytes: 120_000_000,
+      unknownSizes: 1,
+    }
+    api.answer('POST warm', WarmPlan, plan)
+    const { code, stdout } = await run('warm', 'hashicorp/aws', '--dry-run')
+    expect(code).toBe(0)
+    expect(stdout.split('\n')).toEqual([
+      'OUTCOME    SIZE  ITEM                                                     REASON',
+      'fetch    120 MB  registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64',
+      'cached     5 MB  registry.terraform.io/hashicorp/null 3.2.4 linux_amd64',
+      'fetch         ?  registry.terraform.io/a/b/c 1.0.0',
+      'to fetch: 2 (120 MB and 1 of unknown size), already cached: 1',
+      '',
+    ])
+    expect(json(await run('warm', 'hashicorp/aws', '--dry-run', '--json'))).toEqual(plan)
+    api.answer('POST warm', WarmPlan, { items: plan.items.slice(2), bytes: 0, unknownSizes: 1 })
+    expect((await run('warm', 'hashicorp/aws', '--dry-run')).stdout).toMatch(
+      /^to fetch: 1 \(1 of unknown size\), already cached: 0$/m,
+    )
+    const refused = { item: 'x', outcome: 'notPublished' as const, reason: 'no such version' }
+    api.answer('POST warm', WarmPlan, { ...plan, items: [refused] })
+    expect((await run('warm', 'hashicorp/aws', '--dry-run')).code).toBe(1)
+  })
+
+  test('--detach prints the id alone', async () => {
+    answerJob(finishedJob({ done: 1 }))
+    const { code, stdout, stderr } = await run('warm', 'hashicorp/aws', '--detach')
+    expect([code, stdout]).toEqual([0, 'job-1\n'])
+    expect(stderr).toContain('terramirror jobs watch job-1')
+    expect(api.seen).toHaveLength(1)
+  })
+
+  test('--pin makes a set of what came, if the job came to its end', async () => {
+    answerJob(finishedJob({ done: 1 }))
+    api.answer('PUT pins/prod', PinSet, { name: 'prod', updatedAt: TIME, items: ['x'], held: 1, bytes: 5_000_000 })
+    const { code, stderr } = await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
+    expect([code, stderr]).toEqual([0, 'terramirror: pinned as prod: 1 cached, 5 MB\n'])
+    expect(api.seen.at(-1)).toMatchObject({ method: 'PUT', body: { jobs: ['job-1'] } })
+    answerJob(finishedJob({ done: 1 }, { state: 'cancelled' }))
+    await run('warm', 'hashicorp/aws', '--pin', 'prod', '-q')
+    expect(api.seen.at(-1)?.method).toBe('GET')
+  })
+
+  test('a refusal of the API because of what was given is wrong use', async () => {
+    api.route('POST warm', () => ({ status: 400, body: problem('CONSTRAINT_INVALID', '"5.x" is no constraint') }))
+    const { code, stderr } = await run('warm', 'hashicorp/aws@5.x')
+    expect([code, stderr]).toEqual([2, expect.stringContaining('"5.x" is no constraint')])
+  })
+
+  test.each([
+    ['--dry-run', '--detach'],
+    ['--dry-run', '--pin', 'x'],
+    ['--detach', '--pin', 'x'],
+    ['--platform', 'linux'],
+    ['--no-such-option'],
+  ])('%s %s is wrong use, and sends nothing', async (...args) => {
+    expect((await run('warm', 'hashicorp/aws', ...args.filter(Boolean))).code).toBe(2)
+    expect(api.seen).toEqual([])
+  })
+})
+
+describe('terramirror verify', () => {
+  test('sends what is to be looked at, and how fast', async () => {
+    answerJob(finishedJob({ done: 2 }, { kind: 'verify' }))
+    const { code, stdout } = await run('verify', 'registry.terraform.io/hashicorp/', '--no-repair', '--rate', '20MB')
+    expect([code, stdout]).toEqual([0, 'verify done in 3 min 20 s: 2 intact; 2 MB\n'])
+    expect(api.seen[0]?.body).toEqual({ prefix: 'registry.terraform.io/hashicorp/', repair: false, rate: 20_000_000 })
+    await run('verify', '--detach')
+    expect(api.seen.at(-1)?.body).toEqual({ prefix: '', repair: true })
+  })
+
+  test('takes names as other commands do, and finds their origin', async () => {
+    answerJob(finishedJob({ done: 1 }, { kind: 'verify' }))
+    api.answer('GET packages', PackagePage, { items: [cachedPackage()], next: null })
+    const name = 'registry.terraform.io/hashicorp/aws 5.100.0'
+    for (const words of [['hashicorp/aws', '5.100.0'], ['hashicorp/aws@5.100.0']]) {
+      expect((await run('verify', ...words)).code).toBe(0)
+      expect(api.seen.find(({ method }) => method === 'POST')?.body).toMatchObject({ prefix: name })
+    }
+    await run('verify', 'hashicorp/aws')
+    expect(api.seen.findLast(({ method }) => method === 'POST')?.body).toMatchObject({
+      prefix: 'registry.terraform.io/hashicorp/aws ',
+    })
+  })
+
+  test('of nothing says so, and is a failure', async () => {
+    api.answer('GET packages', PackagePage, { items: [], next: null })
+    const { code, stderr } = await run('verify', 'acme/typo')
+    expect([code, stderr]).toEqual([1, expect.stringContaining('nothing is cached for acme/typo')])
+  })
+
+  test('--rate without a unit is wrong use', async () => {
+    expect((await run('verify', '--rate', '20')).code).toBe(2)
+  })
+})
+
+describe('terramirror jobs', () => {
+  test('lists jobs', async () => {
+    api.answer('GET jobs', JobPage, { items: [finishedJob({ done: 2, failed: 1 })], next: null })
+    for (const args of [['jobs'], ['jobs', 'list']]) {
+      expect((await run(...args)).stdout).toMatch(/^JOB .*\njob-1 +warm +done +\d+ \w+ ago +3\/3 +2 MB +1\n$/)
+    }
+    expect(json(await run('jobs', '--json')).items).toHaveLength(1)
+  })
+
+  test('shows one with its items, all of them where that is wanted', async () => {
+    api.route('GET jobs/job-1', ({ query }) => ({
+      body: JobWithItems.parse({
+        ...finishedJob({ done: 1, refused: 1 }),
+        items: [query.cursor === undefined ? badItem() : badItem({ item: 'second' })],
+        next: query.cursor === undefined ? 'c1' : null,
+      }),
+    }))
+    const { stdout } = await run('jobs', 'show', 'job-1', '--outcome', 'failed')
+    expect(stdout).toMatch(/^job +job-1, warm, done$/m)
+    expect(stdout).toMatch(/^refused +0 B +registry\.terraform\.io\/acme\/widget 1\.0\.0 linux_amd64 +no listed key/m)
+    expect(api.seen.map(({ query }) => query)).toContainEqual(expect.objectContaining({ outcome: 'failed' }))
+    expect((await run('jobs', 'show', 'job-1', '--all')).stdout).toContain('second')
+    expect(json(await run('jobs', 'show', 'job-1', '--json'))).toMatchObject({ id: 'job-1', next: 'c1' })
+  })
+
+  test('watches one, for people and as a stream of JSON lines', async () => {
+    answerJob(finishedJob({ done: 1, refused: 1 }), [badItem()])
+    const people = await run('jobs', 'watch', 'job-1')
+    expect([people.code, people.stdout]).toEqual([1, expect.stringContaining('warm done in 3 min 20 s')])
+    const lines = await run('jobs', 'watch', 'job-1', '--json')
+    expect(lines.code).toBe(1)
+    const events = lines.stdout
+      .trimEnd()
+      .split('\n')
+      .map((line) => JSON.parse(line))
+    expect(events.map(({ event }) => event)).toEqual(['job', 'item', 'job'])
+  })
+
+  test('cancels one', async () => {
+    api.answer('DELETE jobs/job-1', Job, finishedJob({ done: 1 }, { state: 'cancelled' }))
+    expect((await run('jobs', 'cancel', 'job-1')).stdout).toMatch(/^job +job-1, warm, cancelled$/m)
+  })
+
+  test('one that is not there is told', async () => {
+    api.route('GET jobs/no', () => ({ status: 404, body: problem('ITEM_NOT_FOUND', 'there is no job no') }))
+    const { code, stderr } = await run('jobs', 'show', 'no')
+    expect([code, stderr]).toEqual([1, expect.stringContaining('there is no job no (ITEM_NOT_FOUND')])
+  })
+})

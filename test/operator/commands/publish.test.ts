@@ -1,0 +1,239 @@
+import { execFileSync } from 'node:child_process'
+import { rm, symlink } from 'node:fs/promises'
+import { join } from 'node:path'
+import { describe, expect, test } from 'vitest'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import {
+  directoryWith,
+  type Files,
+  NETWORK,
+  release,
+  TOOL,
+  write,
+  zipOf,
+} from '../../server/in-house/in-house-fixture.ts'
+
+const TF = 'output "a" { value = 1 }\n'
+const calling = (source: string) => `module "m" { source = "${source}" }\n`
+const using = (path: string) => `locals { a = file("\${path.module}/${path}") }\n`
+
+function git(cwd: string, ...args: string[]): void {
+  const settings = ['user.name=a', 'user.email=a@example.test', 'protocol.file.allow=always']
+  execFileSync('git', [...settings.flatMap((each) => ['-c', each]), ...args], { cwd, stdio: 'pipe' })
+}
+
+/** A repository that tracks `files`, even those that it ignores. */
+async function checkout(files: Files, untracked: Files = {}): Promise<string> {
+  const directory = await directoryWith(files)
+  git(directory, 'init')
+  git(directory, 'add', '--force', '.')
+  git(directory, 'commit', '-m', 'Release')
+  return await write(directory, untracked)
+}
+
+async function preview(args: readonly string[], env = {}) {
+  const { code, stdout, stderr } = await runCommand(['publish', ...args, '--dry-run', '--json'], env)
+  const result: { files: { path: string }[]; leftOut: Record<string, string>[] } =
+    code === 0 ? JSON.parse(stdout) : { files: [], leftOut: [] }
+  const leftOut = Object.fromEntries(result.leftOut.map(({ path, reason }) => [path, reason]))
+  return { code, stderr, files: result.files.map(({ path }) => path), leftOut }
+}
+
+const previewModule = (path: string, ...options: string[]) => preview([path, NETWORK, '1.0.0', ...options])
+const previewProvider = async (files: Files) => await preview([await directoryWith(files), TOOL])
+
+describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
+  const tracked = {
+    '.gitignore': '*.zip\n*.log\n',
+    'net/main.tf': TF,
+    'net/lambda.zip': '',
+    'net/example.tfvars': '',
+  }
+  const local = { 'net/debug.log': '', 'net/notes/a.txt': '', 'net/.env': '', 'net/.terraform/a': '' }
+
+  test('has the files that git tracks, and the others are named', async () => {
+    const directory = join(await checkout(tracked, local), 'net')
+    expect(await previewModule(directory)).toMatchObject({
+      files: ['example.tfvars', 'lambda.zip', 'main.tf'],
+      leftOut: {
+        '.env': 'may hold secrets or local settings',
+        '.terraform/': 'state or working file',
+        'debug.log': 'ignored by git',
+        'notes/': 'not tracked by git',
+      },
+    })
+    const { stdout } = await runCommand(['publish', directory, NETWORK, '1.0.0', '--dry-run'])
+    expect(stdout).toMatch(/25 B {2}main\.tf\n.*debug\.log \(ignored by git\).*nothing was published/s)
+  })
+
+  test('follows the .gitignore files above it if git cannot be asked', async () => {
+    const directory = join(await checkout(tracked, local), 'net')
+    expect(await preview([directory, NETWORK, '1.0.0'], { PATH: directory })).toMatchObject({
+      files: ['main.tf', 'notes/a.txt'],
+      stderr: expect.stringContaining('git is not installed'),
+    })
+  })
+
+  test('is rejected if the checkout lacks tracked content', async () => {
+    const sparse = await checkout({ 'main.tf': TF, 'files/a.txt': '', 'other/b.txt': '' })
+    git(sparse, 'sparse-checkout', 'set', 'other')
+    expect(await previewModule(sparse)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/not checked out.*files\/a/),
+    })
+    const pointer = await checkout({ 'main.tf': TF, 'a.zip': 'version https://git-lfs.github.com/spec/v1\n' })
+    expect(await previewModule(pointer)).toMatchObject({ code: 2, stderr: expect.stringContaining('git lfs pull') })
+  })
+
+  test('warns of a tracked secret, and includes no other by a wildcard', async () => {
+    const directory = await checkout({ 'main.tf': TF, '.env': '' }, { 'build/a.js': '', 'build/.npmrc': '' })
+    expect(await previewModule(directory, '--include', 'build/*.*')).toMatchObject({
+      files: ['.env', 'build/a.js', 'main.tf'],
+      stderr: expect.stringMatching(/may hold secrets.*: \.env/),
+    })
+  })
+
+  test('can be a build output that git ignores', async () => {
+    const top = await checkout({ '.gitignore': 'out/\n' }, { 'out/net/main.tf': TF, 'out/net/.env': '' })
+    expect((await previewModule(join(top, 'out/net'))).files).toEqual(['main.tf'])
+  })
+
+  test('is rejected if someone forgot to add a .tf file', async () => {
+    const directory = await checkout({ 'main.tf': TF }, { 'outputs.tf': TF, 'scratch/main.tf': TF })
+    const { code, stderr } = await previewModule(directory)
+    expect([code, stderr.match(/\S+(?= is not tracked)/g)]).toEqual([2, ['outputs.tf']])
+    expect((await previewModule(directory, '--include', './outputs.tf')).files).toEqual(['main.tf', 'outputs.tf'])
+    expect((await previewModule(directory, '--exclude', 'outputs.tf')).files).toEqual(['main.tf'])
+  })
+
+  test('needs --include for a build output that it uses, which brings no secrets along', async () => {
+    const built = { 'build/lambda.zip': '', 'build/.env': '' }
+    const directory = await checkout({ 'main.tf': using('build/lambda.zip'), '.gitignore': 'build\n' }, built)
+    expect((await previewModule(directory)).stderr).toContain('main.tf:1 uses build/lambda.zip, which is left out')
+    expect((await previewModule(directory, '--include', 'build/')).files).toEqual([
+      '.gitignore',
+      'build/lambda.zip',
+      'main.tf',
+    ])
+    expect((await previewModule(directory, '--include', 'build', '--include', '.env')).files).toContain('build/.env')
+    expect((await previewModule(directory, '--include', 'biuld/')).stderr).toContain('biuld/ matches no file')
+  })
+
+  test('includes its submodules, and warns about what differs from the commit', async () => {
+    const directory = await checkout({ 'main.tf': TF, 'old.tf': TF })
+    git(directory, 'submodule', 'add', await checkout({ 'main.tf': TF }), 'lib')
+    await write(directory, { 'lib/notes.txt': '', 'lib/main.tf': `${TF}\n` })
+    await rm(join(directory, 'old.tf'))
+    expect(await previewModule(directory)).toMatchObject({
+      files: ['.gitmodules', 'lib/main.tf', 'main.tf'],
+      stderr: expect.stringContaining('since the last commit: .gitmodules, old.tf, lib/main.tf.'),
+    })
+    await rm(join(directory, 'lib'), { recursive: true })
+    expect((await previewModule(directory)).stderr).toContain('git submodule update --init: lib.')
+  })
+})
+
+describe('a module', () => {
+  test('leaves out what its ignore files list, also links that would be rejected', async () => {
+    const directory = await directoryWith({
+      'main.tf': TF,
+      '.gitignore': '*.pem\r\n',
+      '.terraformignore': '\ufefftest/\r\n',
+      'ca.pem': '',
+      'test/key': '',
+    })
+    await symlink('/usr/bin/python3', join(directory, 'test/python'))
+    await symlink('main.tf', join(directory, 'copy.txt'))
+    expect(await previewModule(directory)).toMatchObject({
+      files: ['.gitignore', '.terraformignore', 'copy.txt', 'main.tf'],
+      leftOut: { 'ca.pem': 'ignored by git', 'test/': '.terraformignore' },
+    })
+    await symlink('ca.pem', join(directory, 'leak'))
+    expect((await previewModule(directory)).stderr).toContain('"leak": the target of the link is not in the module')
+  })
+
+  test.each<[Files, string[], string]>([
+    [{ 'a/b/main.tf': TF, 'a/b/.env': '' }, ['main.tf'], 'top directory a/b/ is removed'],
+    [
+      { 'a/aws/x/main.tf': TF, 'a/aws/y/main.tf': TF },
+      ['.terramirror-keep', 'aws/x/main.tf', 'aws/y/main.tf'],
+      'a/ is',
+    ],
+    [{ './main.tf': TF, './.terraformignore': '.*\ntest', './test/key': '' }, ['main.tf'], 'test/ (.terraformignore)'],
+    [{ 'main.tf': TF, '.gitignore': 'out', out: '' }, ['.gitignore', 'main.tf', 'out'], 'lists (see --exclude): out.'],
+  ])('in the archive %j has the files %j', async (content, files, text) => {
+    const archive = join(await directoryWith({ 'a.zip': zipOf(content) }), 'a.zip')
+    expect(await previewModule(archive)).toMatchObject({ files, stderr: expect.stringContaining(text) })
+  })
+
+  test.each<[Files, string]>([
+    [{ 'main.tf': `${TF}<<<<<<< HEAD\n` }, 'main.tf:2 is not valid'],
+    [{ 'main.tf': TF, 'main.tofu': 'output "a" {' }, 'main.tofu:1 is not valid'],
+    [{ 'main.tf': TF, 'modules/a/main.tf.json': '{' }, 'modules/a/main.tf.json:1 is not valid'],
+    [{ 'main.tf': `${TF}resourse "a" "b" {}` }, 'main.tf:2 is not valid: it is not a block'],
+    [{ 'main.tf': Buffer.from('# \xfc\nlocals { a = "\xfc" }', 'latin1') }, 'main.tf:2 is not valid: save it as UTF-8'],
+    [{ 'main.tf': '\n' }, 'is empty'],
+    [{ 'README.md': '', 'examples/a/main.tf': TF }, 'is empty'],
+    [{ 'README.md': '', 'src/main.tf': TF }, 'the module is in src/'],
+    [
+      { 'main.tf': calling('./a'), 'a/main.tf': calling('../../labels') },
+      'a/main.tf:1 calls ../labels, which is outside',
+    ],
+    [{ 'main.tf': calling('./A'), 'a/main.tf': TF }, 'calls A, which has no .tf file'],
+    [{ 'main.tf': calling('/home/me/labels') }, 'which clients do not have'],
+    [{ 'main.tf': using('../policy.json') }, 'uses ../policy.json, which is outside'],
+  ])('with %j is rejected unless it is forced', async (files, reason) => {
+    const directory = await directoryWith(files)
+    const stderr = expect.stringContaining(reason)
+    expect(await previewModule(directory)).toMatchObject({ code: 2, stderr })
+    expect(await previewModule(directory, '--force')).toMatchObject({ code: 0, stderr })
+  })
+
+  test('may have broken examples, and use a file that it creates', async () => {
+    const directory = await directoryWith({
+      'main.tf': `${using('a.zip')}data "archive_file" "a" { output_path = "\${path.module}/a.zip" }`,
+      '.gitignore': '*.zip',
+      'a.zip': '',
+      'examples/a/main.tf': calling('../../../other'),
+    })
+    expect((await previewModule(directory)).code).toBe(0)
+  })
+
+  test('whose version is a tag with a slash gets the version to pass', async () => {
+    expect((await preview(['.', NETWORK, 'network/v1.2.0'])).stderr).toContain('pass only the end of the tag, v1.2.0')
+  })
+})
+
+describe('a provider', async () => {
+  const name = (end: string) => `terraform-provider-tool_1.0.0_${end}`
+  const zips = await release('1.0.0', { platforms: ['linux_amd64'] })
+
+  test.each<[Files, string]>([
+    [{ [name('darwin_arm64.tar.gz')]: '' }, 'darwin_arm64 would have no package'],
+    [{ 'tool_Darwin_x86_64.tar.gz': '' }, 'darwin_amd64 would have no package'],
+    [{ [`mac/${name('darwin_arm64.zip')}`]: '' }, 'darwin_arm64 would have no package'],
+    [{ SHA256SUMS: `${'0'.repeat(64)}  ${name('linux_arm64.tgz')}\r\n` }, 'linux_arm64 would have no package'],
+    [{ [name('linux_armv7.zip')]: '' }, "no client requests. Use Go's names, such as linux_arm."],
+    [{ [name('darwin_all.zip')]: '' }, 'such as darwin_amd64 and darwin_arm64'],
+    [{ 'tool.zip': '' }, 'tool.zip is not named'],
+  ])('is rejected with %j', async (more, reason) => {
+    expect(await previewProvider({ ...zips, ...more })).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining(reason),
+    })
+  })
+
+  test('may have other archives of its platforms, and of its source', async () => {
+    const others = { 'tool_Linux_x86_64.tar.gz': '', 'tool-1.0.0.tar.gz': '' }
+    expect((await previewProvider({ ...zips, ...others })).files).toEqual(Object.keys(zips))
+  })
+
+  test("gets the repository's manifest if it is next to dist/, or named", async () => {
+    const top = await directoryWith({ 'terraform-registry-manifest.json': '{}' })
+    const named = [await directoryWith(zips), join(top, 'terraform-registry-manifest.json')]
+    for (const paths of [[await write(join(top, 'dist'), zips)], named]) {
+      expect((await preview([...paths, TOOL])).files).toContain(name('manifest.json'))
+    }
+  })
+})

@@ -1,0 +1,74 @@
+import { hash } from 'node:crypto'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { createSections } from '../../../src/config/schema.ts'
+import { startMirror } from '../../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+
+/** Runs the command, and reads its output as a person would. */
+async function createToken(...args: string[]) {
+  const { stdout } = await runCommand(['token', ...args])
+  const [, token = '', , yaml = ''] = stdout.split('\n\n')
+  return { token, settings: parse(yaml) }
+}
+
+test('a client token is new each time, and comes with its entry', async () => {
+  const { token, settings } = await createToken('ci', '--policy', '007', '--expires', '2999-06-30', '--in-path')
+  expect(token).toMatch(/^tmr_[\w-]{43}$/)
+  const ci = { sha256: hash('sha256', token), policy: '007', expires: '2999-06-30', inPath: true }
+  expect(settings).toEqual({ auth: { tokens: { ci } } })
+  expect(createSections('/').safeParse(settings).error).toBeUndefined()
+  expect((await createToken('ci')).token).not.toBe(token)
+})
+
+test('an operator token works with its role until it expires', async () => {
+  const { token, settings } = await createToken('bob', '--role', 'read', '--expires', '2d')
+  let now = Date.now()
+  await using origin = await startOrigin()
+  await using mirror = await startMirror({ origin, config: settings, now: () => now })
+  const run = (...args: string[]) =>
+    runCommand([
+      ...args,
+      '--server',
+      `${mirror.adminUrl}`,
+      '--ca-file',
+      `${mirror.dataDir}/trust/ca.pem`,
+      '--token',
+      token,
+    ])
+  expect(await run('pin', 'delete', 'a')).toMatchObject({
+    code: 1,
+    stderr: expect.stringContaining('bob has the role read'),
+  })
+  now = Date.parse(settings.admin.tokens.bob.expires) - 1
+  expect(await run('stats')).toMatchObject({ code: 0 })
+  now += 1
+  expect(await run('stats')).toMatchObject({ code: 1, stderr: expect.stringContaining('the token, which expired at') })
+})
+
+test('two operators cannot share a token', async () => {
+  const { bob } = (await createToken('bob', '--role', 'read')).settings.admin.tokens
+  const { error } = createSections('/').safeParse({ admin: { tokens: { bob, alice: bob } } })
+  expect(error?.message).toContain('the same token as bob')
+})
+
+test('--json and --key print nothing else', async () => {
+  const { token, ...rest } = JSON.parse((await runCommand(['token', 'ci', '--json'])).stdout)
+  expect(rest).toEqual({ name: 'ci', section: 'auth.tokens', entry: { sha256: hash('sha256', token) } })
+  expect((await runCommand(['token', '--key'])).stdout).toMatch(/^[0-9a-f]{64}\n$/)
+})
+
+test.each([
+  ['', 'give the token a name'],
+  ['a/b', 'expected a name'],
+  ['admin-token --role read', 'the main token'],
+  ['a --policy b/c', '--policy: expected a name'],
+  ['a --key', 'takes no name'],
+  ['a --role read --policy b', 'cannot be used with'],
+  ['a --expires 2020-01-01', 'not in the future'],
+  ['a --expires soon', 'expected a date'],
+])('"token %s" is wrong use', async (line, message) => {
+  const run = await runCommand(['token', ...line.split(' ').filter(Boolean)])
+  expect(run).toEqual({ code: 2, stdout: '', stderr: expect.stringContaining(message) })
+})

@@ -1,0 +1,367 @@
+import { mkdir, symlink, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { afterEach, beforeEach, describe, expect, test } from 'vitest'
+import { readConfigurationDirectory } from '../../../src/operator/warm/configuration-directory.ts'
+import { readConfigurations } from '../../../src/server/operations/warm/configuration-tree.ts'
+import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
+import { request } from '../../server/operations/warm/warm-fixture.ts'
+import { makeTempFolder } from '../../server/store/temp-folder.ts'
+import { callsOf, type Files, interpolated, problemsOf } from '../../terraform/hcl/read-needs.ts'
+
+let folder: Awaited<ReturnType<typeof makeTempFolder>>
+
+beforeEach(async () => {
+  folder = await makeTempFolder()
+})
+afterEach(() => folder[Symbol.asyncDispose]())
+
+const call = (source: string, name = 'm') => `module "${name}" {\n  source = "${source}"\n}\n`
+const wrong = (reason: string) => expect.objectContaining({ exitCode: 2, message: expect.stringContaining(reason) })
+
+/** A text that begins with `-> ` becomes a symbolic link. */
+async function write(files: Files): Promise<void> {
+  for (const [name, text] of Object.entries(interpolated(files))) {
+    const path = join(folder.path, name)
+    await mkdir(dirname(path), { recursive: true })
+    await (text.startsWith('-> ') ? symlink(text.slice(3), path) : writeFile(path, text))
+  }
+}
+
+/** What is sent, and what the mirror finds in it. */
+async function read(path = '', options: Partial<Parameters<typeof readConfigurationDirectory>[1]> = {}) {
+  const sent = await readConfigurationDirectory(join(folder.path, path), {
+    recursive: true,
+    exclude: [],
+    environment: {},
+    ...options,
+  })
+  const known = { locked: [], defaultOrigin: DEFAULT_REGISTRIES.terraform }
+  const trees = await readConfigurations(request({ ...sent, client: 'terraform' }), known, new AbortController().signal)
+  return {
+    ...sent,
+    roots: sent.configurationRoots ?? [''],
+    calls: trees.flatMap(({ reading }) => callsOf(reading.needs)),
+    problems: trees.flatMap(({ reading }) => problemsOf(reading.needs)),
+    skipped: sent.checkout?.notCovered?.map(({ file }) => file).sort() ?? [],
+  }
+}
+
+describe('roots', () => {
+  const files = {
+    'main.tf': `${call('./modules/net')}# source = "./commented"\n`,
+    'commented/main.tf': '',
+    'examples/a/main.tf': call('../..') + call('../../locked', 'n') + call('../../stateful', 'o'),
+    'locked/main.tf': '',
+    'locked/.terraform.lock.hcl': '',
+    'stateful/main.tf': 'terraform {\n  backend "s3" {}\n}\n',
+    'modules/net/main.tf': '',
+    '.github/setup/main.tofu': '',
+    '.terraform/modules/x/main.tf': '',
+    'circle/a/main.tf': call('../b'),
+    'circle/b/main.tf': call('../a'),
+  }
+
+  test('are all directories that no module block calls, and called ones in which init evidently runs', async () => {
+    await write(files)
+    const { roots, checkout } = await read()
+    expect(roots).toEqual([
+      '',
+      '.github/setup',
+      'circle/a',
+      'circle/b',
+      'commented',
+      'examples/a',
+      'locked',
+      'stateful',
+    ])
+    expect(checkout?.optional?.toSorted()).toEqual(roots.slice(1))
+  })
+
+  test('can be limited, but what they call is still read', async () => {
+    await write(files)
+    expect(await read('', { recursive: false })).toMatchObject({ roots: [''], problems: [] })
+    const exclude = ['a', './circle/**', 'modules/', '.github', '{locked,stateful}']
+    expect(await read('', { exclude })).toMatchObject({ roots: ['', 'commented'], problems: [] })
+  })
+
+  test('below a directory without configuration all decide the exit code, but Terragrunt files only if they are alone', async () => {
+    await write({
+      'units/terragrunt.hcl': '',
+      'units/a/terragrunt.hcl': 'include {\n  path = find_in_parent_folders()\n}\n',
+    })
+    expect(await read()).toMatchObject({
+      roots: ['units/a'],
+      checkout: expect.not.objectContaining({ optional: expect.anything() }),
+    })
+    await write({ 'plain/main.tf': '' })
+    expect((await read()).checkout?.optional?.toSorted()).toEqual([
+      'units/a',
+      'units/a/terragrunt.hcl',
+      'units/terragrunt.hcl',
+    ])
+  })
+
+  test('that do not fit into one request are reported, and the others are sent', async () => {
+    const large = Object.fromEntries(Array.from({ length: 31 }, (_, n) => [`large/${n}.tf`, `#${'x'.repeat(999_000)}`]))
+    await write({ 'main.tf': '', 'huge.tf': '#'.repeat(1_000_001), ...large })
+    expect(await read()).toMatchObject({ configuration: { 'main.tf': '' }, roots: [''], skipped: ['huge.tf', 'large'] })
+    await expect(read('large')).rejects.toThrow(wrong('more than 10000 configuration files or 30 MB'))
+  })
+
+  test('must exist', async () => {
+    await expect(read('no')).rejects.toThrow(wrong('does not exist'))
+    await write({ file: '' })
+    await expect(read('file')).rejects.toThrow(wrong('is not a directory'))
+    await expect(read()).rejects.toThrow(wrong('has no Terraform configuration'))
+  })
+})
+
+test('local modules outside the directory are sent, also where an expression names them', async () => {
+  await write({
+    'envs/prod/main.tf': `locals {\n  base = "../../modules"\n}\n${call('#{local.base}/far')}`,
+    'envs/prod/terraform.tfstate': 'secret',
+    'modules/far/main.tf': call('a/b/c'),
+    'modules/other/main.tf': '',
+  })
+  const { configuration, calls, checkout } = await read('envs/prod')
+  expect([Object.keys(configuration), calls, checkout]).toEqual([
+    ['main.tf', '../../modules/far/main.tf'],
+    ['a/b/c'],
+    undefined,
+  ])
+})
+
+test('of variable files, only the values that sources need are sent', async () => {
+  await write({
+    'main.tf': call('#{var.net.source}') + call('#{var.other}', 'n'),
+    'terraform.tfvars': 'password = "hush"\nnet = { source = "old" }\n',
+    'z.auto.tfvars.json':
+      '{"net": {"source": "a/$#{b}/c", "key": "hush", "users": [{"key": "hush"}]}, "token": "hush"}',
+  })
+  const { configuration, calls } = await read('', { environment: { TF_VAR_other: 'd/e/f' } })
+  expect(calls).toEqual(Object.values(interpolated({ first: 'a/#{b}/c', second: 'd/e/f' })))
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+test('a file for -var-file is reported if it sets a variable that a source needs, until --env gives the value', async () => {
+  await write({
+    'main.tf': `variable "v" {\n  default = "a"\n}\n${call('a/b/#{var.v}')}`,
+    'prod.tfvars': 'password = "planted"\nv = "b"',
+    'env/test.tfvars.json': '{"v": "c"}',
+    'other.tfvars': 'password = "planted"',
+    'root/main.tf': '',
+    'root/prod.tfvars': 'v = "d"',
+  })
+  const found = await read()
+  expect(found.skipped).toEqual(['env/test.tfvars.json', 'prod.tfvars'])
+  expect(JSON.stringify(found)).not.toContain('planted')
+  for (const environment of [{ TF_VAR_v: 'b' }, { TF_CLI_ARGS: '-var v=b' }])
+    expect(await read('', { environment })).toMatchObject({ skipped: [], calls: ['a/b/b'] })
+})
+
+test('the variable files of a module that a Terragrunt unit names count', async () => {
+  await write({
+    '.git/config': '',
+    'live/terragrunt.hcl': 'terraform {\n  source = "../net"\n}\n',
+    'net/main.tf': `variable "from" {\n  default = "wrong/default/aws"\n}\n${call('#{var.from}')}`,
+    'net/terraform.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
+  })
+  const { configuration, calls, problems } = await read('live')
+  expect([calls, problems]).toEqual([['a/b/c'], []])
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+test('of the variable files that Terragrunt files name, only the values that decide what is installed are sent', async () => {
+  await write({
+    '.git/config': '',
+    'stage.tfvars.json': '{"stage": "test", "token": "hush"}',
+    'pins.tfvars': 'from = "a/b/c"\npassword = "hush"\n',
+    'secrets.yaml': 'token: hush',
+    'live/main.tf': `variable "from" {}\n${call('#{var.from}')}`,
+    'live/terragrunt.hcl': `locals {
+      settings = jsondecode(read_tfvars_file("../stage.tfvars.json"))
+      secrets  = yamldecode(file("../secrets.yaml"))
+    }
+    terraform {
+      extra_arguments "pins" {
+        commands           = ["init"]
+        required_var_files = ["#{get_repo_root()}/pins.tfvars"]
+      }
+    }
+    generate "more" {
+      path     = "more.tf"
+      contents = <<-E
+        module "n" {
+          source = "a/b/#{local.settings.stage}"
+          token  = "#{local.settings.token}#{local.secrets.token}"
+        }
+        provider "aws" {
+          %{ if local.secrets.token != "" }
+          token = "#{local.secrets.token}"
+          %{ endif }
+        }
+      E
+    }`,
+  })
+  const { configuration, calls, problems } = await read('live')
+  expect([calls, problems]).toEqual([['a/b/c', 'a/b/test'], []])
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+test('a directory that a Terragrunt unit copies over its remote module and calls is sent, and is no root', async () => {
+  await write({
+    'terragrunt.hcl': 'terraform {\n  source = "github.com/a/b"\n}\n',
+    'more.tf': call('./extra'),
+    'extra/main.tf': call('a/b/c'),
+  })
+  expect(await read()).toMatchObject({ roots: [''], problems: [] })
+  expect((await read('', { recursive: false })).configuration).toHaveProperty(['extra/main.tf'])
+})
+
+test.runIf(process.platform === 'linux')(
+  'a file that is listed but cannot be opened by its name is reported',
+  async () => {
+    await write({ 'main.tf': call('a/b/c') })
+    await writeFile(Buffer.concat([Buffer.from(`${folder.path}/`), Buffer.from('é.tf', 'latin1')]), call('d/e/f', 'n'))
+    expect((await read()).skipped).toEqual(['\uFFFD.tf'])
+  },
+)
+
+test('without a work tree, .hcl files are sent only from the Terragrunt project around the directory', async () => {
+  await write({
+    'vault/agent.hcl': 'token = "hush"\n',
+    'project/root.hcl': '',
+    'project/common/net.hcl': 'terraform {\n  source = "tfr:///a/b/c?version=1.0.0"\n}\n',
+    'project/live/terragrunt.hcl': 'include "net" {\n  path = "../common/net.hcl"\n}\n',
+    'project/live/other/main.tf': call('#{file("../../../vault/agent.hcl")}'),
+  })
+  const { configuration, skipped } = await read('project/live')
+  expect(configuration['../common/net.hcl']).toContain('tfr:')
+  expect(skipped).toEqual(['../../vault/agent.hcl'])
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+describe('symbolic links', () => {
+  const files = {
+    'repo/live/file.tf': '-> ../common/file.in',
+    'repo/live/main.tf': call('./module', 'n'),
+    'repo/live/module': '-> ../modules/net',
+    'repo/live/region': '-> ../regions/north',
+    'repo/live/loop': '-> ..',
+    'repo/common/file.in': call('linked/file/aws'),
+    'repo/modules/net/main.tf': call('../base'),
+    'repo/modules/base/main.tf': call('beside/target/aws'),
+    'repo/regions/north/main.tf': call('linked/root/aws'),
+  }
+
+  test('are followed inside the git work tree, and a linked module calls relative to its target', async () => {
+    await write({ ...files, 'repo/.git/config': '' })
+    const { calls, skipped } = await read('repo/live')
+    expect([calls.sort(), skipped]).toEqual([['beside/target/aws', 'linked/file/aws', 'linked/root/aws'], []])
+  })
+
+  test('that lead outside, into .git or nowhere are reported, and so are other files outside', async () => {
+    await write({
+      'repo/.git/config': 'hush',
+      'outside/secret': 'hush',
+      'repo/a.tf': '-> ../outside/secret',
+      'repo/b.tf': '-> .git/config',
+      'repo/c.tf': '-> nowhere',
+      'repo/d': '-> ../outside',
+      'repo/main.tf': call('#{file("../outside/secret")}') + call('#{file("d/secret")}', 'n'),
+    })
+    const { configuration, skipped } = await read('repo')
+    expect(skipped).toEqual(['../outside/secret', 'a.tf', 'b.tf', 'c.tf', 'd', 'd/secret'])
+    expect(JSON.stringify(configuration)).not.toContain('hush')
+  })
+})
+
+test('a Terragrunt unit brings the files above the directory that decide what it installs, and no others', async () => {
+  await write({
+    '.git/config': '',
+    'versions.yaml': 'net: v1',
+    'secrets.yaml': 'token: hush',
+    'pins.hcl': 'locals {\n  aws = "5.1.0"\n}\n',
+    'root.hcl': `locals {
+      versions = yamldecode(file(find_in_parent_folders("versions.yaml")))
+      secrets  = yamldecode(file(find_in_parent_folders("secrets.yaml")))
+    }
+    generate = {
+      versions = {
+        path     = "versions.tf"
+        contents = <<-E
+          provider "aws" {
+            version = "#{read_terragrunt_config(find_in_parent_folders("pins.hcl")).locals.aws}"
+            token   = "#{local.secrets.token}"
+          }
+        E
+      }
+    }
+    terraform {
+      source = "github.com/a/b//#{get_path_from_repo_root()}?ref=#{local.versions.net}"
+    }`,
+    'live/net/terragrunt.hcl': 'include "root" {\n  path = find_in_parent_folders("root.hcl")\n}\n',
+  })
+  const { configuration, calls } = await read('live/net')
+  expect(calls).toEqual(['github.com/a/b//live/net?ref=v1'])
+  expect(configuration['../../pins.hcl']).toContain('5.1.0')
+  expect(JSON.stringify(configuration)).not.toContain('hush')
+})
+
+describe('a variable of a Terragrunt unit', () => {
+  const common = {
+    'net/main.tf': `variable "v" {\n  default = "default"\n}\n${call('a/b/#{var.v}')}`,
+  }
+  const unit = (setting: string, rest = '') => ({
+    'live/terragrunt.hcl': `terraform {\n  source = "../net"\n  ${setting}\n}\n${rest}\n`,
+  })
+
+  test.each<[string, Files, string[]]>([
+    ['x.auto.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/default']],
+    ['terraform.tfvars', { 'net/terraform.tfvars': 'v = "file"' }, ['a/b/default']],
+    ['terraform.tfvars', { 'live/x.auto.tfvars': 'v = "file"' }, ['a/b/file']],
+    ['x.*', { 'live/x.auto.tfvars': 'v = "file"', 'live/terraform.tfvars': '' }, []],
+  ])('does not come from a file that exclude_from_copy = %j leaves out of %j', async (pattern, files, calls) => {
+    await write({ ...common, ...unit(`exclude_from_copy = ["${pattern}"]`), ...files })
+    const problems = calls.length > 0 ? [] : [expect.stringContaining('exclude_from_copy')]
+    expect(await read()).toMatchObject({ calls, problems })
+  })
+
+  test.each([
+    ['read_tfvars_file', unit('', 'inputs = jsondecode(read_tfvars_file("prod.tfvars"))'), 'a/b/file', []],
+    [
+      'plan',
+      unit('extra_arguments "a" {\ncommands = ["plan"]\nrequired_var_files = ["prod.tfvars"]\n}'),
+      'a/b/default',
+      [],
+    ],
+    ['nothing', unit(''), 'a/b/default', ['live/prod.tfvars']],
+  ])('in a file for %s is reported only if its use is unknown', async (_, files, source, skipped) => {
+    await write({ ...common, ...files, 'live/prod.tfvars': 'v = "file"' })
+    expect(await read()).toMatchObject({ calls: [source], problems: [], skipped })
+  })
+
+  test('from an unknown -var is replaced by -var in --env, and not by the weaker TF_VAR', async () => {
+    await write({
+      ...common,
+      ...unit('extra_arguments "a" {\ncommands = ["init"]\narguments = ["-var", "v=#{run_cmd("x")}"]\n}'),
+    })
+    expect(await read('', { environment: { TF_VAR_v: 'weak' } })).toMatchObject({
+      calls: [],
+      problems: [expect.any(String)],
+    })
+    expect(await read('', { environment: { TF_CLI_ARGS: '-var v=b' } })).toMatchObject({
+      calls: ['a/b/b'],
+      problems: [],
+    })
+  })
+
+  test('follows TG_FEATURE, and TG_SOURCE is reported', async () => {
+    const feature = 'feature "on" {\n  default = false\n}\ninputs = { v = feature.on.value == true ? "on" : "off" }'
+    await write({ ...common, ...unit('', feature) })
+    expect(await read('', { environment: { TG_FEATURE: 'other=1,on=true', TG_SOURCE: '../other' } })).toMatchObject({
+      calls: ['a/b/on'],
+      problems: [expect.stringContaining('TG_SOURCE')],
+    })
+  })
+})
