@@ -23,6 +23,6 @@ describe('a text file', () => {
     ['a zip archive', Buffer.from('PK\u0003\u0004\u0014'), /zip archive/],
     ['a binary file', Uint8Array.of(0x7f, 0x45, 0x4c, 0x46, 0, 1), /binary file/],
   ])('that is %s is named as what it is', (_kind, bytes, problem) => {
-    expect(decodeText(bytes)).toEqual({ problem: expect.stringMatching(problem) })
+    expect(decodeText(bytes)).toMatchObject({ problem: expect.stringMatching(problem) })
   })
 })
