@@ -112,9 +112,9 @@ test('no command loads the server, and help loads no command', async () => {
     return stderr.split('\n').flatMap((url) => /\/src\/(.*)$/.exec(url)?.[1] ?? [])
   }
   expect(await loads('--help')).not.toEqual(
-    expect.arrayContaining([expect.stringMatching(/^(admin-api|operator\/(api|job|list))/)]),
+    expect.arrayContaining([expect.stringMatching(/^(admin-api|operator\/(api|job|commands\/list))/)]),
   )
   const list = await loads('list', ...api.options)
-  expect(list).toEqual(expect.arrayContaining(['operator/list.ts', 'operator/api/client.ts']))
-  expect(list.filter((file) => /^(server|base\/(tls|log)|operator\/warm)/.test(file))).toEqual([])
+  expect(list).toEqual(expect.arrayContaining(['operator/commands/list.ts', 'operator/api/client.ts']))
+  expect(list.filter((file) => /^(server|base\/(tls|log)|operator\/(commands\/)?warm)/.test(file))).toEqual([])
 })
