@@ -85,7 +85,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   }
 
   describe.each(clients)('with $name', (client) => {
-    test("installs a provider, a registry module and git modules from a team's mirror, and leaves nothing behind", async () => {
+    test("installs a provider, a registry module and git modules from a team's mirror, and leaves only its cache", async () => {
       await using laptop = await signedIn(client)
       const cwd = await laptop.project(EVERYTHING)
       const run = await laptop.exec([commandOf(client), 'init'], { cwd })
@@ -96,7 +96,10 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         ),
       })
       await expectInstalled(cwd)
-      expect((await readdir(laptop.home)).filter((name) => name !== '.terraform.d')).toEqual(['mirror-ca.pem'])
+      expect((await readdir(laptop.home)).filter((name) => name !== '.terraform.d')).toEqual([
+        '.cache',
+        'mirror-ca.pem',
+      ])
       expect((await readdir(laptop.tmp)).filter((name) => name.includes('session'))).toEqual([])
     })
   })

@@ -54,7 +54,7 @@ function formatExplanation({ address, version, summary, findings: all }: Explana
 /** Joins findings that say the same about several platforms, and drops what authenticates them after the first time. */
 function sayOnce(findings: readonly Fact[]): Fact[] {
   const alike = Map.groupBy(findings, ({ about, part, verdict, text, code }) =>
-    [part?.kind ?? about, verdict, text, code].join(' '),
+    [part === undefined || part.kind === 'ref' ? about : part.kind, verdict, text, code].join(' '),
   )
   const seen = new Set<string>()
   return [...alike.values()].flatMap(([first, ...others]) => {
