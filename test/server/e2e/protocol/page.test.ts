@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { chmod, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createWorkspace, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
@@ -60,16 +60,16 @@ describe('the page at /', () => {
 
   test('HEAD answers as GET would', async () => {
     for (const path of ['/', '/ca.pem', '/docs/limits.md', '/v1/providers/', '/browse/providers']) {
+      const get = () => mirror.ask(path, { headers: BROWSER })
+      const before = await get()
+      const head = await mirror.ask(path, { headers: BROWSER, method: 'HEAD' })
       // A page changes once, when the mirror has measured its cache after the start.
-      await vi.waitFor(async () => {
-        const whole = await mirror.ask(path, { headers: BROWSER })
-        const head = await mirror.ask(path, { headers: BROWSER, method: 'HEAD' })
-        expect([head.status, head.body.length]).toEqual([whole.status, 0])
-        for (const name of ['content-type', 'content-length', 'content-security-policy', 'cache-control', 'vary']) {
-          expect(head.headers[name], `${path} ${name}`).toBe(whole.headers[name])
-        }
-        expect(whole.headers['content-length']).toBe(String(whole.body.length))
-      }, 30_000)
+      const whole = before.headers['content-length'] === head.headers['content-length'] ? before : await get()
+      expect([head.status, head.body.length]).toEqual([whole.status, 0])
+      for (const name of ['content-type', 'content-length', 'content-security-policy', 'cache-control', 'vary']) {
+        expect(head.headers[name], `${path} ${name}`).toBe(whole.headers[name])
+      }
+      expect(whole.headers['content-length']).toBe(String(whole.body.length))
     }
   })
 
