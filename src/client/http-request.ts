@@ -1,6 +1,6 @@
 import type { Agent, IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
-import { MirrorError, redactUrl } from '../base/errors.ts'
+import { MirrorError } from '../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../base/json.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
 import {
@@ -10,6 +10,7 @@ import {
   type TransportError,
   type TransportRequest,
 } from '../base/net/http-transport.ts'
+import { redactUrl } from '../base/redaction.ts'
 
 /* HTTP for the commands that run beside Terraform, with their time limits and errors. */
 

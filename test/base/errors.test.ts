@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { redactUrl } from '../../src/base/errors.ts'
+import { redactUrl } from '../../src/base/redaction.ts'
 
 test.each([
   'https://releases.hashicorp.com/terraform-provider-google-beta/6.14.1/terraform-provider-google-beta_6.14.1_darwin_arm64.zip',

@@ -1,9 +1,12 @@
 import { expect, test } from 'vitest'
-import type { MirrorConnection } from '../../src/client/mirror-connection.ts'
+import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import { createEntry } from '../../src/client/prepare/lock-entries.ts'
-import { fetchPublishedPackage } from '../../src/client/prepare/published-package.ts'
+import { fetchPublishedPackage, verifyPackage } from '../../src/client/prepare/published-package.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
 import type { Version } from '../../src/terraform/protocol/version.ts'
+import { startMirror } from '../fixtures/mirror-fixture.ts'
+import { HOST } from '../fixtures/mirror-workspace.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
 
 const DIGEST = 'a'.repeat(64)
 const entry = createEntry(parseProviderAddressText('registry.opentofu.org/acme/tool'), '1.0.0' as Version)
@@ -27,4 +30,18 @@ test.each([
   const request = { client: 'tofu', env, platform: 'linux_amd64', signal: new AbortController().signal } as const
   const results = [fetchPublishedPackage({ fetch } as MirrorConnection, entry, request)]
   expect(await Promise.allSettled(results)).toMatchObject([{ status: given.isPrepared ? 'fulfilled' : 'rejected' }])
+})
+
+test('a provider with a signing key that clients cannot read is left to them, although another key has signed it', async () => {
+  await using origin = await startOrigin()
+  await origin.publish({ provider: 'acme/tool', version: '1.0.0' })
+  await using mirror = await startMirror({ origin })
+  using connection = new MirrorConnection({ url: new URL(mirror.url), ca: [mirror.caPem] })
+  const signal = new AbortController().signal
+  const signed = { ...entry, address: parseProviderAddressText(`${HOST}/acme/tool`) }
+  const request = { client: 'terraform', env: {}, platform: 'linux_amd64', signal } as const
+  const published = await fetchPublishedPackage(connection, signed, request)
+  await verifyPackage(connection, published, signal)
+  const withJunk = { ...published, keys: ['junk', ...published.keys] }
+  await expect(verifyPackage(connection, withJunk, signal)).rejects.toThrow('unreadable')
 })

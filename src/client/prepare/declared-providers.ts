@@ -1,6 +1,7 @@
 import { readFileSync, statSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
+import { attempt } from '../../base/errors.ts'
 import { kindOfFile } from '../../terraform/hcl/file-names.ts'
 import { readRootModule } from '../../terraform/hcl/module-needs.ts'
 import { startReading } from '../../terraform/hcl/needs.ts'
@@ -21,7 +22,7 @@ export interface DeclaredProviders {
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
   const tree = new SourceTree({
     list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(kindOfFile),
-    read: (path) => readText(join(directory, path)),
+    read: (path) => attempt(() => readText(join(directory, path))),
   })
   const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
   await readRootModule({ tree, path: '' }, reading)
@@ -33,11 +34,7 @@ export async function readDeclaredProviders({ directory, client }: InitCommand):
 }
 
 function readText(file: string): string | undefined {
-  try {
-    // A pipe can be read only once, and that must be for the client.
-    const found = statSync(file)
-    return found.isFile() && found.size <= MAX_FILE_BYTES ? readFileSync(file, 'utf8') : undefined
-  } catch {
-    return undefined
-  }
+  // A pipe can be read only once, and that must be for the client.
+  const found = statSync(file)
+  return found.isFile() && found.size <= MAX_FILE_BYTES ? readFileSync(file, 'utf8') : undefined
 }

@@ -2,6 +2,7 @@ import { access, constants, lstat, readFile, rm, writeFile } from 'node:fs/promi
 import { dirname, join } from 'node:path'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { unlessMissing } from '../../base/files/storage-error.ts'
+import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import { findWriter } from '../../terraform/hcl/lock-file-format.ts'
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
@@ -16,10 +17,9 @@ import { ProviderStore } from './provider-store.ts'
 import { readsVariablesOnce, runTrialInit, type TrialParts } from './trial-init.ts'
 
 const PARALLEL_PROVIDERS = 6
-const NOTICE_AFTER_MS = 3_000
 const PREPARE_LIMIT_MS = 30 * 60_000
 
-type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'> & { readonly warn: (text: string) => void }
+type OfferParts = Omit<TrialParts, 'lockFile' | 'sources'>
 
 /** What is in place for one `init`. */
 export interface Offer {
@@ -83,8 +83,8 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     .map(({ entry, missingHashes }) => ({ ...entry, hashes: [...entry.hashes, ...missingHashes] }))
   if (completed.length > 0) {
     // If another `init` installed the providers first, our client would not adopt the entries, and we would take them back.
-    const notice = setTimeout(() => given.warn(`waiting for another init in ${init.directory}`), NOTICE_AFTER_MS)
-    undo.use(await store.lockRootModule(init.directory, signal).finally(() => clearTimeout(notice)))
+    const locking = store.lockRootModule(init.directory, signal)
+    undo.use(await withWaitNotice(`waiting for another init in ${init.directory}`, locking))
     const takeBack = await offerEntries(lockFile, completed)
     undo.defer(async () => {
       isFinal = await takeBack()

@@ -1,5 +1,6 @@
 import { decodeJwt, errors, type JWTPayload } from 'jose'
-import { isMirrorError, MirrorError, redactUrl } from '../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { findProject, findUnmatched } from './claims.ts'
 import type { IssuerKeys } from './issuer-keys.ts'

@@ -2,7 +2,8 @@ import type { OpenAPIHono } from '@hono/zod-openapi'
 import { z } from 'zod'
 import { PurgeQuery, PurgeResult, RefreshRefusal, RefreshRequest, RefreshResult } from '../../admin-api/changes.ts'
 import type { Fixed } from '../../admin-api/common.ts'
-import { type ErrorFields, isMirrorError, redactInput } from '../../base/errors.ts'
+import { type ErrorFields, isMirrorError } from '../../base/errors.ts'
+import { redactInput } from '../../base/redaction.ts'
 import {
   assertItemVersion,
   formatItemName,

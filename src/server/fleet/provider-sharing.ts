@@ -1,4 +1,4 @@
-import { redactUrl } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
 import { StoredVersionEntry } from '../mirror/providers/provider-lists.ts'

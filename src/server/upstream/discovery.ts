@@ -1,6 +1,7 @@
 import { untilAborted } from '../../base/concurrency/until-aborted.ts'
-import { isMirrorError, MirrorError, redactUrl } from '../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findService, parseDiscoveryDocument, type ServiceName } from '../../terraform/protocol/service-discovery.ts'
 import { DiscoveryMemory, type DiscoveryStore, findUsable, type RememberedDiscovery } from './discovery-memory.ts'

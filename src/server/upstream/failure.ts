@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactUrl } from '../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { AddressRefused } from './address-guard.ts'
 import { refused } from './url-rules.ts'
 

@@ -1,7 +1,8 @@
 import { createPublicKey, X509Certificate } from 'node:crypto'
 import { z } from 'zod'
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { LoginEndpoints } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from './http-client.ts'
 

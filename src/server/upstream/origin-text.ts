@@ -1,4 +1,4 @@
-import { redactUrl } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 
 const MAX_LENGTH = 200
 /** A scheme starts at a word boundary. Without that condition, a long word takes quadratic time. */

@@ -1,5 +1,6 @@
-import { type MirrorError, redactUrl } from '../../base/errors.ts'
+import type { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { backoffMs, wait } from './backoff.ts'
 import { AttemptFailed, abortOf } from './failure.ts'
 import type { UpstreamObserver } from './observer.ts'

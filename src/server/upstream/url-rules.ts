@@ -1,6 +1,7 @@
 import { isIP } from 'node:net'
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { authorityOf, bareHostname, parseAuthority } from '../../base/net/authority.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { findRefusal } from './address-guard.ts'
 
 export interface UrlRuleOptions {

@@ -1,5 +1,6 @@
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../base/json.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { type PackageHash, parsePackageHash, parseSha256 } from './package-hash.ts'
 import { formatPlatform, type Platform } from './platform.ts'
 import type { PublishedPlatform, SigningKey } from './release-claim.ts'

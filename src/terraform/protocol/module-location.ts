@@ -1,6 +1,7 @@
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { goField, parseJsonObject } from '../../base/json.ts'
 import { findLogin, withoutLogin } from '../../base/net/basic-login.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import { parseRemoteSource, type RemoteModuleSource } from './module-source.ts'
 
 /** The parts of the response of an origin's `download` endpoint that can name a location. */

@@ -1,5 +1,6 @@
-import { MirrorError, redactInput, unlessInvalid } from '../../base/errors.ts'
+import { MirrorError, unlessInvalid } from '../../base/errors.ts'
 import { decodePercent } from '../../base/net/basic-login.ts'
+import { redactInput } from '../../base/redaction.ts'
 import { parseRemoteSource } from './module-source.ts'
 
 export interface RepositoryAddress {

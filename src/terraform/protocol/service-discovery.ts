@@ -1,6 +1,7 @@
 import { z } from 'zod'
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { Hostname } from './hostname.ts'
 
 /** The services that Terramirror uses, by their identifiers in a discovery document. */

@@ -1,5 +1,6 @@
-import { MirrorError, redactUrl } from '../../base/errors.ts'
+import { MirrorError } from '../../base/errors.ts'
 import type { JsonObject } from '../../base/json.ts'
+import { redactUrl } from '../../base/redaction.ts'
 
 /** Where a list came from: the origin's host, and the requested URL. */
 export interface VersionListSource {

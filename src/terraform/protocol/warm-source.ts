@@ -1,4 +1,5 @@
-import { attempt, MirrorError, messageOf, redactInput } from '../../base/errors.ts'
+import { attempt, MirrorError, messageOf } from '../../base/errors.ts'
+import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
 import { isRepositoryName } from './repository-address.ts'

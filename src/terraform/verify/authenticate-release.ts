@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactUrl } from '../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { Authentication } from '../protocol/authentication.ts'
 import { type PackageHash, type Sha256, zipHash } from '../protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../protocol/platform.ts'

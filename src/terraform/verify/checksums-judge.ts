@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto'
-import { type ErrorFields, MirrorError, redactUrl } from '../../base/errors.ts'
+import { type ErrorFields, MirrorError } from '../../base/errors.ts'
+import { redactUrl } from '../../base/redaction.ts'
 import type { Authentication } from '../protocol/authentication.ts'
 import { assertSha256, type Sha256 } from '../protocol/package-hash.ts'
 import type { ChecksumsClaim, PublishedPlatform } from '../protocol/release-claim.ts'

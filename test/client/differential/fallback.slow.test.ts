@@ -103,7 +103,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('what the mirror cannot fetch un
       await laptop.configureBuiltIn(world.stage.origin)
       expect(await compare(WIDGET, { TERRAMIRROR_URL: '' })).toMatchObject({
         code: 0,
-        summary: expect.stringMatching(/^0 cache hits, 1 download through the built-in mirror(?!.*Bypassed)/),
+        summary: expect.stringMatching(
+          /^0 cache hits, 1 download through the built-in mirror\. Not prepared: [^;]* registry tokens, did not choose it$/,
+        ),
       })
     })
   })

@@ -1,4 +1,5 @@
-import { MirrorError, redactUrl } from '../../../src/base/errors.ts'
+import { MirrorError } from '../../../src/base/errors.ts'
+import { redactUrl } from '../../../src/base/redaction.ts'
 import type {
   ArchiveRequest,
   DocumentRequest,

@@ -1,4 +1,5 @@
-import { MirrorError, redactInput } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { redactInput } from '../../../base/redaction.ts'
 import {
   formatItemAddress,
   formatItemName,

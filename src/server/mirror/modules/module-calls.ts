@@ -1,5 +1,6 @@
 import { z } from 'zod'
-import { isMirrorError, redactUrl } from '../../../base/errors.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { Needs } from '../../../terraform/hcl/needs.ts'
 import { formatModuleSource, parseModuleSource } from '../../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'

@@ -1,5 +1,6 @@
 import { Budget } from '../../../base/concurrency/budget.ts'
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
 import type { BlobStore, IncomingBlob } from '../../store/blob-store.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'

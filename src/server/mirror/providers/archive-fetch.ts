@@ -1,6 +1,7 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isRefusal, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { isMirrorError, isRefusal, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'

@@ -1,4 +1,5 @@
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { BlobReader, IncomingBlob } from '../../store/blob-store.ts'
 
 /** The end of an archive is served only after it was verified and recorded. Without it, clients know that theirs is incomplete. */

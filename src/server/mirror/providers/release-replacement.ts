@@ -1,6 +1,7 @@
 import { z } from 'zod'
-import { isMirrorError, redactUrl } from '../../../base/errors.ts'
+import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/version.ts'

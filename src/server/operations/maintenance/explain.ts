@@ -1,5 +1,5 @@
 import type { Explanation, Fact } from '../../../admin-api/explain.ts'
-import { redactUrl } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import {

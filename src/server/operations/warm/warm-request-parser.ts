@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactInput } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { redactInput } from '../../../base/redaction.ts'
 import { LOCK_FILE, readLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { pause, startReading } from '../../../terraform/hcl/needs.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'

@@ -1,4 +1,5 @@
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { findRemoteRef, type GitSource } from '../../../terraform/protocol/module-source.ts'
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import { type Environment, runGit } from './git-command.ts'

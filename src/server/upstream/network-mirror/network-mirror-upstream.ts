@@ -1,6 +1,7 @@
 import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
-import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { goField, isJsonObject, type JsonObject, type JsonValue, stringElements } from '../../../base/json.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { mirrorFileName } from '../../../terraform/protocol/mirror-folder.ts'
 import {
   assertSha256,

@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactUrl } from '../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { type DownloadDocument, parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ChecksumsClaim, PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'

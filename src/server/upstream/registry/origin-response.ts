@@ -1,5 +1,6 @@
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import type { JsonValue } from '../../../base/json.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { measureJson } from '../../../terraform/protocol/json-size.ts'
 import type { DocumentResponse } from '../http-client.ts'
 import { findOriginText } from '../origin-text.ts'

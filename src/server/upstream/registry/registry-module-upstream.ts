@@ -1,5 +1,6 @@
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { type ModuleLocation, parseModuleLocation } from '../../../terraform/protocol/module-location.ts'
 import { type ModuleVersions, parseModuleVersions } from '../../../terraform/protocol/module-versions.ts'

@@ -1,5 +1,6 @@
-import { MirrorError, redactUrl } from '../../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
+import { redactUrl } from '../../../base/redaction.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'

@@ -1,4 +1,4 @@
-import { redactUrl } from '../../../../base/errors.ts'
+import { redactUrl } from '../../../../base/redaction.ts'
 import { parseDownloadDocument } from '../../../../terraform/protocol/download-document.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../terraform/protocol/platform.ts'

@@ -1,4 +1,5 @@
-import { isMirrorError, MirrorError, redactUrl } from '../../../../base/errors.ts'
+import { isMirrorError, MirrorError } from '../../../../base/errors.ts'
+import { redactUrl } from '../../../../base/redaction.ts'
 import type { Reloadable } from '../../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'

@@ -1,0 +1,31 @@
+/**
+ * User input as it may be shown: short, and without everything before an `@` or after a `?`, as in URLs.
+ */
+export function redactInput(text: string, length = 80): string {
+  // With a `?` before an `@`, either side can be the secret: a password or a query.
+  if (text.includes('?') && text.indexOf('?') < text.lastIndexOf('@')) return '…'
+  return text.replace(/^.*@/s, '…@').replace(/\?.*$/s, '?…').slice(0, length)
+}
+
+/**
+ * A URL as it may be shown: scheme, host, port and path only. Some registries sign links by a random segment of the path,
+ * which becomes `…`. Anything that does not parse becomes `(invalid URL)`.
+ */
+export function redactUrl(url: string | URL): string {
+  const parsed = URL.parse(String(url))
+  if (parsed === null) return '(invalid URL)'
+  const segments = parsed.pathname.split('/').map((segment) => (isRandom(segment) ? '…' : segment))
+  return `${parsed.protocol}//${parsed.host}${segments.join('/')}`
+}
+
+const MAX_SEGMENT = 150
+
+/** True for a long segment that is not made of words and numbers, as names of files and repositories are. */
+function isRandom(segment: string): boolean {
+  if (segment.length > MAX_SEGMENT) return true
+  const words = segment.split(/%[0-9a-f]{2}|[^a-z0-9]/i)
+  return words.some((word) => {
+    const kinds = [/[a-z]/, /[A-Z]/, /[0-9]/].filter((kind) => kind.test(word)).length
+    return (word.length >= 12 && kinds === 3) || (word.length >= 20 && kinds === 2)
+  })
+}
