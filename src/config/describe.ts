@@ -1,4 +1,4 @@
-import { formatVersionConstraint, type VersionConstraint } from '../terraform/protocol/version-constraint.ts'
+import { formatVersionConstraint, type VersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
 import type { Config } from './schema.ts'
 
 const MASK = '[secret]'

@@ -5,7 +5,7 @@ import { afterAll, expect, test } from 'vitest'
 import { createEntry, offerEntries, openLockFile, PENDING } from '../../src/client/prepare/lock-entries.ts'
 import { formatLockFile } from '../../src/terraform/hcl/lock-file-format.ts'
 import { parseProviderAddressText } from '../../src/terraform/protocol/provider-address.ts'
-import type { Version } from '../../src/terraform/protocol/version.ts'
+import type { Version } from '../../src/terraform/protocol/versions/version.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'lock-entries-'))
 afterAll(() => rm(directory, { recursive: true }))

@@ -7,7 +7,7 @@ import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
 
 /**

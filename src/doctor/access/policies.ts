@@ -4,7 +4,7 @@ import { formatObjection, judgeAddress, type Policy, type Selection } from '../.
 import { showsOrigin } from '../../server/policy/visible-origin.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import { parseProviderAddressText } from '../../terraform/protocol/provider-address.ts'
-import { formatVersionConstraint } from '../../terraform/protocol/version-constraint.ts'
+import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
 import type { CheckContext } from '../check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from '../finding.ts'
 

@@ -13,7 +13,7 @@ import {
 import { parseModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../terraform/protocol/version.ts'
+import { assertVersion } from '../../terraform/protocol/versions/version.ts'
 import { errorDocument } from '../http/error-response.ts'
 import { exchangeOf } from '../http/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'

@@ -3,7 +3,7 @@ import { formatItemName, type ItemVersion, parseFullAddress, SYNTAX } from '../.
 import { formatModuleAddress, type ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 
 /** One version of a provider. */
 export interface ReleaseId {

@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import type { Log } from '../../base/log.ts'
 import { type PackageHash, parsePackageHash, parseSha256, type Sha256 } from '../../terraform/protocol/package-hash.ts'
-import { parseModuleVersion, parseVersion, type Version } from '../../terraform/protocol/version.ts'
+import { parseModuleVersion, parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { RecordKey, RecordStore } from '../store/record-store.ts'
 
 /**

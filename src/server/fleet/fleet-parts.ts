@@ -1,6 +1,6 @@
 import type { Log } from '../../base/log.ts'
 import type { Addresses, ItemAddress, ItemKind } from '../../terraform/protocol/item-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { ItemRemoval } from '../cache/inventory/item-removal.ts'
 import type { PendingBlobs } from '../cache/inventory/pending-blobs.ts'

@@ -7,7 +7,7 @@ import {
   parseFullAddress,
   parseItemAddress,
 } from '../../terraform/protocol/item-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import type { RecordKey } from '../store/record-store.ts'

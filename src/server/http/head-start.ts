@@ -1,5 +1,5 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
-import { isPrerelease, type Version } from '../../terraform/protocol/version.ts'
+import { isPrerelease, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { Call } from '../mirror/call.ts'
 
 /** If a list has left less of its 8 s than this, two more requests in a row may not fit into the next 8 s. */

@@ -3,7 +3,7 @@ import { escapeSubfolder } from '../../terraform/protocol/module-source.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { DownloadLinks } from '../../terraform/protocol/provider-registry.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { SignedLink } from '../access/gate.ts'
 import type { ModulePointer } from '../mirror/modules/module-archives.ts'
 

@@ -5,7 +5,7 @@ import {
   type ProviderAddress,
   parseProviderAddress,
 } from '../../terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../terraform/protocol/version.ts'
+import { assertVersion } from '../../terraform/protocol/versions/version.ts'
 import type { PackageId } from '../cache/item-name.ts'
 import type { Delivery } from '../mirror/providers/archive-download.ts'
 import type { Providers } from '../mirror/providers/providers.ts'

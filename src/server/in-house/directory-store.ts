@@ -6,7 +6,7 @@ import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/stor
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { DurableDirectories, syncDirectory } from '../store/disk/durable-directories.ts'
 import type { Directory, Entry } from './directory.ts'
 import { readModuleReleases } from './module-files.ts'

@@ -6,7 +6,7 @@ import { openPromise } from 'yauzl'
 import { inBatches } from '../../base/concurrency/in-batches.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { invalidModule } from '../../terraform/module-archive/tree-layout.ts'
-import { parseModuleVersion, type Version } from '../../terraform/protocol/version.ts'
+import { parseModuleVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleLimits } from '../upstream/module-upstream.ts'
 import { type Directory, type Entry, inspectOnce } from './directory.ts'
 import {

@@ -4,7 +4,7 @@ import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import type { Platform } from '../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { ModuleTree } from '../upstream/module-upstream.ts'
 
 /** The zip of one platform. */

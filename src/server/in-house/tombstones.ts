@@ -8,7 +8,7 @@ import {
   type ItemVersion,
   parseFullAddress,
 } from '../../terraform/protocol/item-address.ts'
-import { comparePrecedence, type Version } from '../../terraform/protocol/version.ts'
+import { comparePrecedence, type Version } from '../../terraform/protocol/versions/version.ts'
 import { sha256 } from '../cache/stored-record.ts'
 import type { ReleaseStore, ReportProblem } from './releases.ts'
 

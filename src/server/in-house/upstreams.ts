@@ -12,7 +12,7 @@ import type { ModuleLocation } from '../../terraform/protocol/module-location.ts
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { PlatformClaim, ReleaseClaim, SigningKey } from '../../terraform/protocol/release-claim.ts'
-import { sortByVersion } from '../../terraform/protocol/version.ts'
+import { sortByVersion } from '../../terraform/protocol/versions/version.ts'
 import { tooLarge } from '../upstream/failure.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ArchivePiece, ProviderUpstream, ReleaseQuery } from '../upstream/provider-upstream.ts'

@@ -1,5 +1,5 @@
 import type { MirrorError } from '../../base/errors.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { Call } from './call.ts'
 
 /** The versions that any replica of a fleet has cached, for lists. `server/fleet/shared-versions.ts` implements it. */

@@ -2,7 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemAddress, ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../terraform/protocol/version.ts'
+import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CacheResult, Call } from './call.ts'
 
 /** What a caller may see: the first argument of every use case for clients. Only the entry of a use case looks at it. */

@@ -8,7 +8,7 @@ import {
   parseFullAddress,
 } from '../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
-import { sortVersions, type Version } from '../../terraform/protocol/version.ts'
+import { sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import type { ListPage } from '../cache/list-page.ts'
 import { type Call, ownCall } from '../mirror/call.ts'
 import { listedVersions } from '../mirror/origin-lists.ts'

@@ -2,12 +2,12 @@ import { type AddressPattern, matchesAddress } from '../../terraform/protocol/ad
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
 import { comparablePath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
-import { isPrerelease, type Version } from '../../terraform/protocol/version.ts'
+import { isPrerelease, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
   satisfies,
   type VersionConstraint,
-} from '../../terraform/protocol/version-constraint.ts'
+} from '../../terraform/protocol/versions/version-constraint.ts'
 
 const MAX_NAMED_PATTERNS = 3
 const SECTIONS: Record<ItemKind, 'providers' | 'modules'> = { provider: 'providers', module: 'modules' }

@@ -2,7 +2,7 @@ import { isMirrorError } from '../../base/errors.ts'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import type { Hostname } from '../protocol/hostname.ts'
 import type { ProviderAddress } from '../protocol/provider-address.ts'
-import { parseVersionConstraint } from '../protocol/version-constraint.ts'
+import { parseVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import type {
   CallDeclaration,
   Declarations,

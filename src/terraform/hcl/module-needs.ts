@@ -1,7 +1,7 @@
 import { posix } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
-import { parseModuleVersionConstraint } from '../protocol/version-constraint.ts'
+import { parseModuleVersionConstraint } from '../protocol/versions/version-constraint.ts'
 import { type ModuleConfiguration, ModuleMerge } from './configuration.ts'
 import { type CallDeclaration, MODULE_SCHEMA, readDeclarations } from './configuration-file.ts'
 import { evaluate, type Scope } from './evaluation.ts'

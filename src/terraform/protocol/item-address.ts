@@ -3,7 +3,7 @@ import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
 import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
-import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './version.ts'
+import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './versions/version.ts'
 
 /** The kinds of versioned items, each with the type of its address. Add a kind here, then follow the compiler's errors. */
 export interface Addresses {

@@ -1,6 +1,6 @@
 import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
 import { findProviderAddress, formatProviderAddress, type ProviderAddress } from './provider-address.ts'
-import { parseVersion, type Version } from './version.ts'
+import { parseVersion, type Version } from './versions/version.ts'
 
 /*
  * The layout of directories that `terraform providers mirror` writes, and that clients read as a `filesystem_mirror`:

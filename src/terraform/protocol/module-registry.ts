@@ -1,5 +1,5 @@
 import type { JsonObject } from '../../base/json.ts'
-import type { Version } from './version.ts'
+import type { Version } from './versions/version.ts'
 
 /*
  * The documents of the module registry protocol that this mirror serves. `module-versions.ts` and `module-location.ts` read

@@ -1,5 +1,4 @@
 import { goField, isJsonObject, type JsonObject, type JsonValue } from '../../base/json.ts'
-import { parseModuleVersion, sortByVersion, type Version } from './version.ts'
 import {
   notAVersionList,
   quoteSpelling,
@@ -7,6 +6,7 @@ import {
   shortenProblems,
   type VersionListSource,
 } from './version-list.ts'
+import { parseModuleVersion, sortByVersion, type Version } from './versions/version.ts'
 
 /** One version of a module in an origin's list. */
 export interface ListedModuleVersion {

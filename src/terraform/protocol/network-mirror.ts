@@ -1,6 +1,6 @@
 import type { PackageHash } from './package-hash.ts'
 import { formatPlatform, type Platform } from './platform.ts'
-import { sortVersions, type Version } from './version.ts'
+import { sortVersions, type Version } from './versions/version.ts'
 
 /** `index.json` of the provider network mirror protocol: the versions, as keys. */
 export interface IndexDocument {

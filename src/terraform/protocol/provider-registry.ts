@@ -1,6 +1,6 @@
 import type { JsonObject, JsonValue } from '../../base/json.ts'
 import type { Platform } from './platform.ts'
-import type { Version } from './version.ts'
+import type { Version } from './versions/version.ts'
 
 /*
  * The documents of the provider registry protocol as this mirror serves them. What clients and origins say in it is

@@ -1,6 +1,5 @@
 import { isJsonObject, type JsonValue, stringElements } from '../../base/json.ts'
 import { type Platform, toPlatform } from './platform.ts'
-import { parseVersion, sortByVersion, type Version } from './version.ts'
 import {
   notAVersionList,
   quoteSpelling,
@@ -8,6 +7,7 @@ import {
   shortenProblems,
   type VersionListSource,
 } from './version-list.ts'
+import { parseVersion, sortByVersion, type Version } from './versions/version.ts'
 
 /** One version of an origin's list. */
 export interface ListedVersion {

@@ -1,5 +1,5 @@
 import { type Platform, toPlatform } from './platform.ts'
-import { parseVersion, type Version } from './version.ts'
+import { parseVersion, type Version } from './versions/version.ts'
 
 /** What the name of a file says about its place in a provider release. */
 export interface ReleaseFile {

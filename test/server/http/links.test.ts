@@ -10,7 +10,7 @@ import {
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
 import { formatPlatform, parsePlatform } from '../../../src/terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion, parseVersion } from '../../../src/terraform/protocol/version.ts'
+import { assertVersion, parseVersion } from '../../../src/terraform/protocol/versions/version.ts'
 
 const letters = fc.constantFrom(...'abcdefgz0189'.split(''))
 const word = fc.string({ unit: letters, minLength: 1, maxLength: 8 })

@@ -16,7 +16,7 @@ import type { UpstreamRequest } from '../../../src/server/upstream/provider-upst
 import { parseModuleAddressText } from '../../../src/terraform/protocol/module-address.ts'
 import type { ModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { parseRemoteSource } from '../../../src/terraform/protocol/module-source.ts'
-import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'

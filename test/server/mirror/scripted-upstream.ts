@@ -18,7 +18,7 @@ import type {
   PublishedPlatform,
   ReleaseClaim,
 } from '../../../src/terraform/protocol/release-claim.ts'
-import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 import type { OriginKey } from '../../fixtures/origin/origin-key.ts'
 
 /** When keys of these tests sign: before the time at which `StillClock` stands, whatever time it really is. */

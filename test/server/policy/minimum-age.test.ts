@@ -1,7 +1,7 @@
 import { expect, test } from 'vitest'
 import { policyRules } from '../../../src/config/policy-schema.ts'
 import { minimumAgeOf } from '../../../src/server/policy/policy.ts'
-import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 
 const DAY = 86_400_000
 const AWS = 'registry.terraform.io/hashicorp/aws'

@@ -2,7 +2,7 @@ import { readdirSync } from 'node:fs'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseModuleVersions } from '../../../src/terraform/protocol/module-versions.ts'
-import { parseModuleVersion, parseVersion, sortVersions } from '../../../src/terraform/protocol/version.ts'
+import { parseModuleVersion, parseVersion, sortVersions } from '../../../src/terraform/protocol/versions/version.ts'
 import { outcome, thrownBy } from './only-mirror-errors.ts'
 import { describeVectors, readJsonVector } from './vectors.ts'
 

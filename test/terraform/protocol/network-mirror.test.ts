@@ -7,7 +7,7 @@ import {
   zipHash,
 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
 
 function h1(letter: string): PackageHash {
   const hash = parsePackageHash(`h1:${letter.repeat(43)}=`)

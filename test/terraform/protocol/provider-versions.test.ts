@@ -5,7 +5,7 @@ import { parse as parseYaml } from 'yaml'
 import { isMirrorError } from '../../../src/base/errors.ts'
 import { isJsonObject } from '../../../src/base/json.ts'
 import { parseProviderVersions } from '../../../src/terraform/protocol/provider-versions.ts'
-import { compareVersions } from '../../../src/terraform/protocol/version.ts'
+import { compareVersions } from '../../../src/terraform/protocol/versions/version.ts'
 import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
 import { describeVectors, readJsonVector, readVector } from './vectors.ts'
 

@@ -6,7 +6,7 @@ import {
   type ModuleAddress,
   parseModuleAddressText,
 } from '../../../terraform/protocol/module-address.ts'
-import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'

@@ -1,7 +1,7 @@
 import { inBatches } from '../../../base/concurrency/in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { findModuleAddress, formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import { parseModuleVersion } from '../../../terraform/protocol/version.ts'
+import { parseModuleVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../../cache/item-name.ts'

@@ -2,7 +2,7 @@ import { inBatches } from '../../../base/concurrency/in-batches.ts'
 import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { parsePlatformName } from '../../../terraform/protocol/platform.ts'
 import { findProviderAddress, formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { parseVersion } from '../../../terraform/protocol/version.ts'
+import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { CachedFile, FileGroup, ItemRecords, Recorded, RecordSchemas } from '../../cache/inventory/item-records.ts'
 import {

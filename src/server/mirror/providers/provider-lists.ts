@@ -4,7 +4,7 @@ import { type Platform, parsePlatform, toPlatform } from '../../../terraform/pro
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { VersionEntry } from '../../../terraform/protocol/provider-registry.ts'
 import type { ListedVersion, ProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
-import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ReleaseId } from '../../cache/item-name.ts'
 import { version as storedVersion } from '../../cache/stored-record.ts'
 import { type CacheResult, type Call, currentUntil } from '../call.ts'

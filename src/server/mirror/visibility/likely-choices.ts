@@ -1,7 +1,7 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, isNotFound, isRefusal } from '../../../base/errors.ts'
-import { isPrerelease, type Version } from '../../../terraform/protocol/version.ts'
+import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Call } from '../call.ts'
 
 /** Older release lines rarely get new versions. */

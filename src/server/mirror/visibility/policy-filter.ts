@@ -7,7 +7,7 @@ import {
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   isEnforced,
   judgeAddress,

@@ -10,8 +10,8 @@ import {
   type ItemVersion,
   type PerKind,
 } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
 import { readPublishedAt } from '../../../terraform/protocol/version-list.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { VersionFacts } from '../../policy/policy.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
 import type { Call } from '../call.ts'

@@ -1,6 +1,6 @@
 import type { Fetch } from '../../../admin-api/usage.ts'
-import { parseVersion, type Version } from '../../../terraform/protocol/version.ts'
-import { parseVersionConstraint, satisfies } from '../../../terraform/protocol/version-constraint.ts'
+import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
+import { parseVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { ListPage } from '../../cache/list-page.ts'
 import type { Requests } from './activity-log.ts'
 

@@ -1,7 +1,7 @@
 import { forAddress, type ItemKind, parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { parseRepositoryName, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import type { ListPage } from '../../cache/list-page.ts'
 import { ownCall } from '../../mirror/call.ts'

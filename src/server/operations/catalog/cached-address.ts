@@ -1,5 +1,5 @@
 import type { ItemKind } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Use } from '../../cache/inventory/usage.ts'
 import type { PublishedItem } from '../published.ts'
 

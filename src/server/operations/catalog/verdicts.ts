@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { ownCall } from '../../mirror/call.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'
 import { type CachedAddress, isCached, versionOf } from './cached-address.ts'

@@ -1,6 +1,6 @@
 import type { Fact } from '../../../admin-api/explain.ts'
 import { pluralize } from '../../../base/plural.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { OriginList, RememberedList } from '../../mirror/origin-lists.ts'
 import { ago, factOf } from './fact.ts'
 

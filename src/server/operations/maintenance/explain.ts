@@ -9,7 +9,7 @@ import {
   type ItemAddress,
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
 import type { Kinds } from '../kinds/kind.ts'

@@ -7,7 +7,7 @@ import {
   formatItemAddress,
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
-import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { ownCall } from '../../mirror/call.ts'
 import { listedVersions } from '../../mirror/origin-lists.ts'
 import type { Sources } from '../../mirror/upstreams.ts'

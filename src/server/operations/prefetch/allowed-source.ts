@@ -1,5 +1,5 @@
 import { forAddress, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { originCall } from '../../mirror/call.ts'
 import type { View } from '../../mirror/view.ts'
 import type { PolicyFilter } from '../../mirror/visibility/policy-filter.ts'

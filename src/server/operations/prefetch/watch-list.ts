@@ -1,7 +1,12 @@
 import { setImmediate } from 'node:timers/promises'
 import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
-import { compareVersions, isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import {
+  compareVersions,
+  isPrerelease,
+  sortVersions,
+  type Version,
+} from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 

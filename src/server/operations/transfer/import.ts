@@ -1,7 +1,7 @@
 import type { ImportedItem } from '../../../admin-api/transfer.ts'
 import { isMirrorError } from '../../../base/errors.ts'
 import { type ItemVersion, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { View } from '../../mirror/view.ts'
 import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
 import type { Kinds } from '../kinds/kind.ts'

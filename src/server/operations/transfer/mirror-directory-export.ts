@@ -4,7 +4,7 @@ import { indexDocument, versionDocument } from '../../../terraform/protocol/netw
 import { type PackageHash, zipHash } from '../../../terraform/protocol/package-hash.ts'
 import type { Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { asPackage, formatPackageName } from '../../cache/item-name.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { ExportedItem } from './exported-item.ts'

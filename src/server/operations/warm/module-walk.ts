@@ -9,7 +9,7 @@ import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry
 import { routeGitSource } from '../../../terraform/protocol/git-rules.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatModuleName } from '../../cache/item-name.ts'
 import { showSource } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader, ModuleFiles } from '../../mirror/modules/module-calls-reader.ts'

@@ -1,8 +1,12 @@
 import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
 import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
-import { ANY_VERSION, newestMatching, newestMatchingModule } from '../../../terraform/protocol/version-constraint.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  ANY_VERSION,
+  newestMatching,
+  newestMatchingModule,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
 import { type CacheResult, originCall } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'

@@ -5,7 +5,7 @@ import {
   parseModuleVersionConstraint,
   parseVersionConstraint,
   type VersionConstraint,
-} from '../../../terraform/protocol/version-constraint.ts'
+} from '../../../terraform/protocol/versions/version-constraint.ts'
 
 /** Terraform parses the constraints of providers and of modules differently. */
 export type Versioned = 'provider' | 'module'

@@ -1,7 +1,7 @@
 import type { Origin } from '../../../terraform/hcl/needs.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import { originCall } from '../../mirror/call.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'

@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { ShownAuthentication } from '../../../admin-api/common.ts'
 import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
-import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/version.ts'
+import { isPrerelease, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
 import { type CachedAddress, type CatalogKind, isCached, versionOf } from '../../operations/catalog/cached-address.ts'
 import { type CodeBlock, codeBlock, type Markup } from '../code-block.ts'

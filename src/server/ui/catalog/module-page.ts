@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { Fixed } from '../../../admin-api/common.ts'
 import type { ModuleCalls } from '../../../admin-api/stock.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedAddress } from '../../operations/catalog/cached-address.ts'
 import type { ModuleDocs } from '../../operations/catalog/module-docs.ts'
 import type { Markup } from '../code-block.ts'

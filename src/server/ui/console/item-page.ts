@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { Fixed } from '../../../admin-api/common.ts'
 import type { Fact } from '../../../admin-api/explain.ts'
-import { sortVersions } from '../../../terraform/protocol/version.ts'
+import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { type CatalogItem, platformOf, versionOf } from '../../operations/catalog/cached-address.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, breakable, type Content, pageOf, pager, section, table } from '../elements.ts'

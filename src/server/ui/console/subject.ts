@@ -6,7 +6,7 @@ import {
   isRepositoryName,
   parseRepositoryName,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../../terraform/protocol/version.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { type CachedAddress, type CatalogKind, isCached, versionOf } from '../../operations/catalog/cached-address.ts'
 import { OPERATOR } from '../../operations/catalog/catalog.ts'
 import type { ConsoleVisit } from './console-visit.ts'

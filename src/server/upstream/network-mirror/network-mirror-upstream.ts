@@ -13,7 +13,7 @@ import { formatPlatform, type Platform, parsePlatformName } from '../../../terra
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { type ProviderVersions, parseProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
 import type { PlatformClaim, ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
-import { assertVersion } from '../../../terraform/protocol/version.ts'
+import { assertVersion } from '../../../terraform/protocol/versions/version.ts'
 import { invalid, placeOf } from '../failure.ts'
 import type { OriginClient } from '../http-client.ts'
 import type {

@@ -20,7 +20,7 @@ import { parseModuleAddressText } from '../../../../src/terraform/protocol/modul
 import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress, parseProviderAddressText } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 export const AT = '2026-11-30T12:00:00.000Z'

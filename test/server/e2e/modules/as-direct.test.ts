@@ -5,7 +5,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import {
   newestMatchingModule,
   parseModuleVersionConstraint,
-} from '../../../../src/terraform/protocol/version-constraint.ts'
+} from '../../../../src/terraform/protocol/versions/version-constraint.ts'
 import { SourceFolder } from '../../../fixtures/archive-fixture.ts'
 import { GitRepository } from '../../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'

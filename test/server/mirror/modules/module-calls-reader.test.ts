@@ -4,7 +4,7 @@ import { packModule } from '../../../../src/server/mirror/modules/module-archive
 import { ModuleCallsReader } from '../../../../src/server/mirror/modules/module-calls-reader.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/package-hash.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { recordingLog } from '../parts-fixture.ts'

@@ -13,7 +13,7 @@ import { openDataDirectory } from '../../../../src/server/store/disk/data-direct
 import type { RecordKey, RecordStore } from '../../../../src/server/store/record-store.ts'
 import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion, type Version } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { makeTempFolder } from '../../store/temp-folder.ts'
 import { failureOf, gadget, recordingLog, v1, widget, widgetV1 } from '../parts-fixture.ts'

@@ -5,7 +5,7 @@ import { Epochs } from '../../../../src/server/mirror/providers/epochs.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import {
   createParts,
   everything,

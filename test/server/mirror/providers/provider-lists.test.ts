@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createParts, failureOf, freshness, newCall, type TestParts, v1, widget } from '../parts-fixture.ts'
 import { outage, PLATFORMS, providerNotFound } from '../scripted-upstream.ts'
 

@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { createParts, failureOf, freshness, newCall, type TestParts, widget, widgetV1 } from '../parts-fixture.ts'

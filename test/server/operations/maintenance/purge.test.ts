@@ -1,6 +1,6 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { everything, failureOf, gadget, newCall, v1, widget, widgetV1 } from '../../mirror/parts-fixture.ts'
 import { moduleId } from '../../mirror/scripted-module-upstream.ts'

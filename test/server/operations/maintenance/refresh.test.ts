@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, it } from 'vitest'
 import { isMirrorError } from '../../../../src/base/errors.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
 import {
   everything,

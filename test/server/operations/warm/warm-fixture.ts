@@ -24,7 +24,7 @@ import { formatModuleAddress, type ModuleAddress } from '../../../../src/terrafo
 import type { ModuleLocation } from '../../../../src/terraform/protocol/module-location.ts'
 import { parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
-import { assertVersion } from '../../../../src/terraform/protocol/version.ts'
+import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createParts, freshness, type PartsOptions } from '../../mirror/parts-fixture.ts'
 import { type Publication, providerNotFound, ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
 import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'

@@ -1,7 +1,7 @@
 import type { ItemScope } from '../../../../terraform/protocol/item-address.ts'
 import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../../../terraform/protocol/version.ts'
+import type { Version } from '../../../../terraform/protocol/versions/version.ts'
 import { formatReleaseName, type PackageId } from '../../../cache/item-name.ts'
 import { originCall, ownCall } from '../../../mirror/call.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'

@@ -1,5 +1,5 @@
 import { parse, SemVer } from 'semver'
-import { MirrorError } from '../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 
 declare const versionBrand: unique symbol
 

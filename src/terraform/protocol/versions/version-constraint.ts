@@ -1,4 +1,4 @@
-import { MirrorError } from '../../base/errors.ts'
+import { MirrorError } from '../../../base/errors.ts'
 import {
   comparePrecedence,
   compareVersions,

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import fc from 'fast-check'
 import semver from 'semver'
 import { describe, expect, it } from 'vitest'
-import { isMirrorError } from '../../../src/base/errors.ts'
-import { assertVersion, compareVersions, type Version } from '../../../src/terraform/protocol/version.ts'
+import { isMirrorError } from '../../../../src/base/errors.ts'
+import { assertVersion, compareVersions, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
   formatVersionConstraint,
@@ -13,12 +13,12 @@ import {
   parseModuleVersionConstraint,
   parseVersionConstraint,
   satisfies,
-} from '../../../src/terraform/protocol/version-constraint.ts'
-import { startOrigin } from '../../fixtures/origin/origin.ts'
-import { zipArchive } from '../../fixtures/origin/provider-archive.ts'
-import { fileReply, readAll } from '../../fixtures/origin/reply.ts'
-import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+} from '../../../../src/terraform/protocol/versions/version-constraint.ts'
+import { startOrigin } from '../../../fixtures/origin/origin.ts'
+import { zipArchive } from '../../../fixtures/origin/provider-archive.ts'
+import { fileReply, readAll } from '../../../fixtures/origin/reply.ts'
+import { CURRENT_PLATFORM, createWorkspace, hostConfig, terraformAvailable } from '../../../fixtures/terraform-cli.ts'
+import { cpuMs, outcome, thrownBy } from '../only-mirror-errors.ts'
 
 const VERSIONS = [
   ...['0.9.0', '1.0.0', '1.0.1', '1.1.0', '1.2.3-rc.1', '1.2.3', '1.2.4+build.1', '1.2.10', '1.3.0-beta1', '1.10.0'],

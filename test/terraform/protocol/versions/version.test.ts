@@ -1,9 +1,14 @@
 import fc from 'fast-check'
 import semver from 'semver'
 import { describe, expect, it } from 'vitest'
-import { isMirrorError } from '../../../src/base/errors.ts'
-import { assertVersion, compareVersions, parseVersion, sortByVersion } from '../../../src/terraform/protocol/version.ts'
-import { cpuMs, outcome, thrownBy } from './only-mirror-errors.ts'
+import { isMirrorError } from '../../../../src/base/errors.ts'
+import {
+  assertVersion,
+  compareVersions,
+  parseVersion,
+  sortByVersion,
+} from '../../../../src/terraform/protocol/versions/version.ts'
+import { cpuMs, outcome, thrownBy } from '../only-mirror-errors.ts'
 
 const identifier = fc.oneof(fc.nat({ max: 300 }).map(String), fc.stringMatching(/^[a-z-][0-9a-zA-Z-]{0,3}$/))
 const version = fc
