@@ -132,6 +132,7 @@ describe('PackageHasher', () => {
       'terraform/verify/package-h1-worker',
       'terraform/protocol/package-hash',
       'base/errors',
+      'base/redaction',
       'base/concurrency/stoppable-thread',
       'base/runtime/program-files',
     ]) {
