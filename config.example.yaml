@@ -223,6 +223,10 @@ history:
 page:
   catalog: public # without auth, list only items from the two public registries; all: private names too
 
+# How clients install the command from this mirror.
+installer:
+  enabled: true # serve /install.sh and its files to anyone, without credentials
+
 # Optional metrics.
 metrics:
   perProvider: false # true: also count requests and bytes for up to 200 providers in use; the rest count as "other"

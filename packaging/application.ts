@@ -1,11 +1,9 @@
-import { cp, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
-import { basename, join, resolve, sep } from 'node:path'
-import { PROJECT, UNBUNDLED, writeBundle } from './bundle.ts'
+import { cp, glob, mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { basename, join, resolve } from 'node:path'
+import { UNBUNDLED, UNBUNDLED_FILES } from '../src/base/runtime/unbundled.ts'
+import { PROJECT, writeBundle } from './bundle.ts'
 import { collectLicences } from './licences.ts'
 import { createSbom, type SbomSubject } from './sbom.ts'
-
-/** The files of a package that stays outside the bundle: what Node.js loads, and what its licence demands. */
-const NEEDED = /^(package\.json|index\.js|dist\/node\/openpgp\.mjs|(licen[cs]e|readme)[^/]*)$/i
 
 /** The project's `package.json`. */
 interface Manifest extends SbomSubject {
@@ -60,16 +58,7 @@ async function copyPages(target: string, packed: readonly string[]): Promise<voi
 
 async function copyPackage(name: string, target: string): Promise<void> {
   const source = join(PROJECT, 'node_modules', name)
-  await cp(source, target, {
-    recursive: true,
-    filter: (path) => {
-      const inside = path
-        .slice(source.length + 1)
-        .split(sep)
-        .join('/')
-      return ['', 'dist', 'dist/node'].includes(inside) || NEEDED.test(inside)
-    },
-  })
+  for await (const file of glob(UNBUNDLED_FILES, { cwd: source })) await cp(join(source, file), join(target, file))
 }
 
 if (import.meta.main) {

@@ -1,22 +1,19 @@
 import { globSync, readFileSync } from 'node:fs'
-import { writeFile } from 'node:fs/promises'
+import { copyFile, writeFile } from 'node:fs/promises'
 import { basename, join, relative, resolve, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { type Plugin, rolldown } from 'rolldown'
+import { UNBUNDLED } from '../src/base/runtime/unbundled.ts'
 import { findCommit } from './commit.ts'
 
 /** The project's folder. */
 export const PROJECT = fileURLToPath(new URL('..', import.meta.url))
 
-/**
- * Packages that stay outside the bundle. OpenPGP.js is under the LGPL: people who get the program must be able to
- * put another version in its place. It asks for eckey-utils (secp256k1 and brainpool curves) in a way in which no
- * bundler sees it.
- */
-export const UNBUNDLED = ['openpgp', 'eckey-utils'] as const
-
 /** What `terramirror --version` tells besides the version. */
 const COMMIT_FILE = 'commit.txt'
+
+/** The shell scripts with which a mirror installs the command on its clients. */
+const SCRIPTS = { 'install.sh': 'packaging/files/install.sh', 'launcher.sh': 'packaging/files/terramirror' }
 
 /** Started by other programs, so no import leads to them. */
 const PROGRAMS = [
@@ -68,6 +65,7 @@ export async function writeBundle(folder: string, { also = [] }: { also?: readon
     charset: 'ascii',
     comments: { legal: true, annotation: false, jsdoc: false },
   })
+  for (const [name, source] of Object.entries(SCRIPTS)) await copyFile(join(PROJECT, source), join(folder, name))
   const commit = await findCommit(PROJECT)
   if (commit !== undefined) await writeFile(join(resolve(folder), COMMIT_FILE), commit)
   const modules = output.flatMap((file) => (file.type === 'chunk' ? Object.keys(file.modules) : []))

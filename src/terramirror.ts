@@ -37,6 +37,8 @@ function findCacheDirectory(): string | undefined {
 }
 
 async function start(): Promise<void> {
+  // On Alpine, install.sh starts Node.js through the loader of glibc, which cannot run a script. Children need the same start.
+  if (process.execPath.endsWith('/glibc/ld.so')) process.execPath = join(process.execPath, '../../bin/node')
   if (IS_WRAPPER) listInheritedDescriptors()
   else process.env.UV_THREADPOOL_SIZE ??= THREADS
   if (process.connected) (await import('./base/runtime/packed-node.ts')).followLauncher()

@@ -29,7 +29,7 @@ const LAYERS = [
   ['admin'],
   ['http'],
   ['access', 'metrics', 'fleet'],
-  ['in-house'],
+  ['in-house', 'installer'],
   ['operations'],
   ['mirror'],
   ['cache'],

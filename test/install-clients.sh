@@ -22,6 +22,7 @@ esac
 install opentofu =1.11 --no-deps
 install terragrunt '' --no-deps
 install terraform-provider-random '' --no-deps
+install shellcheck ''
 install kubernetes-helm =4 --no-deps
 case $(node --version 2>/dev/null) in v20.*) ;; *) install nodejs =20 ;; esac
 # S3 servers, for the tests of a fleet.

@@ -1,6 +1,7 @@
 import { isMirrorError, MirrorError } from '../base/errors.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
+import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
@@ -39,7 +40,8 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
   const mirror = await reachMirror({ url, ca, getToken: credentials?.getToken }, credentials?.source, (endpoint) =>
     openConnection(new MirrorConnection(endpoint), false),
   )
-  return { ...mirror, hasPrivateCa: ca !== undefined, hasCredentials: credentials !== undefined }
+  const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
+  return { ...mirror, hasPrivateCa, hasCredentials: credentials !== undefined }
 }
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
@@ -57,9 +59,10 @@ export async function reachMirror<T>(
   source: string | undefined,
   request: (endpoint: MirrorEndpoint) => Promise<T>,
 ): Promise<T> {
+  const installedCa = endpoint.ca === undefined ? readInstalledCa(endpoint.url.hostname) : undefined
   try {
-    return await request(endpoint).catch((error: unknown) => {
-      // The system's CA certificates are slow to read, and most mirrors do not need them.
+    return await request(installedCa ? { ...endpoint, ca: [installedCa] } : endpoint).catch((error: unknown) => {
+      // The system's CA certificates are slow to read, and most mirrors do not need them. A reverse proxy may.
       if (endpoint.ca !== undefined || !isMirrorError(error) || !error.is('UPSTREAM_TLS')) throw error
       return request({ ...endpoint, ca: listPublicRoots() })
     })

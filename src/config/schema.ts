@@ -206,6 +206,11 @@ export function createSections(directory: string) {
           'What is listed without `auth`. `public`: only items from registry.terraform.io and registry.opentofu.org. `all`: other origins and git repositories too.',
         ),
     }).describe('The [pages for browsers](console.md#catalog-and-manual).'),
+    installer: section({
+      enabled: flag()
+        .prefault(true)
+        .describe('Serves `/install.sh` and its files to anyone who can reach the mirror, without credentials.'),
+    }).describe('How clients [install the command](install.md#from-a-mirror) from this mirror.'),
     metrics: section({
       perProvider: flag()
         .prefault(false)

@@ -75,7 +75,8 @@ export function followLauncher(): void {
   process.channel?.unref()
 }
 
-function findPackedNode(): string | undefined {
+/** The path of the Node.js that npm installs with the program. Undefined if there is none. */
+export function findPackedNode(): string | undefined {
   try {
     return createRequire(import.meta.url).resolve(`node-linux-${process.arch}/bin/node`)
   } catch {

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { note, print } from '../../command-line/terminal/output.ts'
@@ -7,7 +8,8 @@ import { logIn, logOut } from '../login/login.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
 import { addTrustOptions } from './connection-options.ts'
 
-const URL_HELP = "the mirror's base URL or host name; default: TERRAMIRROR_URL"
+const URL_HELP =
+  "the mirror's base URL or host name; default: TERRAMIRROR_URL, or the mirror that installed this command"
 
 const HELP = `
 Examples:
@@ -44,7 +46,7 @@ export function defineLogout(command: Command): void {
 }
 
 /** Also takes a host name, as `terraform login` does. */
-function readUrl(text = process.env.TERRAMIRROR_URL): URL {
+function readUrl(text = process.env.TERRAMIRROR_URL || readInstalledUrl()): URL {
   if (!text) throw wrongUse("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
   const url = parseBaseUrl(text.includes('://') ? text : `https://${text}`, 'URL')
   if (url.username + url.password !== '') throw wrongUse('URL: leave out the user and password')

@@ -1,4 +1,5 @@
 import type { Command } from 'commander'
+import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { Session } from '../exec/session.ts'
@@ -19,8 +20,8 @@ export function addMirrorOptions(command: Command): Command {
   const add = (flags: string, description: string, variable: string): void => {
     addVariableOption(command, flags, description, variable)
   }
-  add('--mirror <url>', "a team's mirror; default: the built-in one", 'TERRAMIRROR_URL')
-  command.option('--local', 'use the built-in mirror even if TERRAMIRROR_URL is set')
+  add('--mirror <url>', `a team's mirror; default: ${readInstalledUrl() ?? 'the built-in one'}`, 'TERRAMIRROR_URL')
+  command.option('--local', "use the built-in mirror instead of a team's")
   addTrustOptions(command)
   add('--token-file <file>', 'a file with the token, instead of TERRAMIRROR_TOKEN', 'TERRAMIRROR_TOKEN_FILE')
   add(
@@ -37,7 +38,7 @@ export function addMirrorOptions(command: Command): Command {
  * @throws CommandError wrong use; MirrorError as `openMirror`
  */
 export async function openMirrorFor(command: Command): Promise<OpenMirror & { readonly name: string }> {
-  const { mirror, local, ...options } = command.opts<MirrorFlags>()
+  const { mirror = readInstalledUrl(), local, ...options } = command.opts<MirrorFlags>()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
   const session = local || isFlag ? undefined : await Session.find()
   if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { delimiter, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
 import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
@@ -13,29 +14,6 @@ const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : '
 const PROBE_LIMIT_MS = 30_000
 /** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
 export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
-
-/**
- * Defines `terramirror_run`, which takes the arguments of `env` and replaces the shell with that program. Descriptors,
- * ignored signals and limits survive that, as they would not survive Node.js.
- *
- * The environment does not: dash drops names such as `TF_VAR_a-b`, and every shell changes a few variables. So it is
- * rebuilt from the kernel's copy. `env -S` expands the values itself, which keeps them out of any list of arguments.
- * Where that is impossible, on macOS and BusyBox, `sh` keeps all names.
- */
-export const RUN_UNCHANGED = `terramirror_keep() {
-  terramirror_count=$((terramirror_count + 1))
-  export "_$terramirror_count=$1"
-  terramirror_all="$terramirror_all \\\${_$terramirror_count}"
-}
-terramirror_run() {
-  terramirror_count=0 terramirror_all= terramirror_script=
-  if /usr/bin/env -S -0 >/dev/null 2>&1; then
-    { terramirror_script=$(LC_ALL=C command -p sed -zn "/=/{s/'/'\\\\\\\\''/g;s/^/terramirror_keep '/;s/\\$/';/p}"); } 2>/dev/null </proc/self/environ
-  fi
-  eval "$terramirror_script"
-  if [ -n "$terramirror_all" ]; then set -- -S "-i -- $terramirror_all" /usr/bin/env "$@"; fi
-  exec /usr/bin/env "$@"
-}`
 
 /**
  * Writes a `terraform`, a `tofu` and a `git` into the session, for those that are installed. A call that downloads nothing

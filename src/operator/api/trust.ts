@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type ConnectionOptions, checkServerIdentity, type PeerCertificate } from 'node:tls'
 import { listPublicRoots, readCaFile } from '../../base/net/ca-certificates.ts'
+import { readInstalledCa } from '../../base/runtime/installed-mirror.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { note } from '../../command-line/terminal/output.ts'
 import { readOwnCa } from '../../config/ca-files.ts'
@@ -19,7 +20,8 @@ export interface Trust {
 
 /**
  * What is trusted at the endpoint: the authority that the mirror of the configuration made itself, and the file of
- * `--ca-file`. For a server named by its URL without such a file, also the public roots and `TERRAMIRROR_CA_FILE`.
+ * `--ca-file`. For a server named by its URL without such a file, also the public roots, `TERRAMIRROR_CA_FILE`, and the CA
+ * of the mirror that installed this command.
  * The mirror of the configuration may also show its very own certificate file, whatever the names in it.
  * @throws CommandError if the file of `--ca-file` cannot be read or contains no certificate
  */
@@ -44,15 +46,17 @@ export async function findTrust(
   const ownFile = certFile ?? join(stateDir, 'tls', 'ca.pem')
   const own = await (certFile ? readFile(certFile, 'utf8') : readOwnCa({ stateDir, dataDir })).catch(() => undefined)
   const isKnown = caFile !== undefined || (endpoint.isConfigured && own !== undefined)
+  const installed = isKnown ? undefined : readInstalledCa(URL.parse(endpoint.name)?.hostname ?? '')
   const trusted = [
     ...(own === undefined ? [] : [ownFile]),
     ...(caFile === undefined ? [] : [caFile]),
     ...(extra?.length ? [variable] : []),
+    ...(installed === undefined ? [] : ['the CA that was installed with this command']),
     ...(isKnown ? [] : ['the public roots']),
   ].join(', ')
   const ca = [
     ...[...given, ...(extra ?? [])].map(String),
-    ...(own === undefined ? [] : [own]),
+    ...[own, installed].filter((pem) => pem !== undefined),
     ...(isKnown ? [] : listPublicRoots()),
   ]
   const isPinned = certFile !== undefined && own !== undefined

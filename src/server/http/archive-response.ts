@@ -92,7 +92,8 @@ export async function sendArrivingArchive(
   return await sendBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })
 }
 
-async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: ByteRange): Promise<Response> {
+/** Sends the bytes after the headers, and accounts for them and for a failure. */
+export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: ByteRange): Promise<Response> {
   const exchange = exchangeOf(env.incoming)
   using client = blob.clients?.add((reason) => {
     exchange.error = reason

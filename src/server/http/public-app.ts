@@ -18,6 +18,7 @@ import { exchangeOf, type HttpEnv } from './exchange.ts'
 import { createGitRoutes, GIT_BASE } from './git-routes.ts'
 import { createHealthRoutes, type Lifecycle } from './health-routes.ts'
 import type { HotDocuments } from './hot-documents.ts'
+import { createInstallerRoutes, type InstallerRouteParts } from './installer-routes.ts'
 import { MODULE_REGISTRY_BASE, NETWORK_MIRROR_BASE, PROVIDER_REGISTRY_BASE } from './links.ts'
 import { createModuleRegistryRoutes } from './module-registry-routes.ts'
 import { createNetworkMirrorRoutes } from './network-mirror-routes.ts'
@@ -25,7 +26,7 @@ import { createPageRoutes, isBrowser, type PageParts, redirectBrowser, sendError
 import { createProviderRegistryRoutes } from './provider-registry-routes.ts'
 import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
 
-export interface PublicAppParts extends PageParts {
+export interface PublicAppParts extends PageParts, InstallerRouteParts {
   readonly providers: Providers
   readonly modules: Modules
   /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
@@ -61,6 +62,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   if (parts.repositories !== undefined) app.route(GIT_BASE, createGitRoutes(parts.repositories))
   app.route('/', createServiceDiscoveryRoutes(parts))
   app.route('/', createHealthRoutes(parts))
+  app.route('/', createInstallerRoutes(parts))
   app.route('/', createPageRoutes(parts))
   app.notFound((context) => {
     exchangeOf(context.env.incoming).route = 'not found'

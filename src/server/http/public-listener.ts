@@ -7,6 +7,7 @@ import type { ConnectionFront } from './connection-front.ts'
 import { takeCredentials } from './credentials.ts'
 import { beginExchange, type Exchange, type HttpEnv } from './exchange.ts'
 import type { FrontPath } from './front-path.ts'
+import { INSTALLER_PATH } from './installer-routes.ts'
 import { createDispatch, type RequestListenerParts } from './request-listener.ts'
 import { isForwardedFrom, type TrustedProxies } from './trusted-proxies.ts'
 
@@ -80,7 +81,8 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
     if (gate.identify === undefined) return answer(incoming, outgoing, gate.anonymous)
     const credentials = takeCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }
-    if (OPEN_PATH.test(incoming.url ?? '')) return answer(incoming, outgoing, undefined, auth)
+    const { url = '' } = incoming
+    if (OPEN_PATH.test(url) || INSTALLER_PATH.test(url)) return answer(incoming, outgoing, undefined, auth)
     const who = attempt(() => gate.identify?.(credentials))
     if (!(who instanceof Promise)) return answer(incoming, outgoing, who, auth)
     void who.catch(toError).then((late) => outgoing.destroyed || answer(incoming, outgoing, late, auth))

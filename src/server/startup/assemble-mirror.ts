@@ -1,6 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import type { Installer } from '../installer/installer.ts'
 import { Catalog } from '../operations/catalog/catalog.ts'
 import { createModuleDocsReader } from '../operations/catalog/module-docs.ts'
 import type { RepositoryOperations } from '../operations/repositories/repository-operations.ts'
@@ -29,6 +30,7 @@ export async function assembleMirror(options: ServerOptions) {
   const git = Object.keys(config.git).length === 0 ? undefined : createRepositories(foundation, access, useCases.fleet)
   const parts = { ...foundation, ...useCases }
   const prefetch = await startPrefetch(parts, access)
+  const installer = config.installer.enabled ? openInstallerLazily(foundation, opened) : undefined
   const resources = opened.move()
 
   async function closeCache(): Promise<void> {
@@ -43,6 +45,7 @@ export async function assembleMirror(options: ServerOptions) {
     /** Undefined if the configuration names no git host. */
     git,
     prefetch,
+    installer,
     catalog: createCatalog(parts, git?.operations),
     /**
      * Does everything for a configuration that can fail, and returns the function that applies it.
@@ -67,6 +70,16 @@ export async function assembleMirror(options: ServerOptions) {
       await Promise.all([closeCache(), access.idle(), inHouse.idle(), git?.updates.idle()])
     },
   }
+}
+
+/** The installer loads when the first client requests one of its files. `opened` closes it. */
+function openInstallerLazily({ dataDirectory, shutdown }: Foundation, opened: AsyncDisposableStack) {
+  let installer: Promise<Installer> | undefined
+  opened.defer(async () => await (await installer)?.[Symbol.asyncDispose]())
+  return () =>
+    (installer ??= import('../installer/installer.ts').then(
+      ({ Installer }) => new Installer({ blobs: dataDirectory.blobs, shutdown }),
+    ))
 }
 
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */

@@ -55,6 +55,7 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
         authorityPem: () => identity?.authorityPem?.(),
         identities: config.auth && identitiesShownTo(visit, config.auth),
         gitHosts: createClientProfile(config, visit.view).git,
+        servesInstaller: config.installer.enabled,
         manual: manual.pages,
       })(visit),
     catalog: async (visit) =>

@@ -46,6 +46,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
   const app = createPublicApp({
     repositories: git?.repositories,
     ...page,
+    installer: mirror.installer,
     providers,
     modules,
     everything: view,

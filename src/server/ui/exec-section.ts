@@ -5,20 +5,57 @@ import { CLIENTS, type ClientSetup } from './client-section.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
 /** How to use the mirror with `terramirror exec`, which needs no configuration file. */
-export function execSection({ baseUrl, withToken, authorityPem }: ClientSetup): Markup {
-  const fingerprint = authorityPem && new X509Certificate(authorityPem).fingerprint256
+export function execSection(setup: ClientSetup, servesInstaller = false): Markup {
+  return html`<section aria-labelledby="exec">
+<h2 id="exec">Run one command</h2>
+<div class="content">
+${servesInstaller ? installFromHere(setup) : useInstalledCommand(setup)}
+</div>
+</section>`
+}
+
+function installFromHere({ baseUrl, withToken, authorityPem }: ClientSetup): Markup {
+  const [script, archive] = ['install.sh', 'install/terramirror.tgz'].map((path) => quote(baseUrl.href + path))
+  const install = `curl -fsS ${authorityPem ? '--cacert ca.pem ' : ''}${script} | sh\n`
+  const token = withToken ? `export TERRAMIRROR_TOKEN='${TOKEN_PLACEHOLDER}'\n` : ''
+  const npm = `npm install --global --allow-remote=root ${authorityPem ? '--cafile ca.pem ' : ''}${archive}\n`
+  const step = [
+    '# YOUR_ORG/terramirror is your copy of the Terramirror repository.',
+    '- uses: YOUR_ORG/terramirror@COMMIT',
+    '  with:',
+    `    url: ${baseUrl.href}`,
+    ...(authorityPem ? [`    ca-fingerprint: ${fingerprintOf(authorityPem)}`] : []),
+  ]
+  return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> command sends providers, modules and git sources here, with no configuration file.${authorityPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
+${clientBlocks('on Linux or macOS', install + token)}
+${codeBlock({ caption: 'Install on Windows', code: npm })}
+${codeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
+<p class="note">macOS and Windows need Node.js 24. These lines run code from this mirror; <a href="${baseUrl.href}docs/install.md">Install</a> shows how to pin a checksum.</p>`
+}
+
+function useInstalledCommand({ baseUrl, withToken, authorityPem }: ClientSetup): Markup {
   const variables = Object.entries({
     URL: baseUrl.href,
-    CA_FINGERPRINT: fingerprint,
+    CA_FINGERPRINT: authorityPem && fingerprintOf(authorityPem),
     TOKEN: withToken && TOKEN_PLACEHOLDER,
   })
     .flatMap(([name, value]) => (value ? `export TERRAMIRROR_${name}='${value.replaceAll("'", '%27')}'\n` : []))
     .join('')
-  return html`<section aria-labelledby="exec">
-<h2 id="exec">Run one command</h2>
-<div class="content">
-<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror. You do not need to write a file or install a CA.${fingerprint && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
-${CLIENTS.map(({ value, label }) => html`<div data-client="${value}">${codeBlock({ caption: `${label} with exec`, code: `${variables}terramirror exec -- ${value} init\n` })}</div>`)}
-</div>
-</section>`
+  return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror. You do not need to write a file or install a CA.${authorityPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
+${clientBlocks('with exec', variables)}`
+}
+
+function clientBlocks(caption: string, preparation: string): Markup[] {
+  return CLIENTS.map(
+    ({ value, label }) =>
+      html`<div data-client="${value}">${codeBlock({ caption: `${label} ${caption}`, code: `${preparation}terramirror exec -- ${value} init\n` })}</div>`,
+  )
+}
+
+function fingerprintOf(pem: string): string {
+  return new X509Certificate(pem).fingerprint256
+}
+
+function quote(url: string): string {
+  return /^[\w:/.-]+$/.test(url) ? url : `'${url.replaceAll("'", '%27')}'`
 }

@@ -26,6 +26,7 @@ export interface PageSubject extends Supply {
   /** The JWTs that the mirror accepts. */
   readonly identities?: JobSubject['identities'] | undefined
   readonly hasRepositories?: boolean
+  readonly servesInstaller?: boolean
   /** The repositories that the visitor may use. */
   readonly gitHosts?: GitHosts
   /** Pages of the documentation, below `docs/`. */
@@ -71,7 +72,7 @@ function sections(subject: PageSubject, { baseUrl, auth }: PageVisit): Markup {
     return html`${nothingServedSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
   const jobs = { baseUrl: baseUrl.href, origins, identities, hasOwnAuthority: authorityPem !== undefined }
   const setup = { baseUrl, withToken, authorityPem }
-  return html`${execSection(setup)}
+  return html`${execSection(setup, subject.servesInstaller)}
 ${clientSection(baseUrl, origins, { withToken })}
 ${gitSection(setup, subject.gitHosts ?? {})}
 ${trust}

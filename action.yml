@@ -1,0 +1,21 @@
+name: Set up Terramirror
+description: Installs the terramirror command from your mirror, and sets TERRAMIRROR_URL.
+inputs:
+  url:
+    description: The mirror's base URL, such as https://mirror.example.com/.
+    required: true
+  ca-file:
+    description: A file with the mirror's private CA certificate.
+  ca-fingerprint:
+    description: The SHA-256 fingerprint of that certificate, instead of the file.
+  sha256:
+    description: Fail unless the mirror's install/terramirror.tgz has this SHA-256 checksum.
+outputs:
+  sha256:
+    description: The SHA-256 checksum of the installed package.
+runs:
+  using: node24
+  main: action/main.ts
+branding:
+  icon: download
+  color: purple

@@ -1,0 +1,61 @@
+import { appendFile } from 'node:fs/promises'
+import { EOL } from 'node:os'
+import { messageOf } from '../src/base/errors.ts'
+import { findPrivateCa } from '../src/client/mirror-trust.ts'
+import { downloadPackage } from './download-package.ts'
+import { unpackCommand } from './unpack-command.ts'
+
+/* The GitHub Action. A runner starts these sources as they are, so they and their imports use no npm package. */
+
+const { env } = process
+
+async function run(): Promise<void> {
+  const url = readUrl()
+  const ca = await findPrivateCa(url, {
+    caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
+    caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
+  })
+  const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
+  const { bin } = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
+  await tellRunner('GITHUB_PATH', bin)
+  await tellRunner('GITHUB_ENV', `TERRAMIRROR_URL=${url}`)
+  await tellRunner('GITHUB_OUTPUT', `sha256=${sha256}`)
+  process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
+}
+
+function readInput(name: string): string | undefined {
+  return env[`INPUT_${name.toUpperCase()}`]?.trim() || undefined
+}
+
+function readUrl(): URL {
+  const url = URL.parse(readInput('url') ?? '')
+  if (url === null || !/^https?:$/.test(url.protocol) || url.href !== url.origin + url.pathname) {
+    throw new Error(
+      'url: expected the base URL of the mirror, such as https://mirror.example.com/, without credentials',
+    )
+  }
+  if (!url.pathname.endsWith('/')) url.pathname += '/'
+  return url
+}
+
+function readPin(): string | undefined {
+  const pin = readInput('sha256')?.toLowerCase()
+  if (pin === undefined || /^[\da-f]{64}$/.test(pin)) return pin
+  throw new Error('sha256: expected 64 hexadecimal digits')
+}
+
+function requireVariable(name: string): string {
+  const value = env[name]
+  if (!value) throw new Error(`${name} is not set; outside of GitHub Actions, use the mirror's install.sh`)
+  return value
+}
+
+/** The runner reads the file that this variable names when the step ends. */
+function tellRunner(variable: string, line: string): Promise<void> {
+  return appendFile(requireVariable(variable), line + EOL)
+}
+
+await run().catch((error: unknown) => {
+  process.stdout.write(`::error::${messageOf(error).replaceAll(/[%\r\n]/g, encodeURIComponent)}\n`)
+  process.exitCode = 1
+})

@@ -1,0 +1,195 @@
+#!/bin/sh
+# Installs or upgrades the terramirror command from the mirror that served this script. It needs no root.
+#
+#   sh install.sh [DIRECTORY] [--mirror URL] [--ca-file FILE]
+#
+# It writes the link DIRECTORY/terramirror, and the files in DIRECTORY/.terramirror. Delete both to uninstall.
+# The braces make a truncated copy of this script a syntax error, so that it does nothing.
+{
+set -eu
+umask 022
+
+mirror='@MIRROR@'
+mirror_ca='@CA@'
+release='@RELEASE@'
+program_sha256='@PROGRAM_SHA256@'
+node_platform='@NODE_PLATFORM@'
+node_version='@NODE_VERSION@'
+node_sha256='@NODE_SHA256@'
+glibc_sha256='@GLIBC_SHA256@'
+
+say() { printf 'terramirror: %s\n' "$*" >&2; }
+fail() { say "$*"; exit 1; }
+has() { command -v "$1" >/dev/null 2>&1; }
+is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
+show_log() { sort -u "$work/log" | sed 's/^/  /' >&2; }
+
+read_arguments() {
+  directory='' ca_file=${TERRAMIRROR_CA_FILE-}
+  while [ $# -gt 0 ]; do
+    case $1:$#:$directory in
+      --mirror:[!1]*) mirror=${2%/}/; shift ;;
+      --ca-file:[!1]*) ca_file=$2; shift ;;
+      [!-]*:) directory=$1 ;;
+      *) say "cannot use \"$1\"; the arguments are [DIRECTORY] [--mirror URL] [--ca-file FILE]"; exit 2 ;;
+    esac
+    shift
+  done
+  [ -z "$ca_file" ] || grep -qs 'BEGIN CERTIFICATE' "$ca_file" || fail "cannot read a certificate in PEM format from $ca_file"
+}
+
+check_machine() {
+  case $(uname -m) in x86_64) cpu=x64 ;; aarch64) cpu=arm64 ;; *) cpu=$(uname -m) ;; esac
+  system=$(uname -s)
+  case $system in
+    MINGW* | MSYS* | CYGWIN*) fail "on Windows, run: npm install --global --allow-remote=root ${mirror}install/terramirror.tgz" ;;
+  esac
+  has curl || has wget || fail 'this script needs curl or wget'
+  has sha256sum || has shasum || fail 'this script needs sha256sum or shasum'
+  for tool in tar gzip; do has $tool || fail "this script needs $tool"; done
+}
+
+choose_directory() {
+  current=$(command -v terramirror) || true
+  if [ -n "$current" ] && [ -w "${current%/*}/.terramirror" ]; then echo "${current%/*}"; return; fi
+  for each in /usr/local/bin "${HOME-}/.local/bin" "${HOME-}/bin"; do
+    if is_on_path "$each" && mkdir -p "$each" 2>/dev/null && [ -w "$each" ]; then echo "$each"; return; fi
+  done
+  echo "${HOME-}/.local/bin"
+}
+
+# The work directory is not in /tmp, which may forbid programs. From here, a rename puts the files in place.
+open_work_directory() {
+  directory=${directory:-$(choose_directory)}
+  case $directory in /*) ;; *) directory=$PWD/${directory#./} ;; esac
+  directory=${directory%/}
+  releases=$directory/.terramirror
+  [ ! -d "$directory/terramirror" ] || fail "$directory/terramirror is a directory; move it, or name another directory: sh -s DIRECTORY"
+  if ! mkdir -p "$releases" || ! work=$(mktemp -d "$releases/work.XXXXXX"); then
+    fail "cannot write to $directory; name another directory: sh -s DIRECTORY"
+  fi
+  trap 'rm -rf "$work"' EXIT
+  trap 'exit 130' HUP INT TERM
+  { printf %s "$mirror_ca"; [ -z "$ca_file" ] || cat "$ca_file"; } >"$work/ca.pem"
+}
+
+# download URL FILE [CA_FILE]
+download() {
+  if has curl; then
+    curl --fail --silent --show-error --globoff --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
+  elif wget --help 2>&1 | grep -q ca-certificate; then
+    wget --no-verbose --tries 1 --timeout 60 ${3:+--ca-certificate "$3"} -O "$2" "$1"
+  else
+    # Some builds of BusyBox crash on wget's own option for a time limit.
+    env ${3:+"SSL_CERT_FILE=$3"} timeout 600 wget -q -O "$2" "$1"
+  fi
+}
+
+sha256() { if has sha256sum; then sha256sum; else shasum -a 256; fi; }
+
+# unpack NAME SHA256: downloads an archive, verifies it, and unpacks it into the new release.
+unpack() {
+  url=${mirror}install/$1
+  # During an upgrade, some replicas still serve the files of the previous release.
+  for pause in 0 1 1 1 2; do
+    sleep $pause
+    : >"$work/log"
+    advice='If this machine knows the mirror by another URL, or needs a CA for it, pass them: sh -s -- --mirror URL --ca-file FILE'
+    # A reverse proxy may have a certificate from another CA than the mirror's own.
+    { { [ -s "$work/ca.pem" ] && download "$url" "$work/$1" "$work/ca.pem"; } || download "$url" "$work/$1"; } 2>>"$work/log" || continue
+    found=$(sha256 <"$work/$1")
+    if [ "${found%% *}" = "$2" ]; then
+      tar -xzof "$work/$1" -C "$work/$release" 2>"$work/log" && rm "$work/$1" && return
+      say "cannot unpack $1 in $releases"; show_log; exit 1
+    fi
+    echo "its SHA-256 is ${found%% *}, but this script expects $2" >"$work/log"
+    advice='If the mirror was upgraded since this script was downloaded, download the script again.'
+  done
+  say "cannot download $url, so nothing was installed"; show_log
+  fail "$advice"
+}
+
+node_runs() { "$1" -e 'process.exit(parseInt(process.versions.node) >= 24 ? 0 : 1)' </dev/null >/dev/null 2>"$work/log"; }
+
+add_node_of_mirror() {
+  [ "$system-$cpu" = "$node_platform" ] || return 1
+  unpack node.tgz "$node_sha256"
+  node_runs "$node/bin/node" && return
+  if [ -n "$glibc_sha256" ]; then
+    # Alpine has another C library.
+    unpack glibc.tgz "$glibc_sha256"
+    mv "$node/bin/node" "$node/glibc/node"
+    mv "$node/glibc/start" "$node/bin/node"
+    node_runs "$node/bin/node" && return
+  fi
+  say "the mirror's Node.js does not run in $releases"; show_log
+  rm -r "$node"
+  return 1
+}
+
+add_node_of_path() {
+  found=$(command -v node) && node_runs "$found" || return 1
+  # The shim of a version manager would choose a version by the current directory.
+  case $found in /usr/* | /opt/homebrew/* | /snap/*) ;; *) found=$("$found" -p process.execPath </dev/null) ;; esac
+  mkdir -p "$node/bin" && ln -s "$found" "$node/bin/node"
+}
+
+explain_missing_node() {
+  if [ "$system" = Darwin ]; then line='brew install node'
+  elif has apk; then line='apk add nodejs'
+  else line="curl -fsS https://nodejs.org/dist/$node_version/node-$node_version-linux-$cpu.tar.gz | sudo tar -xzo -C /usr/local --strip-components=1"
+  fi
+  say "this machine ($system, $cpu) needs Node.js 24 or newer on the PATH. Install it, and run this script again:"
+  printf '  %s\n' "$line" >&2
+  exit 1
+}
+
+command_runs() { "$1/terramirror" --version </dev/null >"$work/version" 2>"$work/log"; }
+
+# A release has the layout of the offline package, and its launcher.
+add_release() {
+  say "downloading the command from $mirror"
+  new=$work/$release node=$work/$release/node
+  mkdir "$new"
+  unpack terramirror.tgz "$program_sha256"
+  mv "$new/package" "$new/lib"
+  cp "$new/lib/dist/launcher.sh" "$new/terramirror"
+  chmod 755 "$new/terramirror"
+  add_node_of_mirror || add_node_of_path || explain_missing_node
+  command_runs "$new" || { say "the command does not run in $releases, so nothing was installed"; show_log; exit 1; }
+  if [ -e "$releases/$release" ] && ! command_runs "$releases/$release"; then mv "$releases/$release" "$work/damaged"; fi
+  # This fails if another job has installed the same release in the meantime.
+  mv "$new" "$releases/" 2>/dev/null || true
+  command_runs "$releases/$release" || fail "cannot write $releases/$release"
+}
+
+activate_release() {
+  printf '%s\n' "$mirror" >"$work/url"
+  mv -f "$work/url" "$work/ca.pem" "$releases/$release/lib/mirror/"
+  previous=$(readlink "$directory/terramirror") || true
+  ln -s ".terramirror/$release/terramirror" "$work/terramirror"
+  mv -f "$work/terramirror" "$directory/terramirror"
+  # A release stays for two days after it was replaced, because commands may still be running from it.
+  case $previous in .terramirror/*) touch -c "$directory/${previous%/*}" ;; esac
+  touch -c "$releases/$release"
+  find "$releases" -mindepth 1 -maxdepth 1 -mtime +1 -exec rm -rf {} \; 2>/dev/null || true
+}
+
+report() {
+  say "installed $(cat "$work/version") as $directory/terramirror. It uses the mirror $mirror"
+  if ! is_on_path "$directory"; then
+    say "$directory is not on the PATH. Run this, and add it to your shell's profile:"
+    # shellcheck disable=SC2016
+    printf '  export PATH="%s:$PATH"\n' "$directory" >&2
+  elif hash -r && current=$(command -v terramirror) && [ "$(readlink "$current")" != ".terramirror/$release/terramirror" ]; then
+    say "$current comes first on the PATH. Remove it to use the new command"
+  fi
+}
+
+read_arguments "$@"
+check_machine
+open_work_directory
+command_runs "$releases/$release" || add_release
+activate_release
+report
+}

@@ -1,0 +1,17 @@
+import { findPackageJSON } from 'node:module'
+import { dirname } from 'node:path'
+
+/**
+ * Packages that stay outside the bundle. OpenPGP.js is under the LGPL: people who get the program must be able to
+ * put another version in its place. It asks for eckey-utils (secp256k1 and brainpool curves) in a way in which no
+ * bundler sees it.
+ */
+export const UNBUNDLED = ['openpgp', 'eckey-utils'] as const
+
+/** The files of these packages that are shipped, as patterns: what Node.js loads, and what the license requires. */
+export const UNBUNDLED_FILES = ['package.json', 'index.js', 'dist/node/openpgp.mjs', '{LICEN[CS]E,README,readme}*']
+
+/** The directory in which such a package is installed. @throws Error if it is missing */
+export function findUnbundled(name: (typeof UNBUNDLED)[number]): string {
+  return dirname(findPackageJSON(name, import.meta.url) ?? '')
+}

@@ -1,0 +1,128 @@
+import { createHash, hash } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { buffer } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { createGzip, gzipSync } from 'node:zlib'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { describeErrno } from '../../base/files/storage-error.ts'
+import { packTar } from '../../base/files/tar.ts'
+import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
+import { type BlobReader, type BlobStore, blobBytes } from '../store/blob-store.ts'
+import { listGlibcFiles, listNodeFiles } from './node-runtime.ts'
+import { type InstalledMirror, listMirrorFiles, listProgramFiles } from './program-package.ts'
+
+const SCRIPT = new URL('dist/install.sh', PROJECT_FOLDER)
+const TAR_END_BYTES = 1024
+/** The first job waits for the compression. The default level takes twice as long, and saves a tenth. */
+const GZIP = { level: 2, chunkSize: 256 * 1024 }
+
+const CONTENTS = { 'terramirror.tgz': listProgramFiles, 'node.tgz': listNodeFiles, 'glibc.tgz': listGlibcFiles }
+export type ArchiveName = keyof typeof CONTENTS
+
+/** The installer owns it. */
+export interface InstallerArchive extends BlobReader {
+  readonly size: number
+}
+
+interface PackedArchive extends InstallerArchive {
+  readonly digest: string
+}
+
+export interface InstallerParts {
+  readonly blobs: Pick<BlobStore, 'create'>
+  readonly shutdown: AbortSignal
+}
+
+/**
+ * The files from which clients install the command. They are packed from the mirror's own files on first use, into
+ * temporary blobs that last until it stops.
+ * Methods throw MirrorError `PROGRAM_MISSING`, `STORAGE_FULL`, `STORAGE_FAILED` and `SHUTTING_DOWN`.
+ */
+export class Installer implements AsyncDisposable {
+  readonly #parts: InstallerParts
+  readonly #packed = new Map<ArchiveName, Promise<PackedArchive | undefined>>()
+
+  constructor(parts: InstallerParts) {
+    this.#parts = parts
+  }
+
+  /** `install.sh`, with the checksum of every archive. */
+  async renderScript(mirror: InstalledMirror): Promise<string> {
+    const [template, program, node, glibc] = await Promise.all([
+      readFile(SCRIPT, 'utf8').catch(throwProgramMissing),
+      this.findArchive('terramirror.tgz', mirror).then(digestOf),
+      this.#pack('node.tgz'),
+      this.#pack('glibc.tgz'),
+    ])
+    const values: Record<string, string | undefined> = {
+      MIRROR: mirror.url.href,
+      CA: mirror.ca,
+      RELEASE: hash('sha256', `${program} ${node?.digest} ${glibc?.digest}`).slice(0, 16),
+      PROGRAM_SHA256: program,
+      NODE_PLATFORM: node && `Linux-${process.arch}`,
+      NODE_VERSION: process.version,
+      NODE_SHA256: node?.digest,
+      GLIBC_SHA256: glibc?.digest,
+    }
+    return template.replaceAll(/(?<==')@(\w+)@/g, (_, name: string) => values[name]?.replaceAll("'", "'\\''") ?? '')
+  }
+
+  /** Undefined if this system has no such files. */
+  async findArchive(name: ArchiveName, mirror: InstalledMirror): Promise<InstallerArchive | undefined> {
+    const packed = await this.#pack(name)
+    if (packed === undefined || name !== 'terramirror.tgz') return packed
+    // Both gzip and tar can be concatenated, so the program is compressed only once for all names of the mirror.
+    const mirrorFiles = await buffer(packTar(listMirrorFiles(mirror)))
+    return prepend(gzipSync(mirrorFiles.subarray(0, -TAR_END_BYTES)), packed)
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const packing of this.#packed.values()) await (await packing.catch(() => undefined))?.[Symbol.asyncDispose]()
+  }
+
+  #pack(name: ArchiveName): Promise<PackedArchive | undefined> {
+    const packing =
+      this.#packed.get(name) ??
+      this.#write(name).catch((error: unknown) => {
+        this.#packed.delete(name)
+        this.#parts.shutdown.throwIfAborted()
+        return isMirrorError(error) ? Promise.reject(error) : throwProgramMissing(error)
+      })
+    this.#packed.set(name, packing)
+    return packing
+  }
+
+  async #write(name: ArchiveName): Promise<PackedArchive | undefined> {
+    const files = await CONTENTS[name]()
+    if (files.length === 0) return undefined
+    // It is never committed, so it takes no part in the cache, and its space is freed however the process ends.
+    await using blob = await this.#parts.blobs.create()
+    const store = async (chunks: AsyncIterable<Buffer>): Promise<void> => {
+      for await (const chunk of chunks) await blob.append(chunk)
+    }
+    await pipeline(packTar(files), createGzip(GZIP), store, { signal: this.#parts.shutdown })
+    return Object.assign(blob.follow(), { size: blob.size, digest: blob.digest() })
+  }
+}
+
+function prepend(head: Buffer, archive: InstallerArchive): InstallerArchive {
+  return {
+    size: head.length + archive.size,
+    read: async (into, position, length) =>
+      position < head.length
+        ? head.copy(into, 0, position, position + length)
+        : await archive.read(into, position - head.length, length),
+    [Symbol.asyncDispose]: async () => undefined,
+  }
+}
+
+async function digestOf(archive: InstallerArchive | undefined): Promise<string> {
+  const digest = createHash('sha256')
+  if (archive !== undefined) for await (const bytes of blobBytes(archive)) digest.update(bytes)
+  return digest.digest('hex')
+}
+
+function throwProgramMissing(cause: unknown): never {
+  const message = `this mirror cannot read its own program files (${describeErrno(cause)}); try again, or restart the mirror`
+  throw new MirrorError('PROGRAM_MISSING', message, {}, cause)
+}

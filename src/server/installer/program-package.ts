@@ -1,0 +1,53 @@
+import { glob, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import type { TarFile } from '../../base/files/tar.ts'
+import { INSTALLED_MIRROR_FILES } from '../../base/runtime/installed-mirror.ts'
+import { PROJECT_FOLDER } from '../../base/runtime/project-folder.ts'
+import { findUnbundled, UNBUNDLED, UNBUNDLED_FILES } from '../../base/runtime/unbundled.ts'
+import { describeFile, describeText } from './tar-files.ts'
+
+/** Anyone can download these. The project's directory may be a clone, with an operator's settings and secrets beside them. */
+const OWN_FILES = [
+  ...['dist/*.{js,js.map,sh}', 'dist/commit.txt', 'docs/**/*.{md,png,svg}'],
+  ...['LICENSE', 'THIRD-PARTY-LICENSES.txt', 'dist/THIRD-PARTY-LICENSES.txt'],
+]
+
+/** The files of an npm package with the running program and all that it needs but Node.js. @throws plain system errors */
+export async function listProgramFiles(): Promise<TarFile[]> {
+  const project = fileURLToPath(PROJECT_FOLDER)
+  const { name, version, license } = await readManifest(project)
+  const dependencies: Record<string, unknown> = {}
+  for (const each of UNBUNDLED) dependencies[each] = (await readManifest(findUnbundled(each))).version
+  const manifest = {
+    ...{ name, version, license, type: 'module', engines: { node: '>=24' } },
+    ...{ bin: { terramirror: 'dist/terramirror.js' }, dependencies, bundleDependencies: UNBUNDLED },
+  }
+  const files = [describeText('package/package.json', `${JSON.stringify(manifest, null, 2)}\n`)]
+  const add = async (prefix: string, directory: string, patterns: readonly string[]): Promise<void> => {
+    const found = await Array.fromAsync(glob(patterns, { cwd: directory }), (file) => file.replaceAll('\\', '/'))
+    // Sorted, so that all replicas of a release serve the same bytes.
+    for (const file of found.sort()) files.push(await describeFile(`${prefix}/${file}`, join(directory, file)))
+  }
+  await add('package', project, OWN_FILES)
+  for (const each of UNBUNDLED) await add(`package/node_modules/${each}`, findUnbundled(each), UNBUNDLED_FILES)
+  return files
+}
+
+/** What the installed command knows about its mirror. */
+export interface InstalledMirror {
+  readonly url: URL
+  /** PEM, if the mirror has its own CA. */
+  readonly ca: string | undefined
+}
+
+export function listMirrorFiles({ url, ca = '' }: InstalledMirror): TarFile[] {
+  return [
+    describeText(`package/${INSTALLED_MIRROR_FILES.url}`, `${url}\n`),
+    describeText(`package/${INSTALLED_MIRROR_FILES.ca}`, ca),
+  ]
+}
+
+async function readManifest(directory: string): Promise<Record<string, unknown>> {
+  return JSON.parse(await readFile(join(directory, 'package.json'), 'utf8'))
+}

@@ -1,0 +1,78 @@
+import { spawn } from 'node:child_process'
+import { hash, X509Certificate } from 'node:crypto'
+import { cp, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { PROJECT } from '../../packaging/bundle.ts'
+import { finish } from '../client/laptop.ts'
+import { type SpawnedMirror, spawnMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
+
+const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
+
+let directory: string
+let origin: TestOrigin
+let mirror: SpawnedMirror
+
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'test-action-'))
+  // A runner gets the repository without its node_modules.
+  for (const path of ['action', 'src', 'package.json']) {
+    await cp(join(PROJECT, path), join(directory, path), { recursive: true })
+  }
+  origin = await startOrigin()
+  mirror = await spawnMirror({ origin, config: { auth: { tokens: { ci: { sha256: hash('sha256', TOKEN) } } } } })
+  await writeFile(join(directory, 'ca.pem'), mirror.caPem)
+})
+afterAll(async () => {
+  for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
+  await rm(directory, { recursive: true })
+})
+
+/** Runs the action as a runner does: every declared input is a variable, and files carry the results to later steps. */
+async function runAction(inputs: Record<string, string>, variables: NodeJS.ProcessEnv = {}) {
+  const action = parse(await readFile(join(PROJECT, 'action.yml'), 'utf8'))
+  expect(Object.keys(action.inputs)).toEqual(expect.arrayContaining(Object.keys(inputs)))
+  const temp = await mkdtemp(join(directory, 'runner temp '))
+  const files = { GITHUB_PATH: `${temp}/path`, GITHUB_ENV: `${temp}/env`, GITHUB_OUTPUT: `${temp}/output` }
+  for (const file of Object.values(files)) await writeFile(file, '')
+  const given = Object.keys(action.inputs).map((name) => [`INPUT_${name.toUpperCase()}`, inputs[name] ?? ''])
+  const job = { HOME: temp, PATH: '/usr/bin:/bin', TERRAMIRROR_TOKEN: TOKEN, ...variables }
+  const env = { ...job, RUNNER_TEMP: temp, ...files, ...Object.fromEntries(given) }
+  const result = await finish(spawn(process.execPath, [action.runs.main], { cwd: directory, env }))
+  const [path, added, output] = await Promise.all(Object.values(files).map((file) => readFile(file, 'utf8')))
+  const runStep = (line: string) =>
+    finish(spawn('sh', ['-ec', line], { cwd: temp, env: { ...job, PATH: `${path?.trim()}:${job.PATH}` } }))
+  return { ...result, path, added, output, runStep }
+}
+
+test('later steps have the command, the URL and the CA', async () => {
+  const sha256 = hash('sha256', (await mirror.ask('/install/terramirror.tgz')).body)
+  const run = await runAction({ url: mirror.url.slice(0, -1), 'ca-file': 'ca.pem', sha256 })
+  expect(run).toMatchObject({
+    code: 0,
+    stderr: '',
+    added: `TERRAMIRROR_URL=${mirror.url}\n`,
+    output: `sha256=${sha256}\n`,
+  })
+  const step = await run.runStep('env TF_VAR_a-b=kept terramirror exec -- env')
+  expect(step).toMatchObject({ code: 0, stdout: expect.stringContaining('TF_VAR_a-b=kept') })
+})
+
+test('a fingerprint replaces the CA file', async () => {
+  const { fingerprint256 } = new X509Certificate(mirror.caPem)
+  expect(await runAction({ url: mirror.url, 'ca-fingerprint': fingerprint256 })).toMatchObject({ code: 0 })
+})
+
+test.each([
+  ['another package than the pinned one', { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) }, 'update the input sha256'],
+  ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
+  ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
+  ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
+  ['credentials in the URL', { url: 'https://user:secret@mirror.example.test/' }, 'without credentials'],
+])('fails for %s, and adds nothing to the PATH', async (_, inputs, reason) => {
+  const { code, stdout, path } = await runAction({ url: mirror.url, ...inputs })
+  expect({ code, stdout, path }).toEqual({ code: 1, stdout: expect.stringMatching(`^::error::.*${reason}`), path: '' })
+})

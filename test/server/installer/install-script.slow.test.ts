@@ -1,0 +1,230 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, mkdtemp, readdir, readFile, readlink, rm, symlink, utimes, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { tmpdir } from 'node:os'
+import { dirname, join } from 'node:path'
+import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
+import { finish } from '../../client/laptop.ts'
+import { readToken } from '../../fixtures/admin-client.ts'
+import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
+import { startTlsFront } from '../../fixtures/tls-front.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+
+/* These machines claim another CPU type than the mirror's and use the Node.js of their PATH, which saves a large download. */
+
+let directory: string
+let origin: TestOrigin
+let mirror: SpawnedMirror
+let script: string
+/** The script of another release: the archive differs by the mirror's name. */
+let nextScript: string
+let home: string
+
+beforeAll(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'test-install-'))
+  origin = await startOrigin()
+  mirror = await spawnMirror({ origin })
+  script = (await mirror.ask('/install.sh')).body.toString()
+  nextScript = (await mirror.ask('/install.sh', askByAddress())).body.toString()
+})
+afterAll(async () => {
+  for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
+  await rm(directory, { recursive: true })
+})
+beforeEach(async () => {
+  home = await mkdtemp(join(directory, "it's home "))
+  await mkdir(join(home, 'tools'))
+  await addTool('uname', 'case $1 in -s) echo Linux ;; *) echo s390x ;; esac')
+  await addTool('sleep', '')
+  await symlink(process.execPath, join(home, 'tools/node'))
+})
+
+const askByAddress = () => ({ headers: { host: `127.0.0.1:${new URL(mirror.url).port}` } })
+const addTool = (name: string, body: string) =>
+  writeFile(join(home, 'tools', name), `#!/bin/sh\n${body}\n`, { mode: 0o755 })
+const listReleases = () => readdir(join(home, 'bin/.terramirror'))
+const activeRelease = async () => dirname(await readlink(join(home, 'bin/terramirror'))).split('/')[1]
+
+function start(command: string, args: string[], env: NodeJS.ProcessEnv = {}) {
+  const PATH = `${home}/bin:${home}/tools:/usr/bin:/bin`
+  return spawn(command, args, { cwd: home, env: { HOME: home, PATH, ...env }, detached: true })
+}
+
+function startInstall(text: string, ...args: string[]) {
+  const child = start('sh', ['-s', '--', ...args])
+  child.stdin.on('error', () => undefined).end(text)
+  return child
+}
+
+const install = (text = script, ...args: string[]) => finish(startInstall(text, 'bin', ...args))
+const terramirror = (args: string[], env?: NodeJS.ProcessEnv) => finish(start('terramirror', args, env))
+
+/** Serves the package of `nextScript` over http. `respond` may damage it. */
+async function startRelay(respond: (archive: Buffer, attempt: number) => Buffer | undefined) {
+  const { body } = await mirror.ask('/install/terramirror.tgz', askByAddress())
+  let attempts = 0
+  const server = createServer((_, outgoing) => {
+    const bytes = respond(body, ++attempts)
+    outgoing.writeHead(200, { 'Content-Length': body.length, Connection: 'close' })
+    if (bytes === undefined) outgoing.write(body.subarray(0, 1_000))
+    else outgoing.end(bytes)
+  }).listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  return {
+    server,
+    args: ['--mirror', `http://127.0.0.1:${(server.address() as AddressInfo).port}`],
+    [Symbol.dispose]: () => server.close().closeAllConnections(),
+  }
+}
+
+describe.runIf(hasPrograms('curl'))('install.sh', () => {
+  test('installs a command that knows its mirror and that CA, also for the admin API', async () => {
+    const { code, stderr } = await install()
+    expect({ code, stderr }).toEqual({ code: 0, stderr: expect.stringContaining(`as ${home}/bin/terramirror.`) })
+    mirror.clearLog()
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+    await expect.poll(() => mirror.logText).toContain('/v1/client')
+    const env = { TERRAMIRROR_ADMIN_TOKEN: await readToken(mirror) }
+    expect(await terramirror(['stats', '--server', mirror.adminUrl], env)).toMatchObject({ code: 0 })
+    expect((await terramirror(['logout'])).stdout).toContain(mirror.url)
+  })
+
+  test('a variable names another mirror, for which the installed CA does not count', async () => {
+    await install()
+    const { code, stderr } = await terramirror(['exec', '--', 'true'], {
+      TERRAMIRROR_URL: `https://${askByAddress().headers.host}/`,
+    })
+    expect({ code, stderr }).toEqual({ code: 1, stderr: expect.stringContaining('127.0.0.1') })
+    expect(stderr).toContain('is not trusted')
+  })
+
+  test('downloads nothing the second time, but repairs a damaged release', async () => {
+    await install()
+    expect((await install()).stderr).not.toContain('downloading')
+    await rm(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/dist/main.js'))
+    expect(await install()).toMatchObject({ code: 0, stderr: expect.stringContaining('downloading') })
+    expect(await terramirror(['--version'])).toMatchObject({ code: 0 })
+  })
+
+  test('upgrades in place, and deletes a release only days after it was replaced', async () => {
+    await install()
+    const [first] = await listReleases()
+    const age = () => utimes(join(home, 'bin/.terramirror', `${first}`), 0, 0)
+    await age()
+    expect(await finish(startInstall(nextScript))).toMatchObject({ code: 0 })
+    expect(await activeRelease()).not.toBe(first)
+    expect(await listReleases()).toContain(first)
+    await age()
+    await install(nextScript)
+    expect(await listReleases()).toEqual([await activeRelease()])
+  })
+
+  test('several jobs can run it at once', async () => {
+    const runs = await Promise.all([install(), install(), install()])
+    expect(runs.map(({ code }) => code)).toEqual([0, 0, 0])
+    expect(await listReleases()).toEqual([await activeRelease()])
+    expect(await terramirror(['--version'])).toMatchObject({ code: 0 })
+  })
+
+  test('does nothing if it is truncated at any line', async () => {
+    const lines = script.trimEnd().split('\n')
+    for (let count = 1; count < lines.length; count++) await install(lines.slice(0, count).join('\n'))
+    expect(await readdir(home)).toEqual(['tools'])
+  })
+
+  test.each([
+    ['a changed archive', (archive: Buffer) => Buffer.from(archive).fill(0, 5_000, 5_001), 'this script expects'],
+    ['half an archive', (archive: Buffer) => archive.subarray(0, archive.length / 2), 'curl: (18)'],
+  ])('rejects %s, and leaves the previous command as it was', async (_, damage, reason) => {
+    await install()
+    const before = await listReleases()
+    using relay = await startRelay(damage)
+    expect(await install(nextScript, ...relay.args)).toMatchObject({ code: 1, stderr: expect.stringContaining(reason) })
+    expect([await listReleases(), [await activeRelease()]]).toEqual([before, before])
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+  })
+
+  test('tries again if a replica has another release', async () => {
+    using relay = await startRelay((archive, attempt) => (attempt < 3 ? Buffer.alloc(archive.length) : archive))
+    expect(await install(nextScript, ...relay.args)).toMatchObject({ code: 0 })
+  })
+
+  test.each([
+    ['SIGINT', 1],
+    ['SIGKILL', 2],
+  ] as const)('%s during a download leaves the previous command working', async (signal, entries) => {
+    await install()
+    using relay = await startRelay(() => undefined)
+    const child = startInstall(nextScript, ...relay.args)
+    await once(relay.server, 'request')
+    process.kill(-Number(child.pid), signal)
+    await finish(child)
+    expect(await listReleases()).toHaveLength(entries)
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+    expect(await install(nextScript)).toMatchObject({ code: 0 })
+  })
+
+  test.each([
+    ['Linux', 'https://nodejs.org/dist/v'],
+    ['Darwin', 'brew install node'],
+    ['MINGW64_NT-10.0', 'npm install --global'],
+  ])('on %s without a usable Node.js, prints the line that helps', async (system, line) => {
+    await rm(join(home, 'tools/node'))
+    await addTool('node', 'exit 1')
+    await addTool('uname', `case $1 in -s) echo ${system} ;; *) echo s390x ;; esac`)
+    expect(await install()).toMatchObject({ code: 1, stderr: expect.stringContaining(line) })
+    expect(await readdir(join(home, 'bin')).catch(() => [])).not.toContain('terramirror')
+  })
+
+  test('says so if the directory is not on the PATH, or another command comes first', async () => {
+    expect((await finish(startInstall(script, 'other'))).stderr).toContain(`export PATH="${home}/other:$PATH"`)
+    await mkdir(join(home, 'bin'))
+    await writeFile(join(home, 'bin/terramirror'), '', { mode: 0o755 })
+    expect((await finish(startInstall(script, 'tools'))).stderr).toContain(`${home}/bin/terramirror comes first`)
+  })
+
+  test('behind a reverse proxy with a path and a company CA, remembers the URL and the CA that it is given', async () => {
+    await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
+    await using front = await startTlsFront({ prefix: '/mirror', target: plain.url })
+    await writeFile(join(home, 'company.pem'), front.caPem)
+    const text = (await plain.ask('/install.sh', { headers: { host: new URL(front.url).host } })).body.toString()
+    expect(await install(text)).toMatchObject({
+      code: 1,
+      stderr: expect.stringContaining('--mirror URL --ca-file FILE'),
+    })
+    expect(await install(text, '--mirror', front.url, '--ca-file', 'company.pem')).toMatchObject({ code: 0 })
+    await rm(join(home, 'company.pem'))
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+  })
+
+  test("uses the system's CAs too, as for a reverse proxy in front of a mirror with its own CA", async () => {
+    await writeFile(join(home, 'system.pem'), mirror.caPem)
+    const env = { SSL_CERT_FILE: join(home, 'system.pem') }
+    const child = start('sh', ['-s', 'bin'], env)
+    child.stdin.end(script.replace(mirror.caPem, (await createTestAuthority()).caPem))
+    expect(await finish(child)).toMatchObject({ code: 0 })
+    expect(
+      await readFile(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/mirror/ca.pem'), 'utf8'),
+    ).not.toBe(mirror.caPem)
+    expect(await terramirror(['exec', '--', 'true'], env)).toMatchObject({ code: 0 })
+  })
+})
+
+test.runIf(hasPrograms('npm'))(
+  'npm installs the package without a registry, and the command knows its mirror',
+  async () => {
+    await writeFile(join(home, 'ca.pem'), mirror.caPem)
+    const flags = ['--global', '--prefix', home, '--cafile', 'ca.pem', '--registry', 'http://127.0.0.1:9', '--no-audit']
+    const npm = start('npm', ['install', ...flags, `${mirror.url}install/terramirror.tgz`], { PATH: process.env.PATH })
+    const { code, stderr } = await finish(npm)
+    expect(code, stderr).toBe(0)
+    expect(await readdir(join(home, 'lib/node_modules/terramirror/node_modules'))).toEqual(['eckey-utils', 'openpgp'])
+    mirror.clearLog()
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+    await expect.poll(() => mirror.logText).toContain('/v1/client')
+  },
+)

@@ -1,0 +1,93 @@
+import { execFileSync } from 'node:child_process'
+import { hash } from 'node:crypto'
+import { mkdtemp, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { writeApplication } from '../../../packaging/application.ts'
+import { findPrograms } from '../../clients.ts'
+import { freePort } from '../../fixtures/free-port.ts'
+import { type SpawnedMirror, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+
+const PATHS = ['/install.sh', '/install/terramirror.tgz', '/install/node.tgz', '/install/glibc.tgz']
+const SECRETS = ['config.yaml', '.env', 'config.example.yaml', 'deploy/values.yaml', 'dist/key.pem', 'docs/notes.txt']
+const auth = { tokens: { ci: { sha256: hash('sha256', 'token') } } }
+const config = { auth, admin: 'off', publicUrl: "https://mirror.example.test/it's/", listen: { port: 0, tls: 'off' } }
+
+let application: string
+let origin: TestOrigin
+let mirror: SpawnedMirror
+
+/** The program as the image has it. With `publicUrl`, the start notice does not tell the port. */
+async function spawnApplication(): Promise<SpawnedMirror> {
+  const port = await freePort()
+  const program = [process.execPath, join(application, 'dist/terramirror.js')] as const
+  const spawned = await spawnMirror({ origin, program, config: { ...config, listen: { ...config.listen, port } } })
+  return Object.assign(spawned, { url: `http://localhost:${port}/` })
+}
+
+beforeAll(async () => {
+  application = await mkdtemp(join(tmpdir(), 'test-installer-'))
+  await writeApplication(application)
+  for (const file of SECRETS) await writeFile(join(application, file), 'secret')
+  origin = await startOrigin()
+  mirror = await spawnApplication()
+})
+afterAll(async () => {
+  for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
+  await rm(application, { recursive: true })
+})
+
+test('a missing program file is an outage that ends when the file is back', async () => {
+  await rename(join(application, 'package.json'), join(application, 'away'))
+  const answer = await mirror.ask('/install/terramirror.tgz')
+  await rename(join(application, 'away'), join(application, 'package.json'))
+  expect([answer.status, answer.json().code]).toEqual([503, 'PROGRAM_MISSING'])
+  expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
+})
+
+test('the script has the checksum of every archive, and none of them needs credentials or may be cached', async () => {
+  const script = (await mirror.ask('/install.sh')).body.toString()
+  for (const path of PATHS) {
+    const { status, headers, body } = await mirror.ask(path)
+    expect([status, headers['cache-control']]).toEqual([200, 'no-store'])
+    if (path === '/install.sh') continue
+    expect(script).toContain(`_sha256='${hash('sha256', body)}'`)
+    expect((await mirror.ask(path, { method: 'HEAD' })).headers['content-length']).toBe(String(body.length))
+  }
+  expect((await mirror.ask('/docs/install.md')).status).toBe(401)
+  expect(await readdir(join(mirror.dataDir, 'tmp'))).toEqual([])
+})
+
+test("the package has the program, its manual and its licenses, and none of the operator's files", async () => {
+  const { body: input } = await mirror.ask('/install/terramirror.tgz')
+  const names = execFileSync('tar', ['-tz'], { input, encoding: 'utf8' }).replaceAll('package/', '').split('\n')
+  const wanted = ['dist/terramirror.js', 'docs/exec.md', 'THIRD-PARTY-LICENSES.txt', 'node_modules/openpgp/LICENSE']
+  expect(names).toEqual(expect.arrayContaining(wanted))
+  expect(names.filter((name) => SECRETS.includes(name))).toEqual([])
+})
+
+test('another replica or a restart serves the same script, so a pinned checksum holds', async () => {
+  await using other = await spawnApplication()
+  const [first, second] = await Promise.all([mirror.ask('/install.sh'), other.ask('/install.sh')])
+  expect(second.body.toString()).toBe(first.body.toString())
+})
+
+test.runIf(hasPrograms('shellcheck'))('the script is portable sh, whatever the URL of the mirror', async () => {
+  const { body: input } = await mirror.ask('/install.sh')
+  expect(input.toString()).toContain("mirror='https://mirror.example.test/it'\\''s/'")
+  execFileSync(findPrograms('shellcheck')[0] ?? '', ['--shell=sh', '-'], { input, encoding: 'utf8' })
+})
+
+test('an operator can turn it all off', async () => {
+  await using off = await startMirror({ origin, config: { auth, installer: { enabled: false } } })
+  for (const path of PATHS) {
+    const answer = await off.ask(path)
+    expect([answer.status, answer.json().error]).toEqual([404, expect.stringContaining('installer.enabled')])
+  }
+  expect((await off.ask('/', { headers: { authorization: 'Bearer token' } })).body.toString()).not.toContain(
+    'install.sh',
+  )
+})
