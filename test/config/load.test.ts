@@ -68,6 +68,7 @@ describe('defaults', () => {
       archives: { maxArchiveSize: 2_000_000_000, recheckAfter: 86_400_000, delivery: 'verified' },
       verification: defaults,
       verify: { every: 604_800_000, rate: 50_000_000 },
+      installer: { enabled: true },
       history: { callers: true },
       page: { catalog: 'public' },
       metrics: { perProvider: false },

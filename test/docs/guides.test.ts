@@ -1,4 +1,4 @@
-import { cp, readFile } from 'node:fs/promises'
+import { cp, mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
@@ -6,7 +6,7 @@ import { parse, stringify } from 'yaml'
 import { hasHelm, podOf, renderChart } from '../deploy/helm.ts'
 import { freePorts } from '../fixtures/free-port.ts'
 import { GitRepository } from '../fixtures/git-source-fixture.ts'
-import { startMirror } from '../fixtures/mirror-fixture.ts'
+import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { gitHttpBackend } from '../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { bufferBody } from '../fixtures/origin/reply.ts'
@@ -19,6 +19,7 @@ import { makeTempFolder } from '../server/store/temp-folder.ts'
 import { blocksOf, Machine } from './guide.ts'
 
 const REGISTRIES = ['registry.terraform.io', 'registry.opentofu.org'] as const
+const ACTION = join(import.meta.dirname, '../../action/main.ts')
 const INITIALIZED = 'has been successfully initialized'
 const TIMEOUT_MS = 240_000
 const PROVIDER =
@@ -59,6 +60,11 @@ async function configure(machine: Machine, yaml: string): Promise<string> {
   }
   await machine.write('config.yaml', stringify(config))
   return `localhost:${port}`
+}
+
+/** Makes the machine's command look installed. The script then replaces it, instead of writing to /usr/local/bin. */
+async function keepInstallsIn(machine: Machine): Promise<void> {
+  await mkdir(join(machine.home, 'bin/.terramirror'))
 }
 
 function copy(name: string, from: Machine, to: Machine): Promise<void> {
@@ -105,6 +111,7 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     await online.run(createFiles)
     await copy('client', online, laptop)
     for (const name of ['exec', 'files']) await laptop.write(`${name}/main.tf`, PROVIDER + MODULES)
+    await keepInstallsIn(laptop)
     const execHere = exec.replace('mirror.example.com:8443', host)
     expect(await laptop.run(`cd exec\n${execHere}`, { TERRAMIRROR_TOKEN })).toContain(INITIALIZED)
     expect(await laptop.run(`cd files\n${connect}`, { TERRAMIRROR_TOKEN })).toContain(INITIALIZED)
@@ -126,30 +133,34 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
 
   test('CI jobs that authenticate with OIDC', { timeout: TIMEOUT_MS }, async () => {
     const [settings = '', github = '', gitlab = ''] = blocksOf('ci.md', 'yaml')
-    await using mirror = await startMirror({ origin })
+    const [port] = await freePorts(1)
     const jobs = await client('jobs')
-    const workspace = /\$\{\{ github.workspace \}\}|\$CI_PROJECT_DIR/
-    const here = (text: string) =>
-      parse(text.replaceAll('https://mirror.example.com:8443/', mirror.url).replace(workspace, jobs.home))
-    const config = here(settings)
+    await keepInstallsIn(jobs)
+    const here = (text: string) => parse(text.replaceAll('mirror.example.com:8443', `localhost:${port}`))
+    const config = { ...here(settings), listen: { port }, admin: 'off' }
     await jobs.write('keys.json', JSON.stringify(key.keySet))
     for (const identity of config.auth.identities) identity.keys = join(jobs.home, 'keys.json')
-    await mirror.reload(config)
+    await using mirror = await spawnMirror({ origin, config })
     expect((await mirror.index('hashicorp/null')).status).toBe(401)
     await jobs.write('ci/ca.pem', mirror.caPem)
     await jobs.write('main.tf', PROVIDER)
 
-    const { env, steps } = here(github).jobs.init
+    const [, setUp, init] = here(github).jobs.init.steps
     issuer = config.auth.identities[0].issuer
     const ofGithub = await runner.prepare('github', github)
-    expect(await jobs.run(steps.at(-1).run, { ...ofGithub.env, ...env })).toContain(INITIALIZED)
+    const inputs = Object.entries(setUp.with).map(([name, value]) => [`INPUT_${name.toUpperCase()}`, value])
+    const files = { RUNNER_TEMP: jobs.home, GITHUB_PATH: 'path', GITHUB_ENV: 'env', GITHUB_OUTPUT: 'output' }
+    const workflow = `'${process.execPath}' '${ACTION}'\nPATH=$(cat path):$PATH\n${init.run}`
+    expect(await jobs.run(workflow, { ...ofGithub.env, ...files, ...Object.fromEntries(inputs) })).toContain(
+      INITIALIZED,
+    )
 
-    const { variables, script } = here(gitlab).init
+    const { script } = here(gitlab).init
     issuer = config.auth.identities[1].issuer
     const ofGitlab = await runner.prepare('gitlab', stringify(here(gitlab)))
     const [check = ''] = blocksOf('ci.md', 'sh')
     const commands = ['rm -r .terraform', ...script, check.replace(' --check', ''), check].join('\n')
-    expect(await jobs.run(commands, { ...ofGitlab.env, ...variables })).toContain(INITIALIZED)
+    expect(await jobs.run(commands, ofGitlab.env)).toContain(INITIALIZED)
   })
 
   test('two replicas that share a bucket', { timeout: TIMEOUT_MS }, async () => {

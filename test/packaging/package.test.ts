@@ -130,6 +130,7 @@ describe(`the package for linux-${process.arch}`, () => {
     expect(archive.status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes).toEqual([`zh:${sha256}`, expect.stringMatching(/^h1:/)])
+    expect((await mirror.ask('/install/terramirror.tgz')).status).toBe(200)
     const exited = once(mirror.child, 'exit')
     mirror.child.kill('SIGTERM')
     expect(await exited).toEqual([0, null])
