@@ -10,13 +10,13 @@ import { writeAtomically } from '../../base/files/replace-file.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { withProgress } from '../../command-line/transfer-progress.ts'
 import { parseTime } from '../../config/units.ts'
 import type { AdminClient, Query } from '../api/client.ts'
 import { TooOld } from '../api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { findPrefix } from '../cached-items.ts'
 import { unpackMirrorDirectory } from '../mirror-directory.ts'
-import { withProgress } from '../transfer-progress.ts'
 
 /** Writes all that comes. @throws CommandError; what `bytes` throws */
 type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>

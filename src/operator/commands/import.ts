@@ -7,12 +7,12 @@ import { type ImportedItem, ImportResult } from '../../admin-api/transfer.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { collect, readTextFile } from '../../command-line/text-files.ts'
+import { withProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
 import { Refusal } from '../api/failure.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatItemResult, formatOutcomes, isBad } from '../job/progress-text.ts'
 import { packMirrorDirectory, readMirrorDirectory } from '../mirror-directory.ts'
-import { withProgress } from '../transfer-progress.ts'
 
 const EXAMPLES = [
   'terramirror import mirror.tar',

@@ -7,6 +7,7 @@ import { CommandError, parseArgument, wrongUse } from '../../command-line/comman
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { printable } from '../../command-line/terminal/printable.ts'
 import { collect } from '../../command-line/text-files.ts'
+import { withProgress } from '../../command-line/transfer-progress.ts'
 import { assertItemVersion, parseFullAddress } from '../../terraform/protocol/item-address.ts'
 import type { AdminClient, Query } from '../api/client.ts'
 import { TooOld } from '../api/failure.ts'
@@ -15,7 +16,6 @@ import { readModuleRelease } from '../publish/module-release.ts'
 import type { Patterns } from '../publish/module-selection.ts'
 import { readProviderRelease } from '../publish/provider-release.ts'
 import { packRelease, type Release } from '../publish/release.ts'
-import { withProgress } from '../transfer-progress.ts'
 
 const EXAMPLES = [
   'terramirror publish dist tf.acme.example/team/tool',

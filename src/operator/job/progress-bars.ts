@@ -1,11 +1,11 @@
 import cliProgress, { type MultiBar, type SingleBar } from 'cli-progress'
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import { printable } from '../../command-line/terminal/printable.ts'
+import { formatBar, formatBytes, formatPace } from '../../command-line/terminal/progress.ts'
+import { Rate } from '../../command-line/terminal/rate.ts'
 import type { JobDisplay } from './job-display.ts'
-import { formatBytes, formatItemResult, formatPace, isTelling } from './progress-text.ts'
-import { Rate } from './rate.ts'
+import { formatItemResult, isTelling } from './progress-text.ts'
 
-const WIDTH = 30
 const CLEAR_REST_OF_LINE = '\u001b[K'
 
 /** A job as two bars, items and bytes, that stay at the bottom of the terminal; they are gone once it is disposed of. */
@@ -69,9 +69,4 @@ export class ProgressBars implements JobDisplay {
     const bar = formatBar(progress.bytes, progress.totalBytes ?? 0)
     return `bytes ${bar} ${formatBytes(progress)}${pace === '' ? '' : `, ${pace}`}`
   }
-}
-
-function formatBar(value: number, total: number): string {
-  const filled = total === 0 ? 0 : Math.min(WIDTH, Math.floor((WIDTH * value) / total))
-  return `[${'='.repeat(filled)}${'-'.repeat(WIDTH - filled)}]`
 }

@@ -1,8 +1,9 @@
 import type { Job, JobItem } from '../../admin-api/jobs.ts'
 import { note } from '../../command-line/terminal/output.ts'
+import { formatBytes, formatPace } from '../../command-line/terminal/progress.ts'
+import { Rate } from '../../command-line/terminal/rate.ts'
 import type { JobDisplay } from './job-display.ts'
-import { formatBytes, formatItemResult, formatPace, isTelling } from './progress-text.ts'
-import { Rate } from './rate.ts'
+import { formatItemResult, isTelling } from './progress-text.ts'
 
 const SHORTEST_MS = 1_000
 const LONGEST_MS = 10_000

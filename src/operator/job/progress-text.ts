@@ -1,6 +1,4 @@
-import prettyBytes from 'pretty-bytes'
 import type { Job, JobItem, JobOutcome } from '../../admin-api/jobs.ts'
-import { formatSeconds } from '../../command-line/terminal/age.ts'
 
 /** What has outcomes: the kinds of jobs, and what is waited for. */
 export type Work = Job['kind'] | 'import'
@@ -59,19 +57,4 @@ export function formatItemResult(kind: Work, { item, outcome, reason, code }: Om
   const what = outcome === null ? 'not decided' : WORDS[kind][outcome]
   const why = reason === undefined ? '' : `: ${reason.replaceAll('\n', ' ')}`
   return `${item}: ${what}${why}${code === undefined ? '' : ` (${code})`}`
-}
-
-type Bytes = Pick<Job['progress'], 'bytes' | 'totalBytes'>
-
-/** `1.2 GB of 3.4 GB`, or without the whole where it is not known. */
-export function formatBytes({ bytes, totalBytes }: Bytes): string {
-  return totalBytes === null ? prettyBytes(bytes) : `${prettyBytes(bytes)} of ${prettyBytes(totalBytes)}`
-}
-
-/** `45 MB/s, 48 s left`; as much of it as can be told, perhaps nothing. */
-export function formatPace({ bytes, totalBytes }: Bytes, perSecond: number | undefined): string {
-  if (perSecond === undefined || perSecond <= 0) return ''
-  const rate = `${prettyBytes(Math.round(perSecond))}/s`
-  const left = totalBytes === null ? 0 : (totalBytes - bytes) / perSecond
-  return left > 0 ? `${rate}, ${formatSeconds(left)} left` : rate
 }

@@ -1,8 +1,8 @@
-import { CommandError } from '../command-line/command-error.ts'
-import { note } from '../command-line/terminal/output.ts'
-import { Interruption } from './job/interruption.ts'
-import { formatBytes, formatPace } from './job/progress-text.ts'
-import { Rate } from './job/rate.ts'
+import { CommandError } from './command-error.ts'
+import { Interruption } from './interruption.ts'
+import { note } from './terminal/output.ts'
+import { formatBar, formatBytes, formatPace } from './terminal/progress.ts'
+import { Rate } from './terminal/rate.ts'
 
 const REDRAW_MS = 200
 const LINE_MS = 10_000
@@ -41,7 +41,8 @@ export async function withProgress<T>(
         shownAt = now
         // The headers of a tar make it a little larger than its files.
         const progress = { bytes, totalBytes: total === undefined ? null : Math.max(total, bytes) }
-        const line = `${what}: ${[formatBytes(progress), formatPace(progress, rate.perSecond(now))].filter(Boolean).join(', ')}`
+        const bar = redraws && total !== undefined ? `${formatBar(bytes, total)} ` : ''
+        const line = `${what}: ${bar}${[formatBytes(progress), formatPace(progress, rate.perSecond(now))].filter(Boolean).join(', ')}`
         if (redraws) process.stderr.write(`${TO_START_OF_LINE}${line}`)
         else note(line)
       }

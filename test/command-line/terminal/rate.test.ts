@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { Rate } from '../../../src/operator/job/rate.ts'
+import { Rate } from '../../../src/command-line/terminal/rate.ts'
 
 test('a rate is that of the last ten seconds, and falls to nothing when nothing comes', () => {
   const rate = new Rate()

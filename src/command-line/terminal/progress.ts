@@ -1,0 +1,27 @@
+import prettyBytes from 'pretty-bytes'
+import { formatSeconds } from './age.ts'
+
+const BAR_WIDTH = 30
+
+interface Bytes {
+  readonly bytes: number
+  readonly totalBytes: number | null
+}
+
+/** `1.2 GB of 3.4 GB`, or without the whole where it is not known. */
+export function formatBytes({ bytes, totalBytes }: Bytes): string {
+  return totalBytes === null ? prettyBytes(bytes) : `${prettyBytes(bytes)} of ${prettyBytes(totalBytes)}`
+}
+
+/** `45 MB/s, 48 s left`; as much of it as can be told, perhaps nothing. */
+export function formatPace({ bytes, totalBytes }: Bytes, perSecond: number | undefined): string {
+  if (perSecond === undefined || perSecond <= 0) return ''
+  const rate = `${prettyBytes(Math.round(perSecond))}/s`
+  const left = totalBytes === null ? 0 : (totalBytes - bytes) / perSecond
+  return left > 0 ? `${rate}, ${formatSeconds(left)} left` : rate
+}
+
+export function formatBar(value: number, total: number): string {
+  const filled = total === 0 ? 0 : Math.min(BAR_WIDTH, Math.floor((BAR_WIDTH * value) / total))
+  return `[${'='.repeat(filled)}${'-'.repeat(BAR_WIDTH - filled)}]`
+}
