@@ -93,6 +93,14 @@ git:
     #address: 10.1.2.3:8443 # connect here instead of resolving the name; TLS still checks the name
     #allowPrivateAddresses: true # this host may have a private address; default false
 
+# Serves terraform, tofu and terragrunt themselves: see docs/programs.md. "programs: {}" is enough.
+#programs:
+  #terraform: # or tofu, or terragrunt
+    #url: https://files.acme.example/terraform/ # replaces the maker's release site
+    #keys: ./release.asc # replaces the maker's built-in key
+    #caFile: ./acme-ca.pem # trusted in addition to the public roots
+    #allowPrivateAddresses: true # this site may have a private address; default false
+
 # How requests are sent to origins.
 upstream:
   connectTimeout: 5s # for the DNS lookup, the connection and the TLS handshake
@@ -175,6 +183,7 @@ verification:
   #providers: { include: ["*/*/*"], exclude: ["*/*/abandoned"] } # without a host: registry.terraform.io
   #modules: { include: ["terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
   #git: { include: ["github.com/acme/*"], exclude: [] } # and for git repositories
+  #programs: { include: [terraform, tofu], exclude: [] } # and for programs
   #versions: { hashicorp/aws: ">= 5.0, != 5.90.0" } # other versions are hidden
   #minimumAge: 3d # a version is hidden until it is this old
   #minimumAgeFor: { "hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions

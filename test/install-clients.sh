@@ -21,6 +21,7 @@ case $(CHECKPOINT_DISABLE=1 terraform version 2>/dev/null) in
 esac
 install opentofu =1.11 --no-deps
 install terragrunt '' --no-deps
+install mise ''
 install terraform-provider-random '' --no-deps
 install kubernetes-helm =4 --no-deps
 case $(node --version 2>/dev/null) in v20.*) ;; *) install nodejs =20 ;; esac

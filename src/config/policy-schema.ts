@@ -1,6 +1,8 @@
 import { z } from 'zod'
 import { isMirrorError } from '../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
+import { findProgram, findProgramNamed } from '../terraform/protocol/programs.ts'
+import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { REPOSITORY_PATTERN } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
@@ -11,6 +13,7 @@ import { entry, filled, flag, time } from './value-kinds.ts'
 const YEAR = 365 * 86_400_000
 const PROVIDERS = 'providers such as hashicorp/aws, hashicorp/* or registry.acme.example/*/*'
 const MODULES = 'modules such as terraform-aws-modules/*/* or registry.acme.example/*/*/*'
+const PROGRAMS = 'terraform, tofu or terragrunt'
 
 /** The rules of the common policy, and of each named one. */
 export function policyRules() {
@@ -21,18 +24,27 @@ export function policyRules() {
     providers: selection(providers, 'providers', ['hashicorp/*', '*/*/abandoned']),
     modules: selection(modules, 'registry modules', ['terraform-aws-modules/*/*', 'acme/legacy/aws']),
     git: selection(repositories, 'git repositories', ['github.com/acme/*', 'github.com/acme/secrets']),
-    versions: byPattern((text) => keyOf(parseAnyPattern(text)), `${PROVIDERS}, or ${MODULES}`, constraint()).meta({
+    programs: selection(parsed(parseProgram, PROGRAMS), 'programs', ['tofu', 'terraform']),
+    versions: byPattern(
+      (text) => keyOf(parseAnyPattern(text)),
+      `${PROVIDERS}, or ${MODULES}, or ${PROGRAMS}`,
+      constraint(),
+    ).meta({
       kind: 'pattern: constraint',
-      description: 'The allowed versions of providers and modules. Every entry that matches applies.',
+      description: 'The allowed versions of providers, modules and programs. Every entry that matches applies.',
       example: { 'hashicorp/aws': '>= 5.0, != 5.90.0' },
     }),
     minimumAge: time(0, 10 * YEAR)
       .prefault('0s')
       .meta({ description: 'A version is hidden until it is this old.', example: '3d' }),
-    minimumAgeFor: byPattern(parseAgeKey, `${PROVIDERS}, or ${MODULES}, optionally with one version`, age()).meta({
+    minimumAgeFor: byPattern(
+      parseAgeKey,
+      `${PROVIDERS}, or ${MODULES}, or ${PROGRAMS}, optionally with one version`,
+      age(),
+    ).meta({
       kind: 'pattern: time',
       description:
-        'Replaces `minimumAge` for these providers and modules. A pattern can be followed by one version. [The most specific entry wins](policies.md#exceptions).',
+        'Replaces `minimumAge` for these providers, modules and programs. A pattern can be followed by one version. [The most specific entry wins](policies.md#exceptions).',
       example: { 'tf.acme.example/*/*': '0s', 'hashicorp/aws 5.90.1': '0s' },
     }),
     preReleases: flag().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
@@ -50,9 +62,9 @@ type Rules = z.output<ReturnType<typeof policyRules>>
 /** The named policies that allow no type of item, such as one with only `minimumAge`. That is rarely what was meant. */
 export function listEmptyPolicies(policies: Readonly<Record<string, Rules>>): { path: KeyPath; problem: string }[] {
   const problem =
-    'its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}" or "git: {}" to allow that type'
+    'its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}", "git: {}" or "programs: {}" to allow that type'
   return Object.entries(policies)
-    .filter(([, { providers, modules, git }]) => (providers ?? modules ?? git) === undefined)
+    .filter(([, { providers, modules, git, programs }]) => (providers ?? modules ?? git ?? programs) === undefined)
     .map(([name]) => ({ path: ['policies', name], problem }))
 }
 
@@ -70,7 +82,7 @@ export function listIdleRules(
       const section = key === 'git' ? 'git' : 'origins'
       return patterns.flatMap((pattern) => {
         const [host = ''] = pattern.split('/')
-        if (host === '*' || isServed(host, section)) return []
+        if (host === '*' || findProgram(pattern) || isServed(host, section)) return []
         const hint = host === 'registry.terraform.io' ? '; a pattern without a host means that registry' : ''
         return [
           {
@@ -168,7 +180,12 @@ function parsed<Value>(parse: (text: string) => Value | undefined, expected: str
 }
 
 function parseAnyPattern(text: string): AddressPattern | undefined {
-  return parseAddressPattern(text, 'provider') ?? parseAddressPattern(text, 'module')
+  return parseProgram(text) ?? parseAddressPattern(text, 'provider') ?? parseAddressPattern(text, 'module')
+}
+
+function parseProgram(name: string): AddressPattern | undefined {
+  const program = findProgramNamed(name)
+  return program && parseAddressPattern(formatProviderAddress(program.address), 'provider')
 }
 
 function parseRepositories(text: string): string | undefined {

@@ -10,7 +10,7 @@ import { formatKeyPath } from './schema-path.ts'
  * @throws MirrorError `CONFIGURATION` if they do not fit the keys that stay
  */
 export function takeReloadable(running: Config, wanted: Config): Config {
-  const { auth, policy, policies, origins, hosts, upstream, verification } = wanted
+  const { auth, policy, policies, origins, programs, hosts, upstream, verification } = wanted
   const { maxArchiveSize, recheckAfter } = wanted.archives
   const config: Config = {
     ...running,
@@ -18,6 +18,7 @@ export function takeReloadable(running: Config, wanted: Config): Config {
     policy,
     policies,
     origins,
+    programs,
     hosts,
     // Without a git host at the start, nothing is loaded that could serve one.
     git: Object.keys(running.git).length === 0 ? running.git : wanted.git,

@@ -2,6 +2,7 @@ import { resolve } from 'node:path'
 import { z } from 'zod'
 import { parseHostname } from '../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { findProgramAt } from '../terraform/protocol/programs.ts'
 import { host, hostRecord, mirrorUrl } from './address-kinds.ts'
 import { admin, completeAdmin } from './admin-schema.ts'
 import { checkAuth } from './auth-rules.ts'
@@ -12,6 +13,7 @@ import { listen } from './listen-schema.ts'
 import { expiredKeys, hostCredentials, origin, signatures } from './origin-schema.ts'
 import { policyRules } from './policy-schema.ts'
 import { prefetch } from './prefetch-schema.ts'
+import { programs } from './programs-schema.ts'
 import { shared } from './shared-schema.ts'
 import { tokenName } from './token-schema.ts'
 import { upstream } from './upstream-schema.ts'
@@ -43,6 +45,10 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
     for (const [host, { filesystem }] of Object.entries(configured)) {
       if (filesystem === undefined || /^[^*]+\./.test(host)) continue
       const message = 'expected one host name with a dot, such as tf.acme.example'
+      context.addIssue({ code: 'custom', path: ['origins', host], message })
+    }
+    for (const host of Object.keys(configured).filter(findProgramAt)) {
+      const message = 'this host is not a registry; to serve its program, add "programs: {}" instead'
       context.addIssue({ code: 'custom', path: ['origins', host], message })
     }
     if (defaultOrigin !== undefined && findOriginKey(Object.keys(configured), defaultOrigin) === undefined) {
@@ -117,6 +123,11 @@ export function createSections(directory: string) {
       .describe(
         'Git hosts whose repositories are served below `/git/HOST/`, read-only. Their credentials go in `hosts`.',
       ),
+    programs: programs(path)
+      .optional()
+      .describe(
+        'Serves [`terraform`, `tofu` and `terragrunt` themselves](programs.md). Off without this section. `programs: {}` serves all three from their makers, and an entry with one of these names changes the source of that program.',
+      ),
     upstream: upstream(path).describe('How the mirror connects to origins.'),
     freshness: section({
       versions: time(0, 30 * DAY)
@@ -183,7 +194,7 @@ export function createSections(directory: string) {
     policies: entry(z.record(tokenName(), entry(policyRules())))
       .prefault({})
       .describe(
-        'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}` or `git: {}` to allow that type.',
+        'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}`, `git: {}` or `programs: {}` to allow that type.',
       ),
     admin: admin(path),
     verify: section({

@@ -104,7 +104,7 @@ export async function findPrefix(
   const text = words.join(' ').replace('@', ' ').trim()
   const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(words)
   if (repository !== undefined) return `${repository} `
-  const [host = ''] = text.split('/', 1)
+  const [host = ''] = text.split(/[/ ]/, 1)
   if (text === '' || /[.:]/.test(host)) return text
   const item = parseItem(words)
   let cached = await findCached(client, item, { published })

@@ -83,7 +83,10 @@ function table(keys: readonly KeyReference[]): string {
 
 /** `origins.HOST.token`. */
 function nameOf(path: readonly string[]): string {
-  return path.join('.').replace('tokens.*', 'tokens.NAME').replaceAll('*', 'HOST')
+  return path
+    .join('.')
+    .replace(/(tokens|programs)\.\*/, '$1.NAME')
+    .replaceAll('*', 'HOST')
 }
 
 function write(value: unknown): string {

@@ -118,7 +118,7 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
       // The other half is for unpacked providers. Progressive delivery lets them be unpacked while they arrive.
       const archives = { maxSize: `${Math.floor(findCacheLimit() / 2)}B`, delivery: 'progressive' }
       const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
-      const defaults = { git, verify: { every: 'off' }, log: { level: 'warn', format: 'text' } }
+      const defaults = { git, programs: {}, verify: { every: 'off' }, log: { level: 'warn', format: 'text' } }
       return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, ...fixed }
     },
   })

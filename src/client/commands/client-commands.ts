@@ -13,6 +13,11 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
     load: async () => (await import('./lock.ts')).defineLock,
   },
   {
+    name: 'install',
+    description: "install terraform, tofu or terragrunt through a mirror, and verify the maker's signature",
+    load: async () => (await import('./install.ts')).defineInstall,
+  },
+  {
     name: 'login',
     description: "sign in to a mirror with your company's OIDC provider",
     load: async () => (await import('./login.ts')).defineLogin,

@@ -19,12 +19,14 @@ import {
   type GitTarget,
 } from '../../terraform/protocol/git-client-configuration.ts'
 import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
+import { formatInstallerConfiguration } from '../../terraform/protocol/installer-configuration.ts'
 import {
   findAudience,
   formatJobConfiguration,
   type JobCredentials,
 } from '../../terraform/protocol/job-client-configuration.ts'
 import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
+import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
 import { openMirror } from '../open-mirror.ts'
 import { addTrustOptions } from './connection-options.ts'
@@ -40,6 +42,7 @@ Examples:
   terramirror client-config --protocol host --config /etc/terramirror/config.yaml
   terramirror client-config --protocol host --mirror https://mirror.example.com/
   terramirror client-config --git gitconfig >> ~/.gitconfig
+  terramirror client-config --programs >> ~/.profile
   terramirror client-config --token --protocol host > ~/.terraformrc
   terramirror client-config --job gitlab --token
   terramirror client-config --job github --jwt
@@ -54,6 +57,7 @@ interface Options extends ConfigOptions, TrustOptions {
   readonly direct: boolean
   readonly baseUrl?: string
   readonly git?: GitTarget
+  readonly programs?: true
   readonly job?: JobSystem
   readonly token?: string | true
   readonly jwt?: string | true
@@ -64,6 +68,7 @@ interface MirrorFacts {
   readonly baseUrl: string
   readonly origins: readonly string[]
   readonly git: GitHosts
+  readonly programs?: readonly string[] | undefined
   readonly hasOwnAuthority: boolean
   readonly needsCredentials: boolean
   readonly identities: readonly { readonly audience: string }[]
@@ -86,6 +91,14 @@ export function addClientConfig(program: Command): void {
       new Option('--git <where>', 'print a configuration for git instead, for modules with git sources').choices(
         GIT_TARGETS,
       ),
+    )
+    .addOption(
+      new Option('--programs', 'print the settings of tfenv, tenv, mise and other installers instead').conflicts([
+        'git',
+        'job',
+        'token',
+        'jwt',
+      ]),
     )
     .addOption(new Option('--job <system>', 'print a CI job or a pod that runs init').choices(JOB_SYSTEMS))
     .option(
@@ -114,6 +127,7 @@ export function addClientConfig(program: Command): void {
 async function printConfiguration(options: Options): Promise<void> {
   checkCombination(options)
   const mirror = await (options.mirror === undefined ? readFacts(options) : fetchFacts(options.mirror, options))
+  if (options.programs) return printInstallerConfiguration(mirror)
   const { protocol, hostname, username } = new URL(mirror.baseUrl)
   const hasCredentials = (options.token ?? options.jwt) !== undefined
   if (hasCredentials && protocol === 'http:' && !isLoopback(hostname)) {
@@ -135,6 +149,14 @@ async function printConfiguration(options: Options): Promise<void> {
   }
 }
 
+function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needsCredentials }: MirrorFacts): void {
+  if (programs === undefined)
+    throw wrongUse('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
+  process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
+  const needs = [needsCredentials && 'a token', hasOwnAuthority && "the mirror's CA"].filter(Boolean).join(' and ')
+  if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/programs.md#other-installers\n`)
+}
+
 async function readFacts(options: Options): Promise<MirrorFacts> {
   const given = options.baseUrl === undefined ? undefined : readBaseUrl(options.baseUrl, '--base-url', options)
   const config = await loadConfigFor(options)
@@ -147,6 +169,7 @@ async function readFacts(options: Options): Promise<MirrorFacts> {
     baseUrl,
     origins: Object.keys(origins),
     git,
+    programs: config.programs && PROGRAM_NAMES,
     hasOwnAuthority: listen.tls !== 'off' && 'auto' in listen.tls,
     needsCredentials: auth?.anonymous === 'refuse',
     identities: auth?.identities ?? [],

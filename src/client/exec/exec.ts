@@ -4,6 +4,7 @@ import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { tfenvRemote } from '../../terraform/protocol/installer-configuration.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
 import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
@@ -70,7 +71,10 @@ export async function execute(
     configVariable: { name, value: own[name] },
   }
   const session = await inTemporaryDirectory(() => Session.create(settings, opened))
-  const env = { ...own, [SESSION_VARIABLE]: session.directory }
+  const tfenv = profile.programs?.includes('terraform') && {
+    TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemote(settings.url),
+  }
+  const env = { ...own, ...tfenv, [SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
   const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 

@@ -1,6 +1,8 @@
 import type { IncomingMessage } from 'node:http'
 import { unescape as decodePath } from 'node:querystring'
 import { pluralize } from '../../base/plural.ts'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { findArchivePlatform, parseReleasePath, RELEASES_PATH } from '../../terraform/protocol/programs.ts'
 import {
   findRepositoryAddress,
   formatRepositoryAddress,
@@ -133,10 +135,17 @@ export function findRepository(path: string): RepositoryAddress | undefined {
 function findItem(path: string): string | undefined {
   const repository = findRepository(path)
   if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
+  if (path.startsWith(RELEASES_PATH)) return findProgramItem(path.slice(RELEASES_PATH.length))
   const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
   const [, ...module] = MODULE_LOCATION.exec(path) ?? []
   const words = module.length > 0 ? ['module', ...module] : provider
   return words.length === 0 ? undefined : decodePath(words.join(' '))
+}
+
+function findProgramItem(path: string): string | undefined {
+  const { program, version = '', filename = '' } = parseReleasePath(path) ?? {}
+  const platform = program && findArchivePlatform(program, version, filename)
+  return platform && `${program.name} ${version} ${formatPlatform(platform)}`
 }
 
 /** The address in a line for `warm --from-file`. */

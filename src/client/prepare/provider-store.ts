@@ -190,7 +190,8 @@ export class ProviderStore {
     let remaining =
       limit -
       (await measure(join(this.#cache, 'mirror', 'blobs'))) -
-      (await measure(join(this.#cache, 'mirror', 'git')))
+      (await measure(join(this.#cache, 'mirror', 'git'))) -
+      (await measure(join(this.#cache, 'programs')))
     for (const { digest, bytes } of entries.sort((a, b) => b.usedAt - a.usedAt)) {
       remaining -= bytes
       if (remaining < 0 || bytes === 0) await this.remove(digest)

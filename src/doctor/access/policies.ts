@@ -49,7 +49,7 @@ function enforcedPolicies(name: string | undefined, { config }: CheckContext): P
 }
 
 function summarize(name: string | undefined, context: CheckContext): string {
-  const { origins, git } = context.config
+  const { origins, git, programs } = context.config
   const policies = enforcedPolicies(name, context)
   if (policies.length === 0) return 'everything that the mirror serves'
   const hidden = Object.keys(origins).filter((host) => !host.startsWith('*.') && !showsOrigin(policies, host))
@@ -57,12 +57,13 @@ function summarize(name: string | undefined, context: CheckContext): string {
     describeKind(policies, 'providers'),
     describeKind(policies, 'modules'),
     ...(Object.keys(git).length === 0 ? [] : [describeKind(policies, 'git')]),
+    ...(programs === undefined ? [] : [describeKind(policies, 'programs')]),
     ...(hidden.length === 0 ? [] : [`nothing from ${hidden.join(', ')}`]),
     ...new Set(policies.flatMap(describeVersionRules)),
   ].join('; ')
 }
 
-function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules' | 'git'): string {
+function describeKind(policies: readonly Policy[], kind: 'providers' | 'modules' | 'git' | 'programs'): string {
   const noun = kind === 'git' ? 'git repositories' : kind
   const selections = policies.map((policy): Selection<string> | undefined => policy[kind]).reverse()
   if (selections.includes(undefined)) return `no ${noun}`

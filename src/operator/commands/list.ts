@@ -15,6 +15,7 @@ import { wrongUse } from '../../command-line/command-error.ts'
 import { formatAge } from '../../command-line/terminal/age.ts'
 import { note } from '../../command-line/terminal/output.ts'
 import type { Column } from '../../command-line/terminal/table.ts'
+import { findProgramAt } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { pagesWithPublished } from '../cached-items.ts'
@@ -57,7 +58,11 @@ const usage: readonly Column<ListedPackage | ListedModule | CachedRepository>[] 
 ]
 
 const packageColumns: readonly Column<ListedPackage>[] = [
-  { title: 'PROVIDER', cell: (cached) => `${cached.origin}/${cached.namespace}/${cached.type}` },
+  {
+    title: 'PROVIDER',
+    cell: ({ origin, namespace, type }) =>
+      findProgramAt(origin) ? `${type} (program)` : `${origin}/${namespace}/${type}`,
+  },
   { title: 'VERSION', cell: ({ version }) => version },
   { title: 'PLATFORM', cell: ({ platform }) => platform },
   ...usage,

@@ -30,6 +30,7 @@ const EXAMPLES = [
   'terramirror warm hashicorp/aws --for terraform --for tofu',
   'terramirror warm --lock-file infra/.terraform.lock.hcl --pin prod',
   'terramirror warm --module terraform-aws-modules/vpc/aws@5.1.0',
+  'terramirror warm terraform@1.15.5 tofu@latest',
   'terramirror warm --from-file providers.txt --platform all --dry-run',
 ]
 
@@ -38,6 +39,7 @@ What to warm:
   A provider or module as in the other commands, optionally with a host, a version and a platform: hashicorp/aws 5.100.0
   linux_amd64. The version uses Terraform's syntax: 5.100.0, '~> 5.0' (in quotes, because > is special to the shell),
   '>= 5.0, < 6.0', or latest, the default.
+  A program is named in the same way: terraform, tofu or terragrunt. In a directory, version files name programs too.
   An argument that begins with ./, ../ or / is a directory. Every root module, Terraform Stack, and Terragrunt unit or stack in
   and below it is read as init would. What cannot be fetched or resolved is listed as "not covered".
   An address without a host means registry.terraform.io for Terraform and registry.opentofu.org for OpenTofu. In a directory,
@@ -57,7 +59,10 @@ interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
 export function defineWarm(command: Command): void {
   addAdminOptions(
     command
-      .argument('[what...]', "providers and modules, e.g. hashicorp/aws 5.100.0 or 'hashicorp/aws@~> 5.0', or ./DIR")
+      .argument(
+        '[what...]',
+        "providers, modules and programs, e.g. hashicorp/aws 5.100.0 or 'hashicorp/aws@~> 5.0', or ./DIR",
+      )
       .option('--module <source>', 'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; may be repeated', collect, [])
       .option('--lock-file <file>', 'everything in a lock file; may be repeated', collect, [])
       .option('--from-file <file>', 'a list, one item per line; - is standard input; may be repeated', collect, [])

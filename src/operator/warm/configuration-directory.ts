@@ -10,6 +10,7 @@ import { ROOT_FILES, readRoot } from '../../terraform/hcl/root-needs.ts'
 import { joinPath, parentOf, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { VariableFiles } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import { VERSION_FILES } from '../../terraform/protocol/version-files.ts'
 import { reportOtherVariableFiles } from './other-variable-files.ts'
 import { RecordedFiles } from './recorded-files.ts'
 
@@ -80,6 +81,7 @@ export async function readConfigurationDirectory(
   const usesPaths = [...recorded.texts.keys()].some(
     (path) => kindOfFile(posix.basename(path)) === undefined || isTerragrunt(path),
   )
+  recordVersionFiles(read, recorded, local)
   const checkout: Checkout = {
     ...(usesPaths && { location: recorded.files.location }),
     ...(recorded.links.size > 0 && { links: Object.fromEntries(recorded.links) }),
@@ -138,6 +140,21 @@ async function readCandidates(candidates: readonly Candidate[], recorded: Record
     read.push({ ...candidate, needs, variables: requested })
   }
   return read
+}
+
+/** Version managers look in a directory and in those above it. A mirror that serves no programs ignores these files. */
+function recordVersionFiles(candidates: readonly Candidate[], recorded: RecordedFiles, local: LocalDirectory): void {
+  const visited = new Set<string>()
+  for (let { path } of candidates) {
+    for (; !visited.has(path) && local.contains(path); path = joinPath(path, '..')) {
+      visited.add(path)
+      const files = VERSION_FILES.map((name) => joinPath(path, name)).filter(
+        (file) => local.find(file)?.kind === 'file',
+      )
+      for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.files.read(file)
+      if (posix.join(local.top, path) === '/') break
+    }
+  }
 }
 
 /** The units of a stack may be in other repositories, and include any `.hcl` file from its directory upward. */

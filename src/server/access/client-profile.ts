@@ -4,13 +4,14 @@ import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.t
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { PROGRAMS } from '../../terraform/protocol/programs.ts'
 import { matchesRepository, narrowToPath } from '../../terraform/protocol/repository-patterns.ts'
 import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import type { FleetModules } from '../mirror/modules/module-fleet.ts'
 import { findVisible, type View } from '../mirror/view.ts'
 import { policiesOf } from './policies.ts'
 
-/** The origins and repositories that a caller may use, by the current configuration. */
+/** The origins, repositories and programs that a caller may use, by the current configuration. */
 export function createClientProfile(config: Config, view: View): ClientProfile {
   const policies = [undefined, ...Object.keys(config.policies)].flatMap((name) => policiesOf(config, name))
   const policyPatterns = [...new Set(policies.flatMap(({ git }) => git?.include ?? []))]
@@ -31,7 +32,10 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
     return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
   })
   const origins = Object.keys(config.origins).filter((origin) => view.allowsOrigin(origin as Hostname))
-  return { origins, git: Object.fromEntries(git) }
+  const programs = (view.servesPrograms?.() ? Object.values(PROGRAMS) : [])
+    .filter(({ address }) => view.filter?.allowsAddress({ kind: 'provider', address }) !== false)
+    .map(({ name }) => name)
+  return { origins, git: Object.fromEntries(git), ...(programs.length > 0 && { programs }) }
 }
 
 /**

@@ -1,7 +1,8 @@
 import type { Config } from '../../config/schema.ts'
 import type { Policy } from '../policy/policy.ts'
 
-const EVERYTHING = { exclude: [] }
+const ALL = { exclude: [] }
+const EVERYTHING = { providers: ALL, modules: ALL, git: ALL, programs: ALL }
 
 /**
  * The policies that apply to the callers of a named policy, or to those without one. The global policy allows kinds that
@@ -11,7 +12,7 @@ export function policiesOf(config: Pick<Config, 'policy' | 'policies'>, name: st
   const { policy: common } = config
   const own = name === undefined ? undefined : config.policies[name]
   return [
-    ...(common ? [{ name: 'policy', providers: EVERYTHING, modules: EVERYTHING, git: EVERYTHING, ...common }] : []),
+    ...(common ? [{ name: 'policy', ...EVERYTHING, ...common }] : []),
     ...(own ? [{ name: `policies.${name}`, ...own }] : []),
   ]
 }

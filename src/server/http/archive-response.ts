@@ -81,12 +81,13 @@ export async function sendArchive(
 export async function sendArrivingArchive(
   context: Context<HttpEnv>,
   { value, outcome }: CacheResult<ArrivingArchive>,
+  mediaType?: string,
 ): Promise<Response> {
   await using archive = value
   exchangeOf(context.env.incoming).outcome = outcome
   const { size } = archive
   context.env.outgoing.writeHead(200, {
-    ...archiveHeaders(context, outcome),
+    ...archiveHeaders(context, outcome, mediaType),
     ...(size === undefined ? {} : { 'Content-Length': size }),
   })
   return await sendBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })

@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import type { Credentials } from '../access/gate.ts'
 
 /** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
-const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|(?:[^/?]+\/)?\.well-known)\/)/
+const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
 /** No host, name or version begins with `~`. Git repositories may, but they have no links. */
 const LINK = /^(\/(?:providers|v1)\/[^?~]*\/)(~[^/?]*)\//
 

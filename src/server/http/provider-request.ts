@@ -1,5 +1,7 @@
 import type { Context } from 'hono'
+import { MirrorError } from '../../base/errors.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
+import { findProgramAt } from '../../terraform/protocol/programs.ts'
 import {
   formatProviderAddress,
   type ProviderAddress,
@@ -23,10 +25,14 @@ export interface ProviderRouteParts {
  * valid parts are.
  */
 
-/** The provider. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS` */
+/** The provider. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`; `ORIGIN_NOT_ALLOWED` for a program */
 export function providerAddressOf(context: Context<HttpEnv>): ProviderAddress {
   const { hostname = '', namespace = '', type = '' } = parametersOf(context)
   const address = parseProviderAddress({ hostname, namespace, type })
+  if (findProgramAt(address.hostname)) {
+    const message = `${address.hostname} is not a provider registry; programs are served below /releases/`
+    throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname: address.hostname })
+  }
   exchangeOf(context.env.incoming).fields.provider = formatProviderAddress(address)
   return address
 }

@@ -23,9 +23,10 @@ import { createModuleRegistryRoutes } from './module-registry-routes.ts'
 import { createNetworkMirrorRoutes } from './network-mirror-routes.ts'
 import { createPageRoutes, isBrowser, type PageParts, redirectBrowser, sendError, sendPage } from './page-routes.ts'
 import { createProviderRegistryRoutes } from './provider-registry-routes.ts'
+import { createReleaseRoutes, RELEASES_BASE, type ReleaseRouteParts } from './release-routes.ts'
 import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
 
-export interface PublicAppParts extends PageParts {
+export interface PublicAppParts extends PageParts, Pick<ReleaseRouteParts, 'programKeys'> {
   readonly providers: Providers
   readonly modules: Modules
   /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
@@ -60,6 +61,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   app.route(MODULE_REGISTRY_BASE, createModuleRegistryRoutes(parts))
   if (parts.repositories !== undefined) app.route(GIT_BASE, createGitRoutes(parts.repositories))
   app.route('/', createServiceDiscoveryRoutes(parts))
+  app.route(RELEASES_BASE, createReleaseRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createPageRoutes(parts))
   app.notFound((context) => {

@@ -10,9 +10,9 @@ import type { FrontPath } from './front-path.ts'
 import { createDispatch, type RequestListenerParts } from './request-listener.ts'
 import { isForwardedFrom, type TrustedProxies } from './trusted-proxies.ts'
 
-/** What clients and load balancers need before they have credentials. */
+/** What clients and load balancers need before they have credentials. Installers also fetch the makers' keys without any. */
 const OPEN_PATH =
-  /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json)(?:\?|$)/
+  /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json|releases\/[^/?#]+\/(?:\.well-known\/pgp-key\.txt|opentofu\.asc))(?:\?|$)/
 
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'account'> {

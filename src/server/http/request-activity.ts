@@ -41,9 +41,9 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
   }
 }
 
-function itemOf({ provider, module, repository, version }: Fields): string {
+function itemOf({ provider, module, program, repository, version }: Fields): string {
   if (repository !== undefined) return `git::https://${repository}`
-  return [provider ?? module, version].filter(Boolean).join(' ')
+  return [provider ?? module ?? program, version].filter(Boolean).join(' ')
 }
 
 /** False for scanners, for clients that left, and for the first request of git and browsers, which never has credentials. */

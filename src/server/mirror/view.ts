@@ -1,6 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { ItemAddress, ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { findProgram, type Program } from '../../terraform/protocol/programs.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CacheResult, Call } from './call.ts'
@@ -9,7 +10,9 @@ import type { CacheResult, Call } from './call.ts'
 export interface View {
   /** Part of the key under which rendered documents are cached. */
   readonly id: string
+  /** False for the hosts of programs, so that nothing takes a program for a provider unless it knows better. */
   readonly allowsOrigin: (hostname: Hostname) => boolean
+  readonly servesPrograms?: (() => boolean) | undefined
   /** Undefined if no policy applies. */
   readonly filter?: Filter | undefined
 }
@@ -30,6 +33,8 @@ export interface Filter {
   /** Runs `work` if the version is visible. Without `call`, no origin is queried for it. */
   version<T>(item: ItemVersion, call: Call | undefined, work: () => Promise<CacheResult<T>>): Promise<CacheResult<T>>
   allowsRepository(address: RepositoryAddress): boolean
+  /** False if a provider, module or program is hidden as a whole. Reports nothing. */
+  allowsAddress(item: ItemAddress): boolean
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
@@ -38,6 +43,20 @@ export function assertOriginAllowed(view: View, hostname: Hostname): void {
   const remedy = `add the host to "origins"${view.filter?.isEnforced ? ', and to your policy' : ''}`
   const message = `this mirror does not serve ${hostname}; its operator can ${remedy}`
   throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
+}
+
+/** @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+export function assertProgramsServed(view: View, { name, address: { hostname } }: Program): void {
+  if (view.servesPrograms?.()) return
+  const message = `this mirror does not serve ${name}; its operator can add "programs: {}" to the configuration`
+  throw new MirrorError('ORIGIN_NOT_ALLOWED', message, { hostname })
+}
+
+/** As `assertOriginAllowed`, for an item that may be a program. */
+export function assertServed(view: View, item: ItemAddress): void {
+  const program = findProgram(formatItemAddress(item))
+  if (program === undefined) assertOriginAllowed(view, item.address.hostname)
+  else assertProgramsServed(view, program)
 }
 
 /** A hidden repository fails like one that is not configured. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
@@ -61,7 +80,7 @@ export async function listVisible<Document>(
   call: Call,
   listing: Listing<Document>,
 ): Promise<CacheResult<Document>> {
-  assertOriginAllowed(view, item.address.hostname)
+  assertServed(view, item)
   return await (view.filter?.list(item, call, listing) ?? listing.get())
 }
 
@@ -75,7 +94,7 @@ export async function ifVisible<T>(
   call: Call | undefined,
   work: () => Promise<CacheResult<T>>,
 ): Promise<CacheResult<T>> {
-  assertOriginAllowed(view, item.address.hostname)
+  assertServed(view, item)
   return await (view.filter?.version(item, call, work) ?? work())
 }
 

@@ -1,6 +1,7 @@
 import { type AddressPattern, matchesAddress } from '../../terraform/protocol/address-pattern.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 import { formatItemAddress, type ItemAddress, type ItemKind } from '../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../terraform/protocol/programs.ts'
 import { comparablePath, type RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { isPrerelease, type Version } from '../../terraform/protocol/versions/version.ts'
 import {
@@ -31,6 +32,8 @@ export interface Policy {
   readonly name: string
   readonly providers?: Selection<AddressPattern>
   readonly modules?: Selection<AddressPattern>
+  /** Patterns are the full addresses of programs. */
+  readonly programs?: Selection<AddressPattern>
   /** Patterns are `HOST/PATH` in lowercase. */
   readonly git?: Selection<string>
   readonly versions: readonly { readonly pattern: AddressPattern; readonly constraint: VersionConstraint }[]
@@ -47,7 +50,7 @@ export interface Policy {
 /** Why a policy hides something. */
 export interface Objection {
   readonly policy: string
-  readonly rule: 'providers' | 'modules' | 'git' | 'versions' | 'preReleases' | 'minimumAge' | 'signers'
+  readonly rule: 'providers' | 'modules' | 'git' | 'programs' | 'versions' | 'preReleases' | 'minimumAge' | 'signers'
   readonly enforced: boolean
   /** For operators: it may name patterns and keys that callers must not learn. */
   readonly reason: string
@@ -68,10 +71,10 @@ export interface VersionFacts {
   readonly signers?: readonly ({ readonly keyId: string; readonly fingerprint: string } | undefined)[] | undefined
 }
 
-/** The objections to a provider or module as a whole. */
+/** The objections to a provider, module or program as a whole. */
 export function judgeAddress(policy: Policy, item: ItemAddress): Objection[] {
-  const rule = SECTIONS[item.kind]
   const address = formatItemAddress(item)
+  const rule = findProgram(address) ? 'programs' : SECTIONS[item.kind]
   const reason = findExclusion(policy[rule], (pattern) => matchesAddress(pattern, address))
   return reason === undefined ? [] : [objection(policy, rule, reason)]
 }

@@ -143,9 +143,10 @@ export class ConfiguredAccess {
 
   #createViews(config: Config): Views {
     const generation = ++this.#generation
+    const { allowsOrigin, servesPrograms } = this.#foundation.view
     const views = new Map<string | undefined, PolicyView>()
     for (const name of [undefined, ...Object.keys(config.policies)]) {
-      const view = { id: `${generation}/${name ?? ''}`, allowsOrigin: this.#foundation.view.allowsOrigin }
+      const view = { id: `${generation}/${name ?? ''}`, allowsOrigin, servesPrograms }
       const policies = policiesOf(config, name)
       views.set(name, policies.length === 0 ? view : this.#narrow(view, policies))
     }
@@ -153,7 +154,7 @@ export class ConfiguredAccess {
   }
 
   /** What the policies leave of a view. An origin of which they leave nothing counts as not configured. */
-  #narrow({ id, allowsOrigin }: View, policies: readonly Policy[]): PolicyView {
+  #narrow({ id, allowsOrigin, servesPrograms }: View, policies: readonly Policy[]): PolicyView {
     const shown = new LRUCache<string, boolean>({ max: 1_000, memoMethod: (host) => showsOrigin(policies, host) })
     const { sources } = this.#foundation
     const filter = new PolicyFilter(policies, {
@@ -162,7 +163,7 @@ export class ConfiguredAccess {
       sources,
       now: this.#commonNow,
     })
-    return { id, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
+    return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
   }
 
   async #createGate(auth: AuthConfig, stateDir: string, viewOf: (name: string | undefined) => View): Promise<Gate> {

@@ -2,6 +2,9 @@ import { randomUUID } from 'node:crypto'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { findProgramAt, PROGRAMS, type Program, type ProgramName } from '../../terraform/protocol/programs.ts'
+import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
+import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
 import { InHouseOrigins } from '../in-house/origins.ts'
 import { Metrics } from '../metrics/metrics.ts'
 import { ClientWork } from '../mirror/client-work.ts'
@@ -19,7 +22,12 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   const { config, version, now = Date.now, log } = options
   let originKeys = Object.keys(config.origins)
   const keyOf = (hostname: string): string | undefined => findOriginKey(originKeys, hostname)
-  const view: View = { id: 'everything', allowsOrigin: (hostname) => keyOf(hostname) !== undefined }
+  const view: View = {
+    id: 'everything',
+    allowsOrigin: (hostname) => keyOf(hostname) !== undefined && !findProgramAt(hostname),
+    servesPrograms: () => config.programs !== undefined,
+  }
+  let programKeys = await readAllProgramKeys(config)
   const metrics = new Metrics({ origins: originKeys, ...config.metrics })
   metrics.instance.describe({ version, sealed: config.mode === 'sealed' })
   const common = { config, version, metrics, shutdown, now, log }
@@ -56,6 +64,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     sources: createSources(config, { upstreams, inHouse, hasBucket: sharedStore !== undefined }),
     /** All configured origins, as operators see them: policies do not apply to operators. */
     view,
+    programKeys: ({ name }: Program) => programKeys[name],
     /** The name of this mirror in the hop header. */
     instanceId,
     clientWork: new ClientWork(),
@@ -63,7 +72,9 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     /** Reads the files that the origins of a configuration name, and returns the function that applies it. */
     async prepareOrigins(next: Config): Promise<() => void> {
       const steps = [await upstreams?.prepare(next), await inHouse.prepare(next)]
+      const nextKeys = await readAllProgramKeys(next)
       return () => {
+        programKeys = nextKeys
         originKeys = Object.keys(next.origins)
         origins.configure(next.origins)
         metrics.upstream.configure(originKeys)
@@ -71,6 +82,11 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
       }
     },
   }
+}
+
+async function readAllProgramKeys({ programs }: Config): Promise<Record<ProgramName, SigningKey>> {
+  const read = (name: ProgramName) => readProgramKeys(PROGRAMS[name], programs?.[name]?.keys, `programs.${name}.keys`)
+  return { terraform: await read('terraform'), tofu: await read('tofu'), terragrunt: await read('terragrunt') }
 }
 
 /** Decides for every origin where its content comes from. A sealed mirror has no `upstreams`, but may have in-house origins. */

@@ -5,6 +5,7 @@ import { readCaFiles } from '../../config/ca-files.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
+import { findProgramAt, type Program } from '../../terraform/protocol/programs.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { Discovery } from '../upstream/discovery.ts'
 import type { DiscoveryStore } from '../upstream/discovery-memory.ts'
@@ -20,6 +21,7 @@ import type { OriginStates } from '../upstream/origin-states.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
 import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
+import { ReleaseSiteUpstream } from '../upstream/release-site/release-site-upstream.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
 import {
   type ConnectionParts,
@@ -70,6 +72,7 @@ export class OriginUpstreams implements AsyncDisposable {
   readonly #clients = new Set<OriginClient>()
   /** Origins that the configuration names. Hosts that clients invent never evict them. */
   readonly #named = new Map<string, Origin>()
+  readonly #sites = new Map<Program, ProviderUpstream>()
   #matched = this.#createMatched()
   readonly #repositories = new Map<string, GitRepositories>()
 
@@ -90,8 +93,9 @@ export class OriginUpstreams implements AsyncDisposable {
    */
   async prepare(next: Config): Promise<() => void> {
     const pem = await readCaFiles(next)
-    const connections = ({ origins, hosts, git, upstream, freshness, archives }: Config) => [
+    const connections = ({ origins, programs, hosts, git, upstream, freshness, archives }: Config) => [
       origins,
+      programs,
       hosts,
       git,
       upstream,
@@ -105,6 +109,7 @@ export class OriginUpstreams implements AsyncDisposable {
       setTimeout(() => void Promise.all(retired.map((client) => this.#close(client))), RETIRE_MS).unref()
       this.#pem = pem
       this.#named.clear()
+      this.#sites.clear()
       this.#matched = this.#createMatched()
       this.#repositories.clear()
     }
@@ -114,9 +119,10 @@ export class OriginUpstreams implements AsyncDisposable {
     return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose: ({ client }) => void this.#close(client) })
   }
 
-  /** Where the providers of an allowed origin come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
+  /** Where the providers of an allowed origin, or the releases of a program, come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
   for(hostname: Hostname): ProviderUpstream {
-    return this.#origin(hostname).upstream
+    const program = this.#parts.config.programs && findProgramAt(hostname)
+    return program ? this.#releaseSite(program) : this.#origin(hostname).upstream
   }
 
   /** Where its modules come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
@@ -159,6 +165,21 @@ export class OriginUpstreams implements AsyncDisposable {
     const kept = Object.hasOwn(config.origins, hostname) ? this.#named : this.#matched
     kept.set(hostname, origin)
     return origin
+  }
+
+  #releaseSite(program: Program): ProviderUpstream {
+    const known = this.#sites.get(program)
+    if (known !== undefined) return known
+    const { programs, archives } = this.#parts.config
+    const { url, ...settings } = { allowPrivateAddresses: false, ...programs?.[program.name] }
+    const { host } = new URL(url ?? `https://${program.site}`)
+    const options = this.#clientOptions(host as Hostname, { ...settings, allowHttp: false })
+    // The makers' files are public, and a token for private repositories at github.com could only be rejected.
+    const client = createOriginClient(url === undefined ? { ...options, hosts: new Map() } : options)
+    this.#clients.add(client)
+    const site = new ReleaseSiteUpstream({ program, url, client, maxArchiveBytes: archives.maxArchiveSize })
+    this.#sites.set(program, site)
+    return site
   }
 
   #networkMirror(baseUrl: URL, client: OriginClient): ProviderUpstream {

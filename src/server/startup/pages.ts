@@ -2,6 +2,7 @@ import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { findProgramAt } from '../../terraform/protocol/programs.ts'
 import { createClientProfile } from '../access/client-profile.ts'
 import type { Manual } from '../http/manual.ts'
 import type { BrowseVisit, Pages, PageVisit } from '../http/page-routes.ts'
@@ -36,6 +37,7 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
     // The totals would show one team that another has fetched something.
     usage: () => (view.filter?.isEnforced ? undefined : usage()),
     hasRepositories: listsAll() && git !== undefined,
+    programs: createClientProfile(config, view).programs ?? [],
   })
   const siteFor = (visit: BrowseVisit): Site => {
     // Relative links work under every name and path prefix of the mirror.
@@ -43,7 +45,10 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
     return { ...stateFor(visit), auth: visit.auth, root }
   }
   const viewerOf = ({ allowsOrigin, filter }: PolicyView): Viewer => ({
-    allowsOrigin: (host) => (listsAll() || clientOfRegistry(host) !== undefined) && allowsOrigin(host),
+    allowsOrigin: (host) =>
+      findProgramAt(host)
+        ? config.programs !== undefined
+        : (listsAll() || clientOfRegistry(host) !== undefined) && allowsOrigin(host),
     allowsRepository: (address) => listsAll() && git?.operations.isAllowed(address) === true,
     filter,
   })

@@ -49,6 +49,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     providers,
     modules,
     everything: view,
+    programKeys: mirror.programKeys,
     profileOf: (callerView) => createClientProfile(config, callerView),
     allowsDirectDownload: (callerView, item) =>
       allowsDirectDownload(callerView, item, { config, cachedModules, fleet: fleet?.modules }),

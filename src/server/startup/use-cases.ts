@@ -82,6 +82,7 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     ...fetching,
     lists: providerLists,
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
+    programKeys: foundation.programKeys,
     replacement,
     fleet: fleet?.releases,
     freshness: lists.freshness,

@@ -9,6 +9,7 @@ import { flowPicture } from './flow-picture.ts'
 import { renderFrame } from './frame.ts'
 import { gitSection } from './git-section.ts'
 import { authenticatedJobSection, CREDENTIALS_CHOICE, JOB_CHOICE, type JobSubject, jobSection } from './job-section.ts'
+import { programsSection } from './programs-section.ts'
 import { publicHeader } from './public-frame.ts'
 import { nothingServedSection, type ServedOrigin, servedSection } from './served-section.ts'
 import { SETUP_STYLE } from './setup-style.ts'
@@ -26,6 +27,8 @@ export interface PageSubject extends Supply {
   /** The JWTs that the mirror accepts. */
   readonly identities?: JobSubject['identities'] | undefined
   readonly hasRepositories?: boolean
+  /** The programs that the visitor may use. */
+  readonly programs?: readonly string[]
   /** The repositories that the visitor may use. */
   readonly gitHosts?: GitHosts
   /** Pages of the documentation, below `docs/`. */
@@ -74,6 +77,7 @@ function sections(subject: PageSubject, { baseUrl, auth }: PageVisit): Markup {
   return html`${execSection(setup)}
 ${clientSection(baseUrl, origins, { withToken })}
 ${gitSection(setup, subject.gitHosts ?? {})}
+${programsSection(baseUrl, subject.programs ?? [])}
 ${trust}
 ${withToken ? authenticatedJobSection(jobs) : jobSection(jobs)}
 ${servedSection(subject.origins)}`

@@ -14,18 +14,21 @@ export interface Site extends Supply {
   /** Undefined if the visitor may not see it. */
   readonly usage: () => CacheUsage | undefined
   readonly hasRepositories?: boolean
+  /** The names of those that the visitor may use. */
+  readonly programs?: readonly string[]
   /** Set if the mirror has `auth`. `caller` is undefined for anonymous visitors. */
   readonly auth: { readonly caller: string | undefined } | undefined
 }
 
 /** `current` is the label of the link to mark. */
 export function publicHeader(site: Site, current: string): Markup {
-  const { root, usage, hasRepositories, auth } = site
+  const { root, usage, hasRepositories, programs = [], auth } = site
   const links = {
     'Set up': root,
     Providers: `${root}browse/providers`,
     Modules: `${root}browse/modules`,
     ...(hasRepositories && { Git: `${root}browse/repositories` }),
+    ...(programs.length > 0 && { Programs: `${root}browse/programs` }),
     Manual: `${root}docs/`,
   }
   const visitor =

@@ -1,6 +1,7 @@
 import { unlessInvalid } from '../../base/errors.ts'
 import { parseHostname } from './hostname.ts'
 import { parseModuleAddress } from './module-address.ts'
+import { findProgram } from './programs.ts'
 import { parseProviderAddress } from './provider-address.ts'
 
 declare const patternBrand: unique symbol
@@ -37,9 +38,10 @@ export function parseAddressPattern(text: string, kind: 'provider' | 'module'): 
 
 /**
  * Whether the full address of a provider or module is in the set. Letter case does not count: most registries ignore it, so
- * another spelling must not get around an exclusion.
+ * another spelling must not get around an exclusion. A program is not a provider, so no wildcard matches it.
  */
 export function matchesAddress(pattern: AddressPattern, address: string): boolean {
+  if (findProgram(address) !== undefined) return pattern === address
   const wanted = pattern.split('/')
   const parts = address.toLowerCase().split('/')
   return parts.length === wanted.length && wanted.every((part, index) => part === '*' || part === parts[index])

@@ -22,6 +22,8 @@ export const ClientProfile = z.object({
   identity: z.string().optional(),
   /** Registry hosts as `host[:port]`, and patterns such as `*.corp.example`. */
   origins: z.array(host),
+  /** The names of programs, such as `terraform`. Missing if there are none. */
+  programs: z.array(z.string()).optional(),
   /** By git host: patterns of repositories such as `acme/*`, and how else its URLs begin. */
   git: z.record(
     host,

@@ -2,6 +2,7 @@ import { inputError } from '../../base/errors.ts'
 import type { Hostname } from './hostname.ts'
 import { formatModuleAddress, type ModuleAddress, parseModuleAddressText } from './module-address.ts'
 import { formatPlatform, type Platform } from './platform.ts'
+import { findProgramNamed } from './programs.ts'
 import { formatProviderAddress, type ProviderAddress, parseProviderAddressText } from './provider-address.ts'
 import { parseModuleVersion, parseVersion, rejectVersion, type Version } from './versions/version.ts'
 
@@ -93,10 +94,13 @@ export function formatItemName(scope: ItemScope): string {
 }
 
 /**
- * Parses a provider's `hashicorp/aws` or a module's `terraform-aws-modules/vpc/aws`, with a host before it or not.
+ * Parses a provider's `hashicorp/aws` or a module's `terraform-aws-modules/vpc/aws`, with a host before it or not. The name
+ * of a program stands for the address under which it is cached.
  * @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`
  */
 export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddress {
+  const program = findProgramNamed(text)
+  if (program !== undefined) return { kind: 'provider', address: program.address }
   const full = namesHost(text) ? text : `${defaultHost}/${text}`
   if (findKind(full) !== undefined) return parseFullAddress(full)
   const forms = 'expected [HOST/]NAMESPACE/TYPE, or [HOST/]NAMESPACE/NAME/SYSTEM for a module'
@@ -104,8 +108,9 @@ export function parseItemAddress(text: string, defaultHost: Hostname): ItemAddre
   throw inputError('INVALID_ADDRESS', 'an address', text, reason)
 }
 
-/** True if the text of an address begins with a host. */
+/** True if the text of an address begins with a host, or implies one as the name of a program does. */
 export function namesHost(text: string): boolean {
+  if (findProgramNamed(text) !== undefined) return true
   const parts = text.split('/', 5)
   // Only hosts have dots or colons, so three segments are never ambiguous.
   return parts.length === 4 || (parts.length === 3 && /[.:]/.test(parts[0] ?? ''))

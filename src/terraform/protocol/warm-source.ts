@@ -2,6 +2,7 @@ import { attempt, MirrorError, messageOf } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
+import { findProgramNamed } from './programs.ts'
 import { isRepositoryName } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
@@ -20,13 +21,15 @@ export interface WarmSources {
 
 /**
  * Reads the words of a command line: `hashicorp/aws 5.100.0 linux_amd64 hashicorp/google@~> 6.0`. What has no slash belongs
- * to the address before it.
+ * to the address before it, unless it names a program.
  * @throws MirrorError `REQUEST_INVALID`
  */
 export function parseWarmWords(words: readonly string[]): WarmSources {
   const texts: string[] = []
   for (const word of words) {
-    if (word.includes('/') || texts.length === 0) texts.push(word)
+    const isRef = isRepositoryName(texts.at(-1) ?? '') && !word.includes('@')
+    const isProgram = !isRef && findProgramNamed(word.replace(/[@\s].*/s, '')) !== undefined
+    if (word.includes('/') || isProgram || texts.length === 0) texts.push(word)
     else texts.push(`${texts.pop()} ${word}`)
   }
   return sortByKind(texts.map(parseWarmSource))
@@ -48,7 +51,7 @@ export function parseWarmSource(text: string): WarmSource {
       `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
     )
   }
-  if (!source.includes('/')) {
+  if (!source.includes('/') && findProgramNamed(source) === undefined) {
     throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
   if (separator === '') return { source }

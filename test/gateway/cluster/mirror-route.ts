@@ -183,7 +183,15 @@ async function expectInit(cliConfig = networkMirrorConfig(`${BASE}providers/`)):
 async function expectOnlyPublicPaths(question: Question): Promise<void> {
   const browse = (path: string) => ask({ ...question, path, headers: { accept: 'text/html' } })
   const originDiscovery = `/registry.terraform.io${DISCOVERY}`
-  for (const path of [DISCOVERY, originDiscovery, '/providers/x', '/v1/x', '/git/x', '/t/token/providers/x']) {
+  for (const path of [
+    DISCOVERY,
+    originDiscovery,
+    '/providers/x',
+    '/v1/x',
+    '/git/x',
+    '/releases/x',
+    '/t/token/providers/x',
+  ]) {
     const { headers } = await browse(path)
     expect(headers, path).toHaveProperty('x-request-id')
     expect(headers['content-type'], path).not.toContain('html')

@@ -139,7 +139,14 @@ export function createParts(options: PartsOptions = {}): TestParts {
   const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], inventory, blobs })
   const replacement = new ReleaseReplacement({ cachedProviders, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
-  const releases = new Releases({ ...common, lists: providerLists, rulesFor, replacement, freshness: () => times })
+  const releases = new Releases({
+    programKeys: () => ({ asciiArmor: '', document: {} }),
+    ...common,
+    lists: providerLists,
+    rulesFor,
+    replacement,
+    freshness: () => times,
+  })
   const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
   const leases = new BlobLeases()
   const archives = new Archives({ ...common, releases, hashes, leases, delivery, findUnsafety })

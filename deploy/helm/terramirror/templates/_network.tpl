@@ -45,6 +45,7 @@
 - { type: PathPrefix, value: /providers/ }
 - { type: PathPrefix, value: /v1/ }
 - { type: PathPrefix, value: /git/ }
+- { type: PathPrefix, value: /releases/ }
 # The same protocols with a token in the path.
 - { type: PathPrefix, value: /t/ }
 {{- end }}

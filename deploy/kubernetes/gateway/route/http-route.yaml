@@ -14,6 +14,7 @@ spec:
         - path: { type: PathPrefix, value: /providers/ }
         - path: { type: PathPrefix, value: /v1/ }
         - path: { type: PathPrefix, value: /git/ }
+        - path: { type: PathPrefix, value: /releases/ }
         # The same protocols with a token in the path.
         - path: { type: PathPrefix, value: /t/ }
       filters:

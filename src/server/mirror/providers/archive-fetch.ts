@@ -4,6 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
@@ -126,7 +127,7 @@ export async function storeArchive(
     writeRecord(id, { published, size, generation }, parts),
   )
   if (record === undefined) return undefined
-  hashes.ensure(digest, statedHashes, name)
+  if (!findProgramAt(id.address.hostname)) hashes.ensure(digest, statedHashes, name)
   fleet?.publishLater(id, turn.move())
   return record
 }

@@ -3,6 +3,7 @@ import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { LockHashes } from '../../../terraform/protocol/lock-hashes.ts'
 import { type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
 import { type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
+import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
@@ -10,7 +11,7 @@ import type { UseObserver } from '../../cache/inventory/usage.ts'
 import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
 import { alsoWhile, type CacheResult, type Call } from '../call.ts'
-import type { UpstreamFor } from '../upstreams.ts'
+import { notCached, type UpstreamFor } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
 import type { ArrivingArchive } from './archive-progress.ts'
 import type { ArchiveFacts, ArchiveRequest, Archives } from './archives.ts'
@@ -19,7 +20,7 @@ import type { DownloadDocuments, DownloadFacts } from './download-documents.ts'
 import type { Epoch } from './epochs.ts'
 import type { PackageHashes } from './package-hashes.ts'
 import type { DescribedVersions, ProviderLists } from './provider-lists.ts'
-import type { ArchiveRecord, ReleasePackage } from './release-record.ts'
+import { type ArchiveRecord, type Checksums, checksumsOf, type ReleasePackage } from './release-record.ts'
 import type { Releases } from './releases.ts'
 import type { VersionDetails } from './version-details.ts'
 
@@ -120,7 +121,7 @@ export class Providers {
       const isCached = archives.has(name)
       if (isSealed && !isCached && !releases.isInBucket(id, name)) continue
       const computed = isCached ? await hashes.find(published.digest) : undefined
-      if (isCached && computed === undefined) {
+      if (isCached && computed === undefined && !findProgramAt(id.address.hostname)) {
         hasAllHashes = false
         hashes.ensure(published.digest, published.statedHashes, `${formatReleaseName(id)} ${name}`)
       }
@@ -141,6 +142,19 @@ export class Providers {
   /** SHA256SUMS or a signature, byte for byte. @throws MirrorError as `DownloadDocuments.readChecksums` */
   async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
     return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.readChecksums(id, digest, call))
+  }
+
+  /** The SHA256SUMS that covers all platforms of a program, or its signature. @throws MirrorError as `Releases.get`, `readChecksums` */
+  async readSigned(view: View, id: ReleaseId, file: keyof Checksums, call: Call): Promise<CacheResult<Uint8Array>> {
+    const { releases, downloads } = this.#parts
+    return await ifVisible(view, itemOf(id), call, async () => {
+      const result = await releases.get(id, call)
+      // If the release has grown, the platform that was added last has the newest files.
+      const published = Object.values(result.value.release.platforms).at(-1)
+      const digest = published && checksumsOf(published)[file]
+      if (digest === undefined) throw notCached(formatReleaseName(id))
+      return { ...result, value: (await downloads.readChecksums(id, digest, call)).value }
+    })
   }
 
   /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */

@@ -2,14 +2,15 @@ import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatPlatform, type Platform, parsePlatform } from '../../../terraform/protocol/platform.ts'
-import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { findProgramAt, type Program } from '../../../terraform/protocol/programs.ts'
 import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
-import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import type { ReleaseClaim, SigningKey } from '../../../terraform/protocol/release-claim.ts'
 import {
   type AuthenticatedRelease,
   authenticateRelease,
   type VerificationRules,
 } from '../../../terraform/verify/authenticate-release.ts'
+import { bindClaim } from '../../../terraform/verify/program-keys.ts'
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import type { Freshness } from '../freshness.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
@@ -30,6 +31,7 @@ export interface ReleaseFetchParts {
   readonly lists: Pick<ProviderLists, 'getVersion'>
   readonly upstreamFor: UpstreamFor
   readonly rulesFor: (hostname: Hostname) => Omit<VerificationRules, 'everSigned'>
+  readonly programKeys: (program: Program) => SigningKey
   readonly freshness: Reloadable<Pick<Freshness, 'refreshForMs'>>
   readonly shutdown: AbortSignal
   readonly now: () => number
@@ -67,6 +69,9 @@ export async function fetchRelease(
   const patienceMs = documents === 'later' ? parts.freshness().refreshForMs : PATIENCE_MS
   const request = await openRequest(id, { ...question, patienceMs }, parts)
   const { listed } = request
+  // The checksums of a program are all that there is to fetch.
+  if (findProgramAt(id.address.hostname))
+    return { listed, offered: await fetchDocuments(request, [], { extend: true }) }
   const platforms = unionOfPlatforms(listed.platforms, cached.release)
   const probe = documents === 'needed' ? findProbe(cached, listed) : undefined
   if (probe !== undefined) {
@@ -99,25 +104,30 @@ async function openRequest(
   { hops, abandoned, patienceMs }: Omit<ReleaseQuestion, 'documents'> & { readonly patienceMs: number },
   parts: ReleaseFetchParts,
 ): Promise<DocumentsRequest> {
-  const { address } = id
+  const { address, version } = id
   const upstream = parts.upstreamFor(address.hostname)
   if (upstream === undefined) throw notCached(formatReleaseName(id))
   const deadline = createDeadline(parts.freshness().refreshForMs)
   const patience = AbortSignal.timeout(patienceMs)
   const signal = AbortSignal.any([deadline.signal, parts.shutdown, abandoned])
-  const listed = await parts.lists.getVersion(id, { deadline, hops, leaving: abandoned })
-  const authenticate = (claim: ReleaseClaim) => authenticateClaim(address, claim, parts)
+  // The URLs of a program follow from its version, so an outage of the list does not matter.
+  const listed = findProgramAt(address.hostname)
+    ? { version, spelling: version, protocols: [], platforms: [] }
+    : await parts.lists.getVersion(id, { deadline, hops, leaving: abandoned })
+  const authenticate = (claim: ReleaseClaim) => authenticateClaim(id, claim, parts)
   return { upstream, address, listed, patience, deadline, signal, hops, authenticate }
 }
 
 /** Decides what of a claim can be believed, by the rules for its origin. What is wrong with it is part of the result. */
 export async function authenticateClaim(
-  address: ProviderAddress,
+  { address, version }: ReleaseId,
   claim: ReleaseClaim,
-  { cachedProviders, rulesFor, now }: Pick<ReleaseFetchParts, 'cachedProviders' | 'rulesFor' | 'now'>,
+  { cachedProviders, rulesFor, programKeys, now }: ReleaseFetchParts,
 ): Promise<AuthenticatedRelease> {
   const rules = { ...rulesFor(address.hostname), everSigned: (await cachedProviders.findTrust(address)) !== undefined }
-  return authenticateRelease(claim, rules, new Date(now()))
+  const program = findProgramAt(address.hostname)
+  const bound = program ? bindClaim(claim, program, version, programKeys(program)) : claim
+  return authenticateRelease(bound, rules, new Date(now()))
 }
 
 /** One platform that stands for a whole release: frozen, complete, and with nothing new in the origin's list. */

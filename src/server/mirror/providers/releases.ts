@@ -133,7 +133,8 @@ export class Releases {
    *   version; `STORAGE_*`
    */
   async accept(address: ProviderAddress, listed: ListedVersion, claim: ReleaseClaim): Promise<KnownRelease> {
-    return await this.#record(address, listed, await authenticateClaim(address, claim, this.#parts))
+    const id = { address, version: listed.version }
+    return await this.#record(address, listed, await authenticateClaim(id, claim, this.#parts))
   }
 
   /**

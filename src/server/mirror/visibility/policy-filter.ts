@@ -115,6 +115,10 @@ export class PolicyFilter implements Filter {
     return !objections.some(isEnforced)
   }
 
+  allowsAddress(item: ItemAddress): boolean {
+    return !this.judgeAddress(item).some(isEnforced)
+  }
+
   /** Queries the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */
   async learn(item: ItemVersion, call: Call): Promise<void> {
     const needs = needsOf(this.#policies, item)

@@ -3,7 +3,7 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Use } from '../../cache/inventory/usage.ts'
 import type { PublishedItem } from '../published.ts'
 
-export type CatalogKind = ItemKind | 'repository'
+export type CatalogKind = ItemKind | 'repository' | 'program'
 
 /** A cached package, module version or repository. Times here are in milliseconds since 1970. */
 interface CachedEntry {

@@ -2,6 +2,7 @@ import { distance } from 'fastest-levenshtein'
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { type ItemKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
 import {
   isRepositoryName,
   parseRepositoryName,
@@ -179,8 +180,10 @@ export class Catalog {
         items.filter(({ kind }) => kind === wanted),
         useOf,
       )
+    const packaged = ofKind('provider')
     const groups = {
-      provider: ofKind('provider'),
+      provider: packaged.filter(({ address }) => !findProgram(address)),
+      program: packaged.filter(({ address }) => findProgram(address)),
       module: ofKind('module'),
       repository: groupByAddress(copies, useOf),
       isIncomplete: published.warnings.length > 0,
@@ -205,7 +208,7 @@ export class Catalog {
     if (isRepositoryName(group.address))
       return filter.judgeRepository(parseRepositoryName(group.address)).some(isEnforced) ? undefined : group
     const item = parseFullAddress(group.address)
-    if (filter.judgeAddress(item).some(isEnforced)) return undefined
+    if (!filter.allowsAddress(item)) return undefined
     const known = isCurrent ? undefined : this.#verdicts.find(filter, group)
     const hidden = known ?? (await this.#verdicts.judge(filter, group))
     if (hidden.size === 0) return group

@@ -9,6 +9,7 @@ import {
   type ItemAddress,
   parseItemAddress,
 } from '../../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
@@ -60,8 +61,10 @@ export class Explain {
     const address = formatItemAddress(item)
     const subject = { address, version: version ?? null }
     const { hostname } = item.address
-    if (!view.allowsOrigin(hostname)) {
-      const text = `${address} is hidden: this mirror does not serve ${hostname}; its operator can add the host to \`origins\`.`
+    const isProgram = findProgram(address) !== undefined
+    if (isProgram ? !view.servesPrograms?.() : !view.allowsOrigin(hostname)) {
+      const remedy = isProgram ? '`programs: {}` to the configuration' : 'the host to `origins`'
+      const text = `${address} is hidden: this mirror does not serve ${hostname}; its operator can add ${remedy}.`
       return {
         ...subject,
         summary: text,

@@ -11,7 +11,7 @@ import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
 import { ownCall } from '../../mirror/call.ts'
 import { listedVersions } from '../../mirror/origin-lists.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
-import { assertOriginAllowed, type View } from '../../mirror/view.ts'
+import { assertServed, type View } from '../../mirror/view.ts'
 import type { Kinds } from '../kinds/kind.ts'
 
 export interface RefreshParts {
@@ -41,7 +41,7 @@ export class Refresh {
     const { kinds, sources, view, defaultHost } = this.#parts
     const item = parseItemAddress(request.address, defaultHost)
     const version = request.version === undefined ? undefined : assertItemVersion(item.kind, request.version)
-    assertOriginAllowed(view, item.address.hostname)
+    assertServed(view, item)
     if (sources.isSealed(item.address.hostname)) throw sealed()
     const address = formatItemAddress(item)
     const operations = forAddress(kinds, item)

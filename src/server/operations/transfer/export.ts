@@ -3,6 +3,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import type { Log } from '../../../base/log.ts'
 import { forAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { asPackage, parseItemName } from '../../cache/item-name.ts'
@@ -109,7 +110,8 @@ export class Export {
     const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
     const items: SelectedItem[] = []
-    for (const item of this.#select(selection, all).filter(({ id }) => !isMirror || asPackage(id))) {
+    const isProvider = ({ id }: SelectedItem) => asPackage(id) && !findProgramAt(id.address.hostname)
+    for (const item of this.#select(selection, all).filter((each) => !isMirror || isProvider(each))) {
       const { id, name, size } = item
       signal.throwIfAborted()
       try {

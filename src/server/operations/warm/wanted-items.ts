@@ -10,11 +10,13 @@ import type { WantedVersion } from './wanted-version.ts'
 /** The platforms to fetch; `all` means every published one. */
 export type Platforms = readonly Platform[] | 'all'
 
-/** One version of a provider, to be chosen by its constraint. */
+/** One version of a provider or program, to be chosen by its constraint. */
 export interface WantedProvider {
   readonly address: ProviderAddress
   readonly wanted: WantedVersion
   readonly platforms: Platforms
+  /** Missing if the request names it. */
+  readonly origin?: Origin
 }
 
 /** A provider version in a lock file. */

@@ -79,7 +79,7 @@ class WarmWalk {
       choices.set(key, { ...choice, origin: strongerOrigin(choices.get(key)?.origin, choice.origin) })
     }
     for (const { wanted, ...provider } of providers)
-      add({ ...provider, wanted: [wanted], separable: false, origin: NAMED })
+      add({ origin: NAMED, ...provider, wanted: [wanted], separable: false })
     for (const tree of trees)
       for (const required of tree.unlocked()) add({ ...required, separable: !tree.isRoot, platforms })
     return choices.values()

@@ -11,6 +11,7 @@ import type { JobContext, JobKind } from '../jobs/job-kind.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import { Coverage } from './coverage.ts'
 import { Fetching } from './fetching.ts'
+import { addPinnedPrograms } from './pinned-programs.ts'
 import { Planning, type WarmPlan } from './planning.ts'
 import { SyntaxBudget } from './syntax-budget.ts'
 import { VersionChoice } from './version-choice.ts'
@@ -118,8 +119,10 @@ export class Warm {
     job.report(fetching.coverage.report(fetching.failures))
   }
 
-  #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
-    return parseWarmRequest(request, this.#parts.defaultOrigin, signal)
+  async #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
+    const { defaultOrigin, view } = this.#parts
+    const wanted = await parseWarmRequest(request, defaultOrigin, signal)
+    return view.servesPrograms?.() ? addPinnedPrograms(wanted, request.configuration) : wanted
   }
 
   #walk(wanted: WantedItems, work: WarmWork): Promise<void> {

@@ -13,7 +13,7 @@ import { modulePage } from './module-page.ts'
 import { providerPage } from './provider-page.ts'
 import { repositoryPage } from './repository-page.ts'
 
-const ADDRESS_PAGES = { provider: providerPage, module: modulePage, repository: repositoryPage }
+const ADDRESS_PAGES = { provider: providerPage, module: modulePage, repository: repositoryPage, program: providerPage }
 
 /** Renders `/browse/KIND`, and `/browse/KIND/ADDRESS`. An error becomes a page too. */
 export async function renderCatalog(visit: CatalogVisit): Promise<HtmlPage> {

@@ -18,6 +18,7 @@ export const SECTIONS = {
   provider: { path: 'providers', label: 'Providers', title: 'Providers' },
   module: { path: 'modules', label: 'Modules', title: 'Modules' },
   repository: { path: 'repositories', label: 'Git', title: 'Git repositories' },
+  program: { path: 'programs', label: 'Programs', title: 'Programs' },
 } as const satisfies Record<CatalogKind, object>
 
 export const CATALOG_KINDS = Object.keys(SECTIONS) as readonly CatalogKind[]

@@ -30,13 +30,14 @@ export function readQuery({ searchParams }: URL): Pick<CatalogQuery, 'q' | 'orig
 export async function listPage(visit: CatalogVisit, kind: CatalogKind): Promise<Markup> {
   const { catalog, viewer, url, now } = visit
   const { title, path } = SECTIONS[kind]
+  const hasPackages = kind === 'provider' || kind === 'program'
   const query = readQuery(url)
   const page = await catalog.list(viewer, { ...query, kind, order: 'used' })
   if (page === 'counting') return html`${heading(title)}${COUNTING}`
   const signers = new Map<CachedAddress, ShownAuthentication | undefined>()
   const findSigner = async (row: CachedAddress) =>
     signers.set(row, (await catalog.details.rows('provider', row.address, newestOf(row), 1))[0]?.authentication)
-  if (kind === 'provider') await Promise.all(page.rows.map(findSigner))
+  if (hasPackages) await Promise.all(page.rows.map(findSigner))
   const list = table(`Cached ${path}, last used first`, page.rows, [
     {
       title: 'Name',
@@ -44,8 +45,8 @@ export async function listPage(visit: CatalogVisit, kind: CatalogKind): Promise<
         html`<a href="${catalogLink(visit, kind, row.address)}">${breakable(row.path)}</a> <small>${row.origin}</small>`,
     },
     kind !== 'repository' && NEWEST,
-    kind === 'provider' && { title: 'Platforms', cell: platforms },
-    kind === 'provider' && {
+    hasPackages && { title: 'Platforms', cell: platforms },
+    hasPackages && {
       title: 'Signed by',
       style: 'signer',
       cell: (row) => signer(signers.get(row), { withKey: false }),
@@ -60,12 +61,12 @@ export async function listPage(visit: CatalogVisit, kind: CatalogKind): Promise<
       : `These are cached${visit.site.hasInHouse && visit.listsAll ? ' or in-house' : ''}. Others are fetched on first use.`
   return html`${heading(title, lead)}${page.isIncomplete && visit.listsAll && INCOMPLETE}
 <form class="search" role="search">
-<input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${{ provider: 'Name, version or platform', module: 'Name or version', repository: 'Name' }[kind]}">
+<input type="search" name="q" value="${query.q}" aria-label="Search ${path}" placeholder="${hasPackages ? 'Name, version or platform' : kind === 'module' ? 'Name or version' : 'Name'}">
 ${originSelect(page, query.origin)}
 <button class="primary">Search</button>
 </form>
 ${page.rows.length === 0 ? nothingFound(visit, kind, page) : html`${list}${pager(url, summary, page)}`}
-${!visit.listsAll && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${visit.site.root}docs/console.md#who-sees-what">Operators can change this.</a></p>`}`
+${!visit.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${visit.site.root}docs/console.md#who-sees-what">Operators can change this.</a></p>`}`
 }
 
 /** The newest cached version, and how many there are. */
@@ -95,7 +96,7 @@ function nothingFound(visit: CatalogVisit, kind: CatalogKind, { suggestion }: Ca
   const advice =
     visit.site.mode === 'sealed'
       ? html`<p class="soft">${sealedAdvice(visit)}</p>`
-      : html`<p class="soft">Once <a href="${visit.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>terraform init</code>.</p>`
+      : html`<p class="soft">Once <a href="${visit.site.root}">your client is set up</a>, the mirror fetches a ${kind} during <code>${kind === 'program' ? 'terramirror install' : 'terraform init'}</code>.</p>`
   if (q + origin + cursor === '') return emptyState(`No ${kind} is listed yet`, advice)
   return emptyState(
     q === '' ? `No cached ${kind} matches` : `No cached ${kind} matches “${q}”`,

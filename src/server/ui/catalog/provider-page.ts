@@ -1,4 +1,5 @@
 import { html } from 'hono/html'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
 import type { CatalogVersion } from '../../operations/catalog/address-details.ts'
 import { type CachedAddress, isCached, platformOf } from '../../operations/catalog/cached-address.ts'
 import type { Markup } from '../code-block.ts'
@@ -20,7 +21,7 @@ import type { CatalogVisit } from './catalog-visit.ts'
 
 const USUAL_PLATFORMS = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64']
 
-/** A provider: its snippet and signer, which version is cached for which platform, and the packages of one version. */
+/** A provider or program: its snippet and signer, which version is cached for which platform, and the packages of one version. */
 export async function providerPage(visit: CatalogVisit, cached: CachedAddress): Promise<Markup> {
   const { catalog, viewer } = visit
   const { version, constraint, source } = selectVersion(visit, cached)
@@ -39,6 +40,10 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
   }
 }
 `
+  const program = findProgram(cached.address)
+  const snippet = program
+    ? { caption: 'Shell', code: `terramirror install ${program.name}@${version}\n` }
+    : { caption: 'versions.tf', code }
   const facts = {
     'Signed by': signer(packages[0]?.authentication, { withKey: true }),
     Cached: cachedFact(cached, versions),
@@ -49,7 +54,7 @@ export async function providerPage(visit: CatalogVisit, cached: CachedAddress): 
     { title: 'SHA-256', cell: ({ digest }) => html`<code>${digest}</code>` },
     { title: 'Size', style: 'number', cell: ({ size }) => formatSize(size) },
   ])
-  return html`${subject(visit, cached, { kind: 'provider', facts, snippet: { caption: 'versions.tf', code }, note: '' })}
+  return html`${subject(visit, cached, { kind: program ? 'program' : 'provider', facts, snippet, note: '' })}
 ${section('Packages', `Version ${version}`, failure ?? packageTable)}
 ${section('Versions', legend, matrix(visit, cached, versions))}`
 }

@@ -1,6 +1,7 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { assertItemVersion, formatItemAddress, parseItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
 import {
   formatRepositoryAddress,
   isRepositoryName,
@@ -43,9 +44,10 @@ function parse(text: string, defaultOrigin: Hostname): Pick<Subject, 'kind' | 'a
   }
   const [name = '', version] = text.split(/[@\s]+/)
   const item = parseItemAddress(name, defaultOrigin)
+  const address = formatItemAddress(item)
   return {
-    kind: item.kind,
-    address: formatItemAddress(item),
+    kind: findProgram(address) ? 'program' : item.kind,
+    address,
     version: version ? assertItemVersion(item.kind, version) : undefined,
   }
 }

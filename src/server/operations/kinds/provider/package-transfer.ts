@@ -11,7 +11,7 @@ import type { KnownRelease } from '../../../mirror/providers/known-release.ts'
 import { archiveKey, releaseKey } from '../../../mirror/providers/provider-records.ts'
 import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
-import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
+import { assertServed, type View } from '../../../mirror/view.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import { sha256 } from '../../../store/digest.ts'
 import { type DirectoryEntry, invalidExport } from '../../../store/directory-entry.ts'
@@ -108,7 +108,7 @@ async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransf
   const { cachedProviders, releases } = parts
   const { address: name, version, spelling } = of.release
   const address = parseProviderAddressText(name)
-  assertOriginAllowed(view, address.hostname)
+  assertServed(view, { kind: 'provider', address })
   const { release: cached, frozen } = await cachedProviders.find({ address, version })
   if (cached !== undefined) await restoreEvidence(cached, of, parts)
   // A release that is not frozen may be replaced as a whole.

@@ -1,0 +1,85 @@
+import type { Command } from 'commander'
+import { CommandError } from '../../command-line/command-error.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { parsePlatform } from '../../terraform/protocol/platform.ts'
+import { PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
+import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
+import { Session } from '../exec/session.ts'
+import { installExecutable } from '../install/executable.ts'
+import { findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
+import { ProgramCache } from '../install/program-cache.ts'
+import { findSignedArchive } from '../install/signed-release.ts'
+import { readWantedPrograms, type WantedProgram } from '../install/wanted-programs.ts'
+import type { OpenMirror } from '../open-mirror.ts'
+import { PLATFORM } from '../prepare/prepare-provider.ts'
+import { addVariableOption } from './connection-options.ts'
+import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
+
+const HELP = `
+A version is exact, a series such as 1.15, a range in Terraform's syntax, or latest. Without one, the nearest
+.terraform-version, .opentofu-version, .terragrunt-version or .tool-versions must name an exact version.
+
+Examples:
+  terramirror install terraform@1.15.5 terragrunt@1.0.6
+  terramirror install 'tofu@~> 1.11.0' --dir ~/.local/bin
+  terramirror install                    every program that the version files pin
+`
+
+type Options = Readonly<Partial<Record<`${ProgramName}Keys`, string>>> & {
+  readonly dir?: string
+  readonly quiet: boolean
+  readonly json: boolean
+}
+
+export function defineInstall(command: Command): void {
+  command
+    .argument('[programs...]', `${PROGRAM_NAMES.join(', ')}, each with an optional @VERSION`)
+    .option('--dir <directory>', 'where to put the programs; default: beside this command')
+    .option('-q, --quiet', 'do not show progress', false)
+    .option('--json', 'print the result as JSON', false)
+  for (const name of PROGRAM_NAMES) {
+    const variable = `TERRAMIRROR_${name.toUpperCase()}_KEYS`
+    addVariableOption(command, `--${name}-keys <file>`, "public keys to trust instead of the maker's", variable)
+  }
+  addMirrorOptions(command)
+    .addHelpText('after', HELP)
+    .action((words: string[], options: Options) => install(command, words, options))
+}
+
+async function install(command: Command, words: readonly string[], options: Options): Promise<void> {
+  const wanted = await readWantedPrograms(words, process.cwd())
+  const env = (await Session.find())?.restore(process.env) ?? process.env
+  const directory = await openInstallDirectory(options.dir, env)
+  const platform = parsePlatform(PLATFORM)
+  using mirror = await openMirrorFor(command)
+  assertServed(wanted, mirror)
+  const { connection } = mirror
+  await using cache = await ProgramCache.open()
+  // All are verified before the first one is installed.
+  const verified = []
+  for (const each of wanted) {
+    const { name } = each.program
+    const keys = await readProgramKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
+    const archive = await findSignedArchive(each, { connection, keys, platform })
+    verified.push({ archive, source: each.source, ...(await cache.get(archive, connection, options)) })
+  }
+  const programs = []
+  for (const { archive, source, file, isCached } of verified) {
+    const { program, version, keyId } = archive
+    const path = await installExecutable(archive, { file, directory, platform })
+    programs.push({ name: program.name, version, path, keyId, cached: isCached })
+    const facts = `${isCached ? 'from the local cache' : `from ${mirror.name}`}, signed by ${keyId}`
+    if (!options.json)
+      await print(`Installed ${program.name} ${version}${source ? ` (${source})` : ''} as ${path}, ${facts}\n`)
+  }
+  for (const problem of new Set(programs.flatMap(({ path }) => findPathProblem(path, env) ?? [])))
+    note(`warning: ${problem}`)
+  if (options.json) await printJson({ programs })
+}
+
+function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
+  const missing = wanted.find(({ program }) => !profile.programs?.includes(program.name))
+  if (missing === undefined) return
+  const remedy = 'its operator can add "programs: {}" to the configuration, and to your policy if you have one'
+  throw new CommandError(`${name} does not serve ${missing.program.name}; ${remedy}`)
+}

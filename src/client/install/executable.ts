@@ -1,0 +1,51 @@
+import { createReadStream } from 'node:fs'
+import { join } from 'node:path'
+import { openPromise } from 'yauzl'
+import { isMirrorError, MirrorError, messageOf } from '../../base/errors.ts'
+import { errnoOf } from '../../base/files/storage-error.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import type { Platform } from '../../terraform/protocol/platform.ts'
+import { executableName } from '../../terraform/protocol/programs.ts'
+import { writeSharedFile } from './shared-file.ts'
+import type { SignedArchive } from './signed-release.ts'
+
+/**
+ * Puts the program of a verified archive into a directory, and returns its path. A previous copy is replaced in one step, so it
+ * keeps working if this fails. Nothing else in a zip is read.
+ * @throws MirrorError `ARCHIVE_UNSAFE`; CommandError
+ */
+export async function installExecutable(
+  { program, filename }: SignedArchive,
+  { file, directory, platform }: { file: string; directory: string; platform: Platform },
+): Promise<string> {
+  const name = executableName(program.name, platform)
+  const path = join(directory, name)
+  try {
+    await writeSharedFile(path, program.isZipped ? readEntry(file, name, filename) : readWhole(file), 0o755)
+    return path
+  } catch (cause) {
+    if (isMirrorError(cause)) throw cause
+    const mayRun = platform.os === 'windows' ? 'end the program if it is running, or ' : ''
+    const remedy = `${mayRun}choose another directory with --dir`
+    throw new CommandError(`cannot install ${path} (${errnoOf(cause) ?? messageOf(cause)}); ${remedy}`, { cause })
+  }
+}
+
+async function* readWhole(file: string): AsyncGenerator<Uint8Array> {
+  yield* createReadStream(file)
+}
+
+async function* readEntry(file: string, name: string, filename: string): AsyncGenerator<Uint8Array> {
+  let reason = `it has no file "${name}"`
+  try {
+    // With decoded names, yauzl would reject the zip for an odd name of any other entry.
+    const zip = await openPromise(file, { decodeStrings: false })
+    for await (const entry of zip.eachEntry()) {
+      const isLink = ((entry.externalFileAttributes >>> 16) & 0o170000) === 0o120000
+      if (String(entry.fileName) === name && !isLink) return yield* await zip.openReadStreamPromise(entry)
+    }
+  } catch (error) {
+    reason = messageOf(error)
+  }
+  throw new MirrorError('ARCHIVE_UNSAFE', `${filename} cannot be installed: ${reason}`, { filename, reason })
+}

@@ -1,0 +1,55 @@
+import { constants, existsSync, realpathSync } from 'node:fs'
+import { access, mkdir } from 'node:fs/promises'
+import { basename, delimiter, dirname, join, resolve } from 'node:path'
+import { attempt } from '../../base/errors.ts'
+import { describeErrno } from '../../base/files/storage-error.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+
+const COMMAND = 'terramirror'
+
+/**
+ * The directory for programs: `given`, or else the one that has this command. It is created if it is missing.
+ * @throws CommandError if there is none that is writable
+ */
+export async function openInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
+  const found = given ?? findCommandDirectory(env)
+  if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
+  const directory = resolve(found)
+  try {
+    await mkdir(directory, { recursive: true })
+    await access(directory, constants.W_OK)
+    return directory
+  } catch (cause) {
+    const remedy = 'choose a writable directory with --dir, such as --dir ~/.local/bin'
+    throw new CommandError(`cannot write to ${directory} (${describeErrno(cause)}); ${remedy}`, { cause })
+  }
+}
+
+/** Why a shell would not start the program at `path` by its name; undefined if it would. */
+export function findPathProblem(path: string, env: NodeJS.ProcessEnv): string | undefined {
+  const isSame = (a: string, b: string): boolean =>
+    attempt(() => realpathSync.native(a) === realpathSync.native(b)) === true
+  const first = findInPath(basename(path), env)
+  if (first !== undefined && isSame(first, path)) return undefined
+  const directory = dirname(path)
+  return listPath(env).some((each) => isSame(each, directory))
+    ? `${first} comes first on the PATH, so it runs instead of ${path}`
+    : `${directory} is not on the PATH${first === undefined ? '' : `, so ${first} runs instead`}`
+}
+
+/** Node.js does not resolve the symbolic link in `argv`. A launcher script hides its own path, unless it sets the variable. */
+function findCommandDirectory(env: NodeJS.ProcessEnv): string | undefined {
+  const [, script = ''] = process.argv
+  const command = env.TERRAMIRROR_COMMAND || (basename(script) === COMMAND ? script : findInPath(COMMAND, env))
+  return command && dirname(command)
+}
+
+function findInPath(name: string, env: NodeJS.ProcessEnv): string | undefined {
+  return listPath(env)
+    .map((directory) => join(directory, name))
+    .find((path) => existsSync(path))
+}
+
+function listPath({ PATH = '' }: NodeJS.ProcessEnv): string[] {
+  return PATH.split(delimiter).filter(Boolean)
+}

@@ -1,0 +1,109 @@
+import { createHash } from 'node:crypto'
+import { constants, createReadStream } from 'node:fs'
+import { access, mkdir, mkdtemp, readdir, rm, stat, utimes } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+import { describeErrno, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
+import { note } from '../../command-line/terminal/output.ts'
+import { withProgress } from '../../command-line/transfer-progress.ts'
+import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
+import type { MirrorConnection } from '../mirror-connection.ts'
+import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
+import { writeSharedFile } from './shared-file.ts'
+import type { SignedArchive } from './signed-release.ts'
+
+/** Programs may take this part of the cache. */
+const SHARE = 0.1
+/** Ten times the largest real archive. A mirror that is not trusted must not fill the disk. */
+const MAX_ARCHIVE_BYTES = 1_000_000_000
+
+/** The archives of programs on this machine, by digest. Disposing of it removes the least recently used ones beyond its size. */
+export class ProgramCache implements AsyncDisposable {
+  readonly #directory: string
+  /** Undefined for a temporary directory. */
+  readonly #maxBytes: number | undefined
+
+  private constructor(directory: string, maxBytes?: number) {
+    this.#directory = directory
+    this.#maxBytes = maxBytes
+  }
+
+  /** Uses a temporary directory if the user has no cache. @throws MirrorError `CONFIGURATION`, `STORAGE_*` */
+  static async open(): Promise<ProgramCache> {
+    const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheLimit()]
+    try {
+      await mkdir(directory, { recursive: true, mode: 0o700 })
+      await access(directory, constants.W_OK)
+      return new ProgramCache(directory, limit * SHARE)
+    } catch (error) {
+      note(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
+      const create = () => mkdtemp(join(tmpdir(), 'terramirror-programs-'))
+      return new ProgramCache(await withStorageErrors('write to', 'the temporary directory', create))
+    }
+  }
+
+  /**
+   * A file with the archive's digest. A cached one is hashed again, and replaced if it differs.
+   * @throws MirrorError `CHECKSUM_MISMATCH`, `UPSTREAM_*`, `STORAGE_*`; CommandError after Ctrl-C
+   */
+  async get(archive: SignedArchive, connection: MirrorConnection, { quiet }: { quiet: boolean }) {
+    const { program, version, path, digest } = archive
+    const file = join(this.#directory, digest)
+    if ((await hashFile(file).catch(() => undefined)) === digest) {
+      await utimes(file, new Date(), new Date()).catch(() => undefined)
+      return { file, isCached: true }
+    }
+    const progress = { what: `${program.name} ${version}`, quiet, ifInterrupted: 'nothing was installed' }
+    await withProgress(progress, async (watch, signal) => {
+      const response = await connection.request(path, { signal })
+      if (response.statusCode !== 200) throw await connection.readRejection(response)
+      const bytes = verified(watch(response, Number(response.headers['content-length']) || undefined), archive)
+      await withStorageErrors('write to', this.#directory, () => writeSharedFile(file, bytes, 0o600))
+    })
+    return { file, isCached: false }
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    let remaining = this.#maxBytes
+    if (remaining === undefined) return await rm(this.#directory, { recursive: true, force: true })
+    const entries = []
+    for (const name of (await unlessMissing(readdir(this.#directory), [])).filter(parseSha256)) {
+      const file = join(this.#directory, name)
+      const { size, mtimeMs } = await unlessMissing(stat(file), { size: 0, mtimeMs: 0 })
+      entries.push({ file, size, mtimeMs })
+    }
+    for (const { file, size } of entries.sort((a, b) => b.mtimeMs - a.mtimeMs)) {
+      remaining -= size
+      // On Windows, another command may have it open.
+      if (remaining < 0) await rm(file).catch(() => undefined)
+    }
+  }
+}
+
+async function hashFile(file: string): Promise<string> {
+  const hash = createHash('sha256')
+  for await (const chunk of createReadStream(file)) hash.update(chunk)
+  return hash.digest('hex')
+}
+
+/** Passes the bytes on, and throws at their end unless they are the signed ones. */
+async function* verified(bytes: AsyncIterable<Uint8Array>, { filename, digest: expected }: SignedArchive) {
+  const hash = createHash('sha256')
+  let size = 0
+  try {
+    for await (const chunk of bytes) {
+      size += chunk.length
+      if (size > MAX_ARCHIVE_BYTES) break
+      hash.update(chunk)
+      yield chunk
+    }
+  } catch (cause) {
+    const message = `the download of ${filename} broke off (${describeErrno(cause)}); run the command again. If the mirror rejected the archive, its log says why`
+    throw new MirrorError('UPSTREAM_UNREACHABLE', message, { host: 'the mirror', upstreamUrl: filename }, cause)
+  }
+  const actual = hash.digest('hex')
+  if (actual === expected) return
+  const message = `${filename} from the mirror is not the signed file: its SHA-256 is ${actual}, but must be ${expected}; tell the mirror's operator`
+  throw new MirrorError('CHECKSUM_MISMATCH', message, { filename, expected, actual })
+}

@@ -1,0 +1,24 @@
+import { randomUUID } from 'node:crypto'
+import { readdir, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { writeAtomically } from '../../base/files/replace-file.ts'
+
+const PARTIAL = /^\.terramirror-[\w-]{36}\.partial$/
+/** Longer than a download may be silent. */
+const ABANDONED_MS = 3_600_000
+
+/**
+ * As `writeAtomically`, for a file that other processes may be writing too. Removes what killed ones left in its directory.
+ * Throws plain system errors, and what `content` throws.
+ */
+export async function writeSharedFile(path: string, content: AsyncIterable<Uint8Array>, mode: number): Promise<void> {
+  const directory = dirname(path)
+  for (const name of (await readdir(directory)).filter((each) => PARTIAL.test(each))) {
+    await removeIfAbandoned(join(directory, name)).catch(() => undefined)
+  }
+  await writeAtomically(path, content, { mode, partial: join(directory, `.terramirror-${randomUUID()}.partial`) })
+}
+
+async function removeIfAbandoned(path: string): Promise<void> {
+  if (Date.now() - (await stat(path)).mtimeMs > ABANDONED_MS) await rm(path)
+}

@@ -1,0 +1,25 @@
+import { z } from 'zod'
+import { PROGRAM_NAMES } from '../terraform/protocol/programs.ts'
+import { baseUrl } from './address-kinds.ts'
+import { entry, flag, type Path } from './value-kinds.ts'
+
+/** Where the programs come from, if not from their makers. */
+export function programs(path: Path) {
+  const source = z.strictObject({
+    url: baseUrl(['https:']).exactOptional().meta({
+      description:
+        "Replaces the maker's [release site](programs.md#another-source-or-key). Its credentials go in `hosts`.",
+      example: 'https://files.acme.example/terraform/',
+    }),
+    keys: path.exactOptional().meta({
+      description: "A file with public OpenPGP keys that replace the maker's built-in key.",
+      example: './release.asc',
+    }),
+    caFile: path.exactOptional().meta({
+      description: 'CA certificates to trust in addition to the public roots, for this site.',
+      example: './acme-ca.pem',
+    }),
+    allowPrivateAddresses: flag().prefault(false).describe('Allows private addresses for this site.'),
+  })
+  return entry(z.partialRecord(z.enum(PROGRAM_NAMES), entry(source)))
+}

@@ -1,0 +1,133 @@
+import { MirrorError } from '../../../base/errors.ts'
+import type { JsonObject } from '../../../base/json.ts'
+import { redactUrl } from '../../../base/redaction.ts'
+import { parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
+import {
+  checksumsName,
+  findArchivePlatform,
+  type Program,
+  parseVersionsPage,
+  releaseDirectory,
+} from '../../../terraform/protocol/programs.ts'
+import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { ProviderVersions } from '../../../terraform/protocol/provider-versions.ts'
+import type { ReleaseClaim } from '../../../terraform/protocol/release-claim.ts'
+import { assertVersion, compareVersions, sortVersions } from '../../../terraform/protocol/versions/version.ts'
+import { parseSha256Sums } from '../../../terraform/verify/sha256sums.ts'
+import type { DocumentResponse, OriginClient } from '../http-client.ts'
+import type {
+  ArchiveStream,
+  ProviderUpstream,
+  ReleaseQuery,
+  UpstreamRequest,
+  WantedArchive,
+} from '../provider-upstream.ts'
+import { statusError } from '../registry/origin-response.ts'
+import { FIRST_SIGNED_TERRAGRUNT, MAKERS_LISTS } from './version-sources.ts'
+
+const MAX_LIST_BYTES = 16_000_000
+const MAX_FILE_BYTES = 256_000
+/** Before this version, `.sig` may be by a key that HashiCorp has revoked. It signed those releases again, under another name. */
+const FIRST_WITH_CURRENT_KEY = assertVersion('0.15.1')
+
+export interface ReleaseSiteOptions {
+  readonly program: Program
+  /** Replaces the maker's site. It must have the same files, and a page that links to the versions. Ends with `/`. */
+  readonly url: string | undefined
+  /** Belongs to the caller, who closes it. */
+  readonly client: OriginClient
+  readonly maxArchiveBytes: number
+}
+
+/** The origin of one program: a site with a directory for each version. It names no keys, because the mirror has its own. */
+export class ReleaseSiteUpstream implements ProviderUpstream {
+  readonly #options: ReleaseSiteOptions
+
+  constructor(options: ReleaseSiteOptions) {
+    this.#options = options
+  }
+
+  async versions(_: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
+    const { program, url: own, client } = this.#options
+    const { url, parse } = own === undefined ? MAKERS_LISTS[program.name] : { url: own, parse: parseVersionsPage }
+    const response = await client.fetchDocument({ ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES })
+    if (response.status !== 200) throw statusError(response, `the list of versions of ${program.name} returned status`)
+    const versions = sortVersions(new Set(parse(response.body.toString())))
+    if (versions.length === 0) {
+      const [upstreamUrl, reason] = [redactUrl(response.url), `it lists no version of ${program.name}`]
+      const fields = { host: response.url.host, upstreamUrl, reason }
+      throw new MirrorError('UPSTREAM_INVALID', `${upstreamUrl} responded, but ${reason}`, fields)
+    }
+    const listed = versions.map((version) => ({ version, spelling: version, protocols: [], platforms: [] }))
+    return { versions: listed, warnings: [], problems: [] }
+  }
+
+  /** The text of cosign's files, by their suffix. The mirror does not verify them. */
+  async details(_: ProviderAddress, version: string, request: UpstreamRequest): Promise<JsonObject> {
+    const files = this.#options.program.cosignSuffixes.map(async (suffix) => {
+      const { status, body } = await this.#fetch(this.#sumsUrl(version) + suffix, request)
+      return status === 200 ? [[suffix, body.toString()] as const] : []
+    })
+    return Object.fromEntries((await Promise.all(files)).flat())
+  }
+
+  /** Claims every platform in SHA256SUMS, whichever were requested. @throws MirrorError also `VERSION_NOT_FOUND`, `CHECKSUMS_INVALID`, `SIGNATURE_MISSING` */
+  async release({ spelling: version }: ReleaseQuery, request: UpstreamRequest): Promise<ReleaseClaim> {
+    const { program } = this.#options
+    const name = `${program.name} ${version}`
+    const sumsUrl = this.#sumsUrl(version)
+    const upstreamUrl = redactUrl(sumsUrl)
+    const [sums, { signatureUrl, signature }] = await Promise.all([
+      this.#fetch(sumsUrl, request),
+      this.#fetchSignature(version, request),
+    ])
+    if (sums.status === 404) {
+      const message = `there is no release ${name}: ${upstreamUrl} returned 404`
+      const fields = { address: formatProviderAddress(program.address), version, upstreamUrl, upstreamStatus: 404 }
+      throw new MirrorError('VERSION_NOT_FOUND', message, fields)
+    }
+    if (sums.status !== 200) throw statusError(sums, `the checksums of ${name} returned status`)
+    if (signature.status === 404) {
+      const hint = program.name === 'terragrunt' ? `; releases are signed since ${FIRST_SIGNED_TERRAGRUNT}` : ''
+      const message = `${name} has no OpenPGP signature, so it cannot be verified: ${redactUrl(signatureUrl)} returned 404${hint}`
+      throw new MirrorError('SIGNATURE_MISSING', message, { upstreamUrl: redactUrl(signatureUrl) })
+    }
+    if (signature.status !== 200) throw statusError(signature, `the signature of ${name} returned status`)
+    const platforms = [...parseSha256Sums(sums.body, upstreamUrl).entries.keys()].flatMap((filename) => {
+      const platform = findArchivePlatform(program, version, filename)
+      if (platform === undefined) return []
+      // Records, exports and fleets keep a release in the form of the registry protocol.
+      const document = { filename, download_url: filename, shasums_url: sumsUrl, shasums_signature_url: signatureUrl }
+      return { ...parseDownloadDocument(document, { documentUrl: sumsUrl, platform }), checksums: 0 }
+    })
+    if (platforms.length === 0) {
+      const reason = `it names no archive of ${name}`
+      throw new MirrorError('CHECKSUMS_INVALID', `${upstreamUrl} is not usable: ${reason}`, { reason, upstreamUrl })
+    }
+    return { platforms, checksums: [{ sumsUrl, signatureUrl, sums: sums.body, signature: signature.body }] }
+  }
+
+  openArchive({ archiveUrl: url }: WantedArchive, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
+    return this.#options.client.openArchive({ url, signal, hops, maxBytes: this.#options.maxArchiveBytes })
+  }
+
+  async #fetchSignature(version: string, request: UpstreamRequest) {
+    const [usual, again] = this.#options.program.signatureSuffixes
+    const fetch = async (suffix: string) => {
+      const signatureUrl = this.#sumsUrl(version) + suffix
+      return { signatureUrl, signature: await this.#fetch(signatureUrl, request) }
+    }
+    const isOld = again !== undefined && compareVersions(assertVersion(version), FIRST_WITH_CURRENT_KEY) < 0
+    const first = isOld ? await fetch(again) : undefined
+    return first?.signature.status === 200 ? first : await fetch(usual)
+  }
+
+  #fetch(url: string, { signal, hops }: UpstreamRequest): Promise<DocumentResponse> {
+    return this.#options.client.fetchDocument({ url, signal, hops, accept: '*/*', maxBytes: MAX_FILE_BYTES })
+  }
+
+  #sumsUrl(version: string): string {
+    const { program, url = `https://${program.site}` } = this.#options
+    return url + releaseDirectory(program, version) + checksumsName(program, version)
+  }
+}

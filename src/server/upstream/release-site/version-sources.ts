@@ -1,0 +1,37 @@
+import { isJsonObject, parseJsonObject } from '../../../base/json.ts'
+import {
+  PROGRAMS,
+  type ProgramName,
+  parseExactVersion,
+  parseVersionsPage,
+} from '../../../terraform/protocol/programs.ts'
+import { compareVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
+
+/** A document that lists the versions of a program. */
+export interface VersionSource {
+  readonly url: string
+  readonly parse: (text: string) => Version[]
+}
+
+export const FIRST_SIGNED_TERRAGRUNT = '0.98.0' as Version
+
+/** GitHub's API is avoided, because its rate limit is shared by everyone behind the same address. */
+export const MAKERS_LISTS: Readonly<Record<ProgramName, VersionSource>> = {
+  terraform: { url: `https://${PROGRAMS.terraform.site}`, parse: parseVersionsPage },
+  tofu: {
+    url: 'https://get.opentofu.org/tofu/api.json',
+    parse(text) {
+      const { versions } = parseJsonObject(text) ?? {}
+      const entries = Array.isArray(versions) ? versions.filter(isJsonObject) : []
+      return entries.flatMap(({ id }) => parseExactVersion(String(id)) ?? [])
+    },
+  },
+  // The tags, as git's HTTP protocol advertises them.
+  terragrunt: {
+    url: 'https://github.com/gruntwork-io/terragrunt.git/info/refs?service=git-upload-pack',
+    parse: (text) =>
+      Array.from(text.matchAll(/ refs\/tags\/(v[\w.-]+)$/gm), ([, tag = '']) => tag)
+        .flatMap((tag) => parseExactVersion(tag) ?? [])
+        .filter((version) => compareVersions(version, FIRST_SIGNED_TERRAGRUNT) >= 0),
+  },
+}

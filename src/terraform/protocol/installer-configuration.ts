@@ -1,0 +1,31 @@
+import { PROGRAMS, RELEASES_PATH } from './programs.ts'
+
+/** The value of `TFENV_REMOTE` for a mirror. `baseUrl` ends with `/`. */
+export function tfenvRemote(baseUrl: string): string {
+  return `${baseUrl}${RELEASES_PATH}${PROGRAMS.terraform.address.hostname}`
+}
+
+/** A shell script that points version managers at a mirror. It contains no credentials, because they print their URLs. */
+export function formatInstallerConfiguration(baseUrl: string, programs: readonly string[]): string {
+  const base = baseUrl.replaceAll("'", '%27')
+  const releases = `${base}${RELEASES_PATH}`
+  const remote = tfenvRemote(base)
+  const lines: Record<string, readonly string[]> = {
+    terraform: [
+      '# Terraform with tfenv or tenv',
+      `export TFENV_REMOTE='${remote}'`,
+      `export TFENV_HASHICORP_PGP_KEY='${releases}${PROGRAMS.terraform.keyPath}'`,
+      '# Terraform with mise',
+      `export MISE_URL_REPLACEMENTS='{"https://releases.hashicorp.com/": "${remote}/"}'`,
+      `# tfswitch --mirror ${remote}/terraform --mirror-download ${remote}/terraform`,
+      `# atlantis server --tf-download-url ${remote}`,
+    ],
+    tofu: [
+      '# OpenTofu with tenv',
+      `export TOFUENV_REMOTE='${releases}github.com'`,
+      `export TOFUENV_OPENTOFU_PGP_KEY='${releases}${PROGRAMS.tofu.keyPath}'`,
+    ],
+    terragrunt: ['# Terragrunt with tenv', `export TG_REMOTE='${releases}github.com'`],
+  }
+  return `${programs.flatMap((name) => lines[name] ?? []).join('\n')}\n`
+}

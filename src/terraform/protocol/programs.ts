@@ -1,0 +1,135 @@
+import type { Hostname } from './hostname.ts'
+import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
+import { formatProviderAddress, type ProviderAddress } from './provider-address.ts'
+import { parseVersion, type Version } from './versions/version.ts'
+
+export const PROGRAM_NAMES = ['terraform', 'tofu', 'terragrunt'] as const
+export type ProgramName = (typeof PROGRAM_NAMES)[number]
+
+/** Where a mirror serves programs, below its base URL. A maker's host and path follow. */
+export const RELEASES_PATH = 'releases/'
+
+/** A command line program, and how its maker publishes it. */
+export interface Program {
+  /** The name of its command. */
+  readonly name: ProgramName
+  /** Its name in `.tool-versions`, and in its own version file. */
+  readonly toolName: string
+  /** The mirror caches its releases as it would those of a provider with this address. No registry has this host. */
+  readonly address: ProviderAddress
+  /** The host and path below which each version has a directory. */
+  readonly site: string
+  /** What precedes the version in the name of that directory. */
+  readonly tagPrefix: '' | 'v'
+  /** The host and path of the maker's public key. */
+  readonly keyPath: string
+  /** False if the maker publishes the bare executable. */
+  readonly isZipped: boolean
+  /** What the names of the OpenPGP signature add to the name of `SHA256SUMS`. The usual one is first. */
+  readonly signatureSuffixes: readonly [string, ...string[]]
+  /** The same for the files of cosign. */
+  readonly cosignSuffixes: readonly string[]
+}
+
+export const PROGRAMS: Readonly<Record<ProgramName, Program>> = {
+  terraform: {
+    name: 'terraform',
+    toolName: 'terraform',
+    address: { hostname: 'releases.hashicorp.com' as Hostname, namespace: 'hashicorp', type: 'terraform' },
+    site: 'releases.hashicorp.com/terraform/',
+    tagPrefix: '',
+    keyPath: 'www.hashicorp.com/.well-known/pgp-key.txt',
+    isZipped: true,
+    signatureSuffixes: ['.sig', '.72D7468F.sig'],
+    cosignSuffixes: [],
+  },
+  tofu: {
+    name: 'tofu',
+    toolName: 'opentofu',
+    address: { hostname: 'get.opentofu.org' as Hostname, namespace: 'opentofu', type: 'tofu' },
+    site: 'github.com/opentofu/opentofu/releases/download/',
+    tagPrefix: 'v',
+    keyPath: 'get.opentofu.org/opentofu.asc',
+    isZipped: true,
+    signatureSuffixes: ['.gpgsig'],
+    cosignSuffixes: ['.sig', '.pem'],
+  },
+  terragrunt: {
+    name: 'terragrunt',
+    toolName: 'terragrunt',
+    address: { hostname: 'terragrunt.gruntwork.io' as Hostname, namespace: 'gruntwork-io', type: 'terragrunt' },
+    site: 'github.com/gruntwork-io/terragrunt/releases/download/',
+    tagPrefix: 'v',
+    keyPath: 'gruntwork.io/.well-known/pgp-key.txt',
+    isZipped: false,
+    signatureSuffixes: ['.gpgsig'],
+    cosignSuffixes: ['.sig', '.pem', '.sigstore.json'],
+  },
+}
+
+const ALL = Object.values(PROGRAMS)
+const BY_ADDRESS = new Map(ALL.map((program) => [formatProviderAddress(program.address), program]))
+
+/** The program with this name, as people write it. */
+export function findProgramNamed(name: string): Program | undefined {
+  return ALL.find((program) => program.name === name || program.toolName === name)
+}
+
+/** The program that is cached under this full address. */
+export function findProgram(address: string): Program | undefined {
+  return BY_ADDRESS.get(address)
+}
+
+/** The program whose address has this host. */
+export function findProgramAt(hostname: string): Program | undefined {
+  return ALL.find(({ address }) => address.hostname === hostname)
+}
+
+/** The directory of a version, relative to the site. */
+export function releaseDirectory({ tagPrefix }: Program, version: string): string {
+  return `${tagPrefix}${version}/`
+}
+
+export function checksumsName({ name, isZipped }: Program, version: string): string {
+  return isZipped ? `${name}_${version}_SHA256SUMS` : 'SHA256SUMS'
+}
+
+/** The one file that is mirrored for a platform. */
+export function archiveName({ name, isZipped }: Program, version: string, platform: Platform): string {
+  if (isZipped) return `${name}_${version}_${formatPlatform(platform)}.zip`
+  return executableName(`${name}_${formatPlatform(platform)}`, platform)
+}
+
+export function executableName(name: string, { os }: Platform): string {
+  return os === 'windows' ? `${name}.exe` : name
+}
+
+/** The inverse of `archiveName`; undefined for any other file. */
+export function findArchivePlatform(program: Program, version: string, filename: string): Platform | undefined {
+  const platform = parsePlatformName(/_([a-z0-9]+_[a-z0-9]+)(?:\.zip|\.exe)?$/.exec(filename)?.[1] ?? '')
+  return platform && archiveName(program, version, platform) === filename ? platform : undefined
+}
+
+/** Parses a version with all three numbers, and perhaps the `v` of a release tag. */
+export function parseExactVersion(text: string): Version | undefined {
+  const version = parseVersion(text.replace(/^v/, ''))
+  return version === text.replace(/^v/, '') ? version : undefined
+}
+
+/** Splits a path that begins with a maker's host. What it does not have is undefined. */
+export function parseReleasePath(
+  path: string,
+): { program: Program; version: Version | undefined; filename: string | undefined } | undefined {
+  const program = ALL.find(({ site }) => `${path}/`.startsWith(site))
+  if (program === undefined) return undefined
+  const [directory, filename, ...rest] = path.slice(program.site.length).split('/').filter(Boolean)
+  const version = parseExactVersion(directory ?? '')
+  const isValid = directory === undefined || (version && releaseDirectory(program, version) === `${directory}/`)
+  return isValid && rest.length === 0 ? { program, version, filename } : undefined
+}
+
+/** The versions that a page links to. Other numbers, such as the version of the server, do not count. */
+export function parseVersionsPage(page: string): Version[] {
+  const names = Array.from(page.matchAll(/href="(?:[^"]{0,300}\/)?([^"/]{1,128})\/?"/g), ([, name = '']) => name)
+  return names.flatMap((name) => parseExactVersion(name) ?? [])
+}

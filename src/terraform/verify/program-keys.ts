@@ -1,0 +1,39 @@
+import { MirrorError } from '../../base/errors.ts'
+import { loadText } from '../../base/files/text-file.ts'
+import { archiveName, type Program } from '../protocol/programs.ts'
+import type { ReleaseClaim, SigningKey } from '../protocol/release-claim.ts'
+import { MAKER_KEYS } from './maker-keys.ts'
+import { readSigningKeys } from './signing-keys.ts'
+
+/**
+ * The keys that must have signed a program: those in `file`, or else the maker's. The result has nothing else of the file, so it
+ * may be published. `setting` names the file in messages.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function readProgramKeys(
+  program: Program,
+  file: string | undefined,
+  setting: string,
+): Promise<SigningKey> {
+  if (file === undefined) return { asciiArmor: MAKER_KEYS[program.name], document: {} }
+  const invalid = (problem: string) =>
+    new MirrorError('CONFIGURATION', `${setting}: ${file} ${problem}`, { key: setting })
+  const loaded = await loadText(file)
+  if ('problem' in loaded) throw invalid(loaded.problem)
+  const { readable, unreadable } = await readSigningKeys([{ asciiArmor: loaded.text, document: {} }])
+  if (unreadable.length > 0) throw invalid(`is not the output of "gpg --export --armor" (${unreadable[0]})`)
+  return { asciiArmor: readable.map((key) => key.toPublic().armor()).join(''), document: {} }
+}
+
+/**
+ * Replaces what a claim about a program may not decide for itself. That is the keys, and also the file names: a maker signs many
+ * versions and products with one key.
+ */
+export function bindClaim(claim: ReleaseClaim, program: Program, version: string, keys: SigningKey): ReleaseClaim {
+  const platforms = claim.platforms.map((each) =>
+    each.kind === 'published'
+      ? { ...each, signingKeys: [keys], filename: archiveName(program, version, each.platform) }
+      : each,
+  )
+  return { ...claim, platforms }
+}

@@ -1,0 +1,250 @@
+import { hash } from 'node:crypto'
+import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
+import { delimiter, join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { installExecutable } from '../../src/client/install/executable.ts'
+import type { SignedArchive } from '../../src/client/install/signed-release.ts'
+import { readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
+import { PROGRAMS } from '../../src/terraform/protocol/programs.ts'
+import { formatVersionConstraint } from '../../src/terraform/protocol/versions/version-constraint.ts'
+import { findPrograms } from '../clients.ts'
+import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
+import { createOriginKey } from '../fixtures/origin/origin-key.ts'
+import { type PublishedRelease, type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+import { runCommand } from '../fixtures/run-command.ts'
+import { hasPrograms } from '../prerequisites.ts'
+import { MAIN, PROGRAM } from '../programs.ts'
+import { makeZip, patch } from '../terraform/verify/zip-fixture.ts'
+import { finish, Laptop } from './laptop.ts'
+
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let site: ReleaseSite
+let mirror: LocalMirror
+let terraform: PublishedRelease
+
+/** A laptop that trusts the site's key, with `~/bin` first on its PATH and the command in it. */
+async function openLaptop(at: Pick<LocalMirror, 'url' | 'caPem'> | undefined) {
+  const laptop = await Laptop.create()
+  const bin = join(laptop.home, 'bin')
+  if (at !== undefined) await laptop.use(at)
+  Object.assign(laptop.env, site.env, {
+    PATH: bin + delimiter + laptop.env.PATH,
+    TERRAMIRROR_COMMAND: join(bin, 'terramirror'),
+  })
+  return Object.assign(laptop, {
+    bin,
+    install: (...args: string[]) => laptop.terramirror(['install', ...args]),
+    run: async (script: string) => (await finish(laptop.start(['sh', '-ec', script]))).stdout,
+  })
+}
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  site = opened.use(await startReleaseSite())
+  for (const version of ['1.9.7', '1.10.0', '1.11.0-rc1']) await site.publish('terraform', version)
+  terraform = await site.publish('terraform', '1.9.8')
+  await site.publish('tofu', '1.8.0')
+  await site.publish('terragrunt', '1.0.6')
+  mirror = opened.use(await startMirror({ origin, config: { programs: site.programs } }))
+})
+afterAll(() => opened.disposeAsync())
+
+describe('install', () => {
+  test('installs all three programs, and prints the versions that it chose', async () => {
+    await using laptop = await openLaptop(mirror)
+    const { code, stdout, stderr } = await laptop.install('terraform@latest', 'opentofu@~> 1.7', 'terragrunt@v1.0.6')
+    expect({ code, stderr }).toEqual({ code: 0, stderr: '' })
+    expect(stdout).toContain(`Installed terraform 1.10.0 (latest) as ${laptop.bin}/terraform, from localhost`)
+    expect(await laptop.run('terraform; tofu; terragrunt')).toBe('terraform 1.10.0\ntofu 1.8.0\nterragrunt 1.0.6\n')
+    expect(await readdir(laptop.bin)).toEqual(['terraform', 'terragrunt', 'tofu'])
+    expect((await laptop.install('terraform@> 1.10.0')).summary).toMatch(/no version.*1\.11\.0-rc1.*named exactly/)
+  })
+
+  test('takes a program from the local cache, unless it has changed there, and keeps that cache small', async () => {
+    await using laptop = await openLaptop(mirror)
+    const isCached = async () =>
+      JSON.parse((await laptop.install('terraform@1.9.8', '--json')).stdout).programs[0].cached
+    expect([await isCached(), await isCached()]).toEqual([false, true])
+    const cache = join(laptop.cache, 'programs')
+    const forged = await makeZip([['terraform', '#!/bin/sh\necho forged\n']])
+    await writeFile(join(cache, hash('sha256', site.files.get(terraform.archive) as Buffer)), forged)
+    laptop.env.TERRAMIRROR_CACHE_SIZE = '1kB'
+    expect([await isCached(), await laptop.run('terraform')]).toEqual([false, 'terraform 1.9.8\n'])
+    expect(await readdir(cache)).toEqual([])
+  })
+
+  test('uses the built-in mirror without a URL, and the directory of the link that was run', async () => {
+    await using laptop = await openLaptop(undefined)
+    await laptop.configureBuiltIn(origin, { programs: site.programs })
+    const links = join(laptop.home, 'npm')
+    await mkdir(links)
+    await symlink(MAIN, join(links, 'terramirror'))
+    const command = [process.execPath, join(links, 'terramirror'), 'install', 'terragrunt@1']
+    const { stdout, summary } = await finish(laptop.start(command, { env: { TERRAMIRROR_COMMAND: undefined } }))
+    expect(stdout).toContain(`terragrunt 1.0.6 (1) as ${links}/terragrunt, from the built-in mirror`)
+    expect(summary).toContain(`warning: ${links} is not on the PATH`)
+  })
+
+  test('says what is wrong with the directory or the mirror', async () => {
+    await using laptop = await openLaptop(mirror)
+    await laptop.write({ 'bin/tofu': '', file: '' })
+    const later = join(laptop.home, 'later')
+    laptop.env.PATH += delimiter + later
+    expect((await laptop.install('tofu@1.8.0', '--dir', later)).summary).toContain(
+      `${laptop.bin}/tofu comes first on the PATH`,
+    )
+    expect(await laptop.install('tofu@1.8.0', '--dir', 'file/bin')).toMatchObject({
+      code: 1,
+      summary: expect.stringMatching(/^cannot write to .*--dir/),
+    })
+    await using without = await startMirror({ origin })
+    await laptop.use(without)
+    expect((await laptop.install('tofu@1.8.0')).summary).toMatch(/does not serve tofu.*programs: \{\}/)
+  })
+})
+
+describe('install does not trust the mirror', () => {
+  test.each<[string, string, RegExp, (release: PublishedRelease, version: string) => unknown]>([
+    ['a forged archive', '3.0.1', /is not the signed file/, ({ archive }) => site.files.set(archive, Buffer.from('x'))],
+    [
+      'forged checksums',
+      '3.0.2',
+      /no valid signature/,
+      ({ sums }) => site.files.set(sums, Buffer.from(`${site.files.get(sums)}\n`)),
+    ],
+    [
+      'another key',
+      '3.0.3',
+      /no valid signature.*no readable key has id/,
+      async (_, version) => site.publish('tofu', version, { key: await createOriginKey() }),
+    ],
+    [
+      'the signed files of another version',
+      '3.0.4',
+      /its signed checksums have no tofu_3\.0\.4/,
+      (release, version) => {
+        for (const path of Object.values(release))
+          site.files.set(path, site.files.get(path.replaceAll(version, '1.8.0')) ?? 404)
+      },
+    ],
+  ])('after %s, nothing is installed', async (_, version, message, forge) => {
+    await forge(await site.publish('tofu', version), version)
+    await using laptop = await openLaptop(site)
+    const { code, summary } = await laptop.install('terraform@1.9.8', `tofu@${version}`)
+    expect([code, summary, await readdir(laptop.bin)]).toEqual([1, expect.stringMatching(message), []])
+  })
+
+  test("the mirror's own choice of key does not count", async () => {
+    await using laptop = await openLaptop(mirror)
+    laptop.env.TERRAMIRROR_TERRAFORM_KEYS = ''
+    expect((await laptop.install('terraform@1.9.8')).summary).toMatch(/no valid signature.*--terraform-keys/)
+  })
+
+  test('after kill -9 in a download, the previous program works, and a later run cleans up', async () => {
+    await using laptop = await openLaptop(site)
+    await laptop.install('terraform@1.9.7')
+    const cache = join(laptop.cache, 'programs')
+    const partials = async () => (await readdir(cache)).filter((name) => name.endsWith('.partial'))
+    site.stalled.add(terraform.archive)
+    const child = laptop.start([...PROGRAM, 'install', 'terraform@1.9.8'])
+    await expect.poll(partials, { timeout: 30_000 }).toHaveLength(1)
+    child.kill('SIGKILL')
+    await finish(child)
+    site.stalled.clear()
+    expect(await laptop.run('terraform')).toBe('terraform 1.9.7\n')
+    for (const name of await partials()) await utimes(join(cache, name), 0, 0)
+    await laptop.install('terraform@1.9.8')
+    expect([await laptop.run('terraform'), await partials()]).toEqual(['terraform 1.9.8\n', []])
+  })
+})
+
+describe('the arguments of install', () => {
+  const read = async (words: string[], directory: string) =>
+    (await readWantedPrograms(words, directory)).map(
+      (each) => `${each.program.name} ${'version' in each ? each.version : formatVersionConstraint(each.constraint)}`,
+    )
+
+  test('default to the nearest version file of each program', async () => {
+    await using laptop = await Laptop.create()
+    await laptop.write({
+      '.tool-versions': 'terraform 1.5.7\nterragrunt 1.0.6\n',
+      'a/.tool-versions': 'terraform 1.6.0\n',
+      'a/.terraform-version': '\ufeff1.9.8\n',
+      'b/.terraform-version': 'latest:^1.9\n',
+    })
+    const [a, b] = [join(laptop.home, 'a'), join(laptop.home, 'b')]
+    expect(await read([], a)).toEqual(['terraform 1.9.8', 'terragrunt 1.0.6'])
+    expect(await read(['terragrunt', 'terraform@1.9', 'tofu@1.x'], b)).toEqual([
+      'terragrunt 1.0.6',
+      'terraform ~> 1.9.0',
+      'tofu ~> 1.0',
+    ])
+    await expect(read([], b)).rejects.toThrow(/\.terraform-version:1: "latest:\^1\.9" is not an exact version/)
+    await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
+  })
+
+  test.each([['vault@1.0.0'], ['terraform@'], ['terraform@~'], ['terraform@^1.9'], ['tofu@1.8.0', 'opentofu@1.9.0']])(
+    'must not be %s',
+    async (...words) => {
+      await expect(read(words, '/')).rejects.toMatchObject({ exitCode: 2 })
+    },
+  )
+})
+
+test('of a zip, only the program is installed, with .exe on Windows', async () => {
+  await using laptop = await Laptop.create()
+  const file = join(laptop.root, 'archive.zip')
+  const install = async (os: string) => {
+    const archive = { program: PROGRAMS.tofu, filename: 'tofu.zip' } as SignedArchive
+    return await installExecutable(archive, { file, directory: laptop.home, platform: { os, arch: 'amd64' } })
+  }
+  const zip = await makeZip([
+    ['xx/escape', 'no'],
+    ['docs/tofu', 'no'],
+    ['tofu.exe', 'yes'],
+  ])
+  await writeFile(file, patch(zip, Buffer.from('xx/escape'), Buffer.from('../escape')))
+  expect(await readFile(await install('windows'), 'utf8')).toBe('yes')
+  await expect(install('linux')).rejects.toThrow('tofu.zip cannot be installed: it has no file "tofu"')
+  expect([await readdir(laptop.home), await readdir(laptop.root)]).toEqual([
+    ['tofu.exe'],
+    ['archive.zip', 'home', 'tmp'],
+  ])
+})
+
+describe('other installers', () => {
+  test.runIf(hasPrograms('curl'))("get TFENV_REMOTE from exec, unless it is the user's", async () => {
+    await using laptop = await openLaptop(mirror)
+    const file = terraform.archive.replace('/releases/releases.hashicorp.com', '')
+    const { summary } = await laptop.exec(['sh', '-c', `curl -fsS --noproxy '*' -o zip "$TFENV_REMOTE${file}"`])
+    expect(await readFile(join(laptop.home, 'zip'))).toEqual(site.files.get(terraform.archive))
+    expect(summary).toMatch(/^(1 cache hit, 0 downloads|0 cache hits, 1 download) through/)
+    const own = await laptop.exec(['sh', '-c', 'echo $TFENV_REMOTE'], { env: { TFENV_REMOTE: 'https://own.example' } })
+    expect(own.stdout).toBe('https://own.example\n')
+  })
+
+  test.runIf(hasPrograms('mise'))(
+    'mise installs with the printed settings, online and sealed, as does install',
+    async () => {
+      await using own = await startMirror({ origin, config: { programs: site.programs } })
+      for (const mode of ['online', 'sealed']) {
+        if (mode === 'sealed') await own.reload({ programs: site.programs, mode }).then(() => own.restart())
+        await using laptop = await openLaptop(own)
+        const caFile = laptop.env.TERRAMIRROR_CA_FILE ?? ''
+        const settings = await runCommand(['client-config', '--programs', '--mirror', own.url, '--ca-file', caFile])
+        Object.assign(laptop.env, {
+          SSL_CERT_FILE: caFile,
+          no_proxy: 'localhost',
+          MISE_USE_VERSIONS_HOST: '0',
+          MISE_HTTP_RETRIES: '0',
+        })
+        const script = `${settings.stdout}"$0" exec terraform@1.9.8 -- terraform`
+        const result = await finish(laptop.start(['sh', '-ec', script, findPrograms('mise')[0] ?? '']))
+        expect(result, result.stderr).toMatchObject({ code: 0, stdout: 'terraform 1.9.8\n' })
+        expect((await laptop.install('terraform@1.9')).stdout).toContain('terraform 1.9.8')
+      }
+    },
+  )
+})

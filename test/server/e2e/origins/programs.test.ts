@@ -1,0 +1,260 @@
+import { readdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
+import { Laptop } from '../../../client/laptop.ts'
+import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
+import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../../../fixtures/release-site.ts'
+import { runCommand } from '../../../fixtures/run-command.ts'
+import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
+import { visit } from '../../ui/visit.ts'
+
+const TERRAFORM = 'releases.hashicorp.com/hashicorp/terraform'
+const KEY = '/releases/www.hashicorp.com/.well-known/pgp-key.txt'
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let site: ReleaseSite
+let mirror: LocalMirror
+let laptop: Laptop
+let terraform: PublishedRelease
+let terragrunt: PublishedRelease
+
+const start = (config: Record<string, unknown> = {}) =>
+  startMirror({ origin, config: { programs: site.programs, upstream: { retries: 0 }, ...config } })
+const as = (name: string) => ({ headers: { authorization: `Bearer ${tokenOf(name)}` } })
+
+/** What tfenv makes of the page. */
+async function listed(at: TestMirror, path = SITES.terraform): Promise<string[]> {
+  const page = (await at.ask(path)).body.toString()
+  return [...new Set(page.match(/\d+\.\d+\.\d+(?:-(?:rc|beta|alpha|oci)-?\d*)?/g))]
+}
+
+async function operate(at: TestMirror, ...args: string[]) {
+  const caFile = join(at.dataDir, 'trust', 'ca.pem')
+  return await runCommand([...args, '--server', at.adminUrl, '--token', await readToken(at), '--ca-file', caFile])
+}
+
+beforeAll(async () => {
+  origin = opened.use(await startOrigin())
+  site = opened.use(await startReleaseSite())
+  laptop = opened.use(await Laptop.create())
+  await site.publish('terraform', '1.10.0', { signedAt: new Date() })
+  await site.publish('terraform', '1.11.0-rc1')
+  await site.publish('terraform', '1.5.7')
+  await site.publish('tofu', '1.8.0')
+  terraform = await site.publish('terraform', '1.9.8')
+  terragrunt = await site.publish('terragrunt', '1.0.6')
+  mirror = opened.use(await start())
+})
+afterAll(() => opened.disposeAsync())
+
+describe("the makers' paths", () => {
+  test('serve the files unchanged, and each archive is downloaded once', async () => {
+    for (const { archive, sums, signature } of [terraform, terragrunt]) {
+      const responses = await Promise.all([archive, archive, sums, signature].map((path) => mirror.ask(path)))
+      expect(responses.map(({ body }) => body)).toEqual(
+        [archive, archive, sums, signature].map((path) => site.files.get(path)),
+      )
+      expect(site.requests.filter((path) => path === archive)).toHaveLength(1)
+    }
+    expect((await mirror.ask(terraform.archive)).headers['content-type']).toBe('application/zip')
+    expect((await mirror.ask(terragrunt.archive)).headers['content-type']).toBe('application/octet-stream')
+    expect((await mirror.ask(`${terraform.sums}.72D7468F.sig`)).body).toEqual(site.files.get(terraform.signature))
+    expect((await mirror.ask(`${SITES.terragrunt}v1.0.6/terragrunt_windows_amd64.exe`)).status).toBe(200)
+    expect((await mirror.ask(`${terragrunt.archive}.zip`)).json().code).toBe('INVALID_ADDRESS')
+    expect((await operate(mirror, 'usage', 'terragrunt')).stdout).toContain('terragrunt 1.0.6')
+    expect(mirror.logText).not.toContain('has no h1')
+  })
+
+  test('list versions newest first, with links that work with and without the last slash', async () => {
+    expect(await listed(mirror)).toEqual(['1.11.0-rc1', '1.10.0', '1.9.8', '1.5.7'])
+    for (const path of [SITES.tofu, SITES.tofu.slice(0, -1)]) {
+      const [, link = ''] = /href="(.*?)"/.exec((await mirror.ask(path)).body.toString()) ?? []
+      expect(new URL(link, `https://m${path}`).pathname).toBe(`${SITES.tofu}v1.8.0/`)
+    }
+    expect((await mirror.ask(`${SITES.tofu}v1.8.0/`)).body.toString()).toContain('"tofu_1.8.0_windows_amd64.zip"')
+  })
+
+  test("give index.json as hc-install needs it, and cosign's files as they are", async () => {
+    const index = await mirror.ask(`${SITES.terraform}1.9.8/index.json`)
+    expect(index.headers['content-type']).toBe('application/json')
+    expect(index.json()).toMatchObject({ version: '1.9.8', shasums_signature: 'terraform_1.9.8_SHA256SUMS.sig' })
+    expect(index.json().builds[0].url).toBe(terraform.archive.replace('/releases/', 'https://'))
+    const sums = `${SITES.tofu}v1.8.0/tofu_1.8.0_SHA256SUMS`
+    site.files.set(`${sums}.pem`, Buffer.from('a certificate'))
+    expect((await mirror.ask(`${sums}.pem`)).body.toString()).toBe('a certificate')
+    expect((await mirror.ask(`${sums}.sig`)).status).toBe(404)
+  })
+
+  test('tell an outage from a missing version, and need no list for an exact version', async () => {
+    await using down = await startReleaseSite()
+    const { archive } = await down.publish('terraform', '1.9.8')
+    down.files.set(SITES.terraform, 503).set(`${SITES.terraform}1.9.9/terraform_1.9.9_SHA256SUMS`, 503)
+    await using other = await start({ programs: down.programs })
+    const paths = ['1.9.8', '1.9.9', '1.9.10'].map((version) => archive.replaceAll('1.9.8', version))
+    expect(await Promise.all(paths.map(async (path) => (await other.ask(path)).status))).toEqual([200, 502, 404])
+    expect(await listed(other)).toEqual(['1.9.8'])
+  })
+
+  test('are off until they are configured, which a reload can do', async () => {
+    await using other = await startMirror({ origin })
+    for (const path of [terraform.sums, SITES.terraform, KEY])
+      expect((await other.ask(path)).json().error).toContain('can add "programs: {}"')
+    expect((await other.ask('/v1/client')).json()).not.toHaveProperty('programs')
+    await other.reload({ programs: site.programs })
+    expect((await other.ask(terraform.sums)).status).toBe(200)
+  })
+})
+
+describe('a forgery at the release site', () => {
+  const other = () => createOriginKey()
+  test.each<[string, string, string, (release: PublishedRelease, version: string) => unknown]>([
+    ['an archive', '2.0.1', 'CHECKSUM_MISMATCH', ({ archive }) => site.files.set(archive, Buffer.from('forged'))],
+    [
+      'checksums',
+      '2.0.2',
+      'SIGNATURE_INVALID',
+      ({ sums }) => site.files.set(sums, Buffer.from(`${site.files.get(sums)}\n`)),
+    ],
+    [
+      'another key',
+      '2.0.3',
+      'SIGNATURE_INVALID',
+      async (_, version) => site.publish('tofu', version, { key: await other() }),
+    ],
+    ['no signature', '2.0.4', 'SIGNATURE_MISSING', ({ signature }) => site.files.delete(signature)],
+    [
+      'the signed files of another version',
+      '2.0.5',
+      'CHECKSUMS_INVALID',
+      (release, version) => {
+        for (const path of Object.values(release))
+          site.files.set(path, site.files.get(path.replaceAll(version, '1.8.0')) ?? 404)
+      },
+    ],
+  ])('is rejected: %s', async (_, version, code, forge) => {
+    const release = await site.publish('tofu', version)
+    await forge(release, version)
+    const response = await mirror.ask(release.archive)
+    expect([response.status, response.json().code]).toEqual([502, code])
+  })
+})
+
+describe('a program is not a provider', () => {
+  test('in the provider protocols, the client profile and the catalog', async () => {
+    await mirror.ask(terraform.archive)
+    const paths = [
+      `/providers/${TERRAFORM}/index.json`,
+      `/providers/${TERRAFORM}/1.9.8/${PLATFORM}/x.zip`,
+      `/v1/providers/${TERRAFORM}/versions`,
+      `/v1/modules/${TERRAFORM}/aws/versions`,
+    ]
+    for (const path of paths) expect((await mirror.ask(path)).json().code).toBe('ORIGIN_NOT_ALLOWED')
+    const profile = (await mirror.ask('/v1/client')).json()
+    expect(profile).toMatchObject({ origins: origin.hosts, programs: ['terraform', 'tofu', 'terragrunt'] })
+    expect((await visit(mirror, '/browse/providers')).text).not.toContain('hashicorp/terraform')
+    expect((await mirror.ask(`/browse/providers/${TERRAFORM}`)).status).toBe(404)
+    expect((await visit(mirror, '/browse/programs')).text).toMatch(/hashicorp\/terraform.*1\.9\.8.*Test Releases/s)
+    expect((await visit(mirror, `/browse/programs/${TERRAFORM}`)).text).toContain('terramirror install terraform@1.9.8')
+    expect((await visit(mirror, '/')).text).toContain(`${mirror.url}releases/releases.hashicorp.com`)
+  })
+
+  test('in policies, which have rules of their own for programs', async () => {
+    const tokens = {
+      a: tokenEntry('a', { policy: 'providers' }),
+      b: tokenEntry('b', { policy: 'programs', inPath: true }),
+    }
+    await using other = await start({
+      auth: { tokens },
+      policy: { providers: { include: ['acme/*'] }, versions: { '*/*/*': '>= 9', terraform: '< 1.6' } },
+      policies: { providers: { providers: {} }, programs: { programs: { exclude: ['opentofu'] } } },
+    })
+    const old = terraform.sums.replaceAll('1.9.8', '1.5.7')
+    const statuses = (name: string) =>
+      Promise.all(
+        [old, terraform.sums, terragrunt.archive, SITES.tofu].map(
+          async (path) => (await other.ask(path, as(name))).status,
+        ),
+      )
+    expect(await statuses('a')).toEqual([404, 404, 404, 404])
+    expect(await statuses('b')).toEqual([200, 404, 200, 404])
+    expect((await other.ask('/v1/client', as('b'))).json().programs).toEqual(['terraform', 'terragrunt'])
+    const others = [old, `/t/${tokenOf('b')}${old}`, KEY]
+    expect(await Promise.all(others.map(async (path) => (await other.ask(path)).status))).toEqual([401, 200, 200])
+    expect((await other.ask(KEY)).body.toString()).toBe(site.key.asciiArmor)
+  })
+})
+
+test('a minimum age counts from the signature, and pre-releases can be hidden', async () => {
+  await using other = await start({ policy: { minimumAgeFor: { terraform: '7d' }, preReleases: false } })
+  expect(await listed(other)).toEqual(['1.9.8', '1.5.7'])
+  expect((await other.ask(terraform.archive.replaceAll('1.9.8', '1.10.0'))).status).toBe(404)
+})
+
+describe('operators', () => {
+  test('warm, pin, verify and purge programs by their names', async () => {
+    await using other = await start()
+    expect(
+      await operate(other, 'warm', 'terraform@~> 1.9.0', 'terragrunt', '--platform', 'all', '--pin', 'tools'),
+    ).toMatchObject({ code: 0 })
+    expect((await operate(other, 'verify', 'terraform')).stdout).toMatch(/done.*: \d intact;/)
+    expect((await operate(other, 'explain', 'terraform', '1.9.8')).stdout).toContain(site.key.keyId)
+    await operate(other, 'purge', 'terraform', '--yes')
+    const cached = async () => (await askAdmin(other, '/packages')).json.items.length
+    expect(await cached()).toBe(4)
+    await operate(other, 'pin', 'delete', 'tools')
+    await operate(other, 'purge', 'terraform', '--yes')
+    expect(await cached()).toBe(2)
+  })
+
+  test('warm finds version files in and above a directory, but only if the mirror serves programs', async () => {
+    const repository = await laptop.project({
+      '.git/HEAD': '',
+      '.terraform-version': '1.5.7\r\n',
+      'live/main.tf': '',
+      'live/.opentofu-version': 'latest:^1.8',
+      'live/app/main.tf': '',
+      'live/app/.tool-versions': 'nodejs 24.0.0\nterragrunt 1.0.6\nterraform 0.0.1\n',
+    })
+    const args = ['warm', join(repository, 'live'), '--platform', PLATFORM]
+    const { code, stdout } = await operate(mirror, ...args)
+    expect(code).toBe(0)
+    for (const text of [
+      `${TERRAFORM} 1.5.7 ${PLATFORM}`,
+      'terragrunt 1.0.6',
+      '"latest:^1.8" is not an exact',
+      'app/.tool-versions:3',
+    ])
+      expect(stdout).toContain(text)
+    await using without = await startMirror({ origin })
+    expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
+  })
+
+  test('an export fills a sealed mirror, which judges it by its own keys', async () => {
+    await Promise.all([mirror.ask(terraform.archive), mirror.ask(terragrunt.archive)])
+    const file = join(laptop.root, 'programs.tar')
+    expect(await operate(mirror, 'export', file, 'terraform', '1.9.8')).toMatchObject({ code: 0 })
+    await using sealed = await start({ mode: 'sealed', programs: {} })
+    const rejected = await operate(sealed, 'import', file)
+    expect([rejected.code, rejected.stdout + rejected.stderr]).toEqual([
+      1,
+      expect.stringContaining('SIGNATURE_INVALID'),
+    ])
+    await sealed.reload({ mode: 'sealed', programs: site.programs })
+    expect(await operate(sealed, 'import', file)).toMatchObject({ code: 0 })
+    expect(await listed(sealed)).toEqual(['1.9.8'])
+    for (const path of Object.values(terraform)) expect((await sealed.ask(path)).body).toEqual(site.files.get(path))
+    expect((await sealed.ask(terragrunt.sums)).json().code).toBe('NOT_CACHED')
+  })
+
+  test('an export in the layout of a network mirror has no programs', async () => {
+    await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    await Promise.all([mirror.ask(terraform.archive), mirror.archive('acme/widget', '1.0.0', 'linux_amd64')])
+    const file = join(laptop.root, 'providers')
+    expect(await operate(mirror, 'export', file, '--layout', 'mirror')).toMatchObject({ code: 0 })
+    expect(await readdir(file)).toEqual([origin.hosts[0]])
+  })
+})

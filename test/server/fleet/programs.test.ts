@@ -1,0 +1,18 @@
+import { expect, test } from 'vitest'
+import { SITES, startReleaseSite } from '../../fixtures/release-site.ts'
+import { useEngine } from './fleet.suite.ts'
+
+const openFleet = useEngine('memory')
+
+test('a program that one replica has fetched is served by a sealed one', async () => {
+  await using fleet = await openFleet()
+  await using site = await startReleaseSite()
+  const { programs } = site
+  const release = await site.publish('terragrunt', '1.0.6')
+  const online = await fleet.start({ config: { programs } })
+  const sealed = await fleet.start({ config: { programs, mode: 'sealed' } })
+  expect((await online.ask(release.archive)).status).toBe(200)
+  await expect.poll(async () => (await sealed.ask(SITES.terragrunt)).body.toString()).toContain('"v1.0.6/"')
+  for (const path of [release.sums, release.signature, release.archive])
+    await expect.poll(async () => (await sealed.ask(path)).body).toEqual(site.files.get(path))
+})

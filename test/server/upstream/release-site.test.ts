@@ -1,0 +1,81 @@
+import { describe, expect, test } from 'vitest'
+import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
+import { PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
+import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
+import { bindClaim, readProgramKeys } from '../../../src/terraform/verify/program-keys.ts'
+import { hasVectors, readVector } from '../../terraform/verify/vectors.ts'
+import { MemoryOriginClient } from './memory-origin-client.ts'
+
+const request = { signal: new AbortController().signal, hops: [] }
+
+function open(name: ProgramName, files: Record<string, string | Buffer | object>) {
+  const client = new MemoryOriginClient()
+  for (const [url, body] of Object.entries(files)) client.on(url, { body })
+  const program = PROGRAMS[name]
+  const { address } = program
+  const upstream = new ReleaseSiteUpstream({ program, url: undefined, client, maxArchiveBytes: 1 })
+  return {
+    versions: async () => (await upstream.versions(address, request)).versions.map(({ version }) => version),
+    release: (spelling: string) =>
+      upstream.release({ address, spelling, platforms: [], extend: true, patience: request.signal }, request),
+  }
+}
+
+describe("the makers' lists", () => {
+  test('are a page, a JSON document, and the signed releases among git tags', async () => {
+    const page = '<a href="../">../</a><a href="/terraform/1.10.0-rc1/">x</a><a href="/terraform/1.9.8/">x</a>'
+    expect(await open('terraform', { 'https://releases.hashicorp.com/terraform/': page }).versions()).toEqual([
+      '1.9.8',
+      '1.10.0-rc1',
+    ])
+    const api = { versions: [{ id: '1.8.0', files: [] }, { id: 'nightly' }, null] }
+    expect(await open('tofu', { 'https://get.opentofu.org/tofu/api.json': api }).versions()).toEqual(['1.8.0'])
+    const names = ['heads/v9.0.0', 'tags/alpha2025', 'tags/v0.97.2', 'tags/v0.98.0', 'tags/v1.0.6', 'tags/v1.0.6^{}']
+    const refs = names.map((name) => `003f${'a'.repeat(40)} refs/${name}\n`).join('')
+    const url = 'https://github.com/gruntwork-io/terragrunt.git/info/refs?service=git-upload-pack'
+    expect(await open('terragrunt', { [url]: refs }).versions()).toEqual(['0.98.0', '1.0.6'])
+  })
+
+  test('count as an outage if they are missing or empty, so that the cached list stays', async () => {
+    await expect(open('terraform', {}).versions()).rejects.toMatchObject({ code: 'UPSTREAM_STATUS' })
+    const portal = open('terraform', { 'https://releases.hashicorp.com/terraform/': '<h1>Sign in</h1>' })
+    await expect(portal.versions()).rejects.toMatchObject({ code: 'UPSTREAM_INVALID' })
+  })
+})
+
+describe('a release', () => {
+  test.runIf(hasVectors)("of old Terraform is verified by HashiCorp's second signature", async () => {
+    const name = 'terraform_0.13.1_SHA256SUMS'
+    const url = `https://releases.hashicorp.com/terraform/0.13.1/${name}`
+    const read = (suffix: string) => readVector(`signatures/terraform_0.13.1/${name}${suffix}`)
+    const files = {
+      [url]: read(''),
+      [`${url}.sig`]: read('.348FFC4C.sig'),
+      [`${url}.72D7468F.sig`]: read('.72D7468F.sig'),
+    }
+    const keys = await readProgramKeys(PROGRAMS.terraform, undefined, '')
+    const claim = bindClaim(await open('terraform', files).release('0.13.1'), PROGRAMS.terraform, '0.13.1', keys)
+    const rules = { signatures: 'required', expiredKeys: 'accept', everSigned: false } as const
+    const { packages, refused } = await authenticateRelease(claim, rules, new Date())
+    expect(refused).toEqual([])
+    expect(packages.map(({ published }) => published.archiveUrl)).toContain(
+      'https://releases.hashicorp.com/terraform/0.13.1/terraform_0.13.1_linux_amd64.zip',
+    )
+    // An import could claim this.
+    const relabeled = await authenticateRelease(bindClaim(claim, PROGRAMS.terraform, '1.9.8', keys), rules, new Date())
+    expect([relabeled.packages, relabeled.refused[0]?.error.code]).toEqual([[], 'CHECKSUM_MISSING'])
+  })
+
+  test.runIf(hasVectors)('of OpenTofu has its zips as platforms, and none of its Linux packages', async () => {
+    const url = 'https://github.com/opentofu/opentofu/releases/download/v1.6.0/tofu_1.6.0_SHA256SUMS'
+    const sums = readVector('signatures/tofu_1.6.0-cosign/tofu_1.6.0_SHA256SUMS')
+    const { platforms } = await open('tofu', { [url]: sums, [`${url}.gpgsig`]: 'x' }).release('1.6.0')
+    expect(platforms).toHaveLength(sums.toString().split('.zip').length - 1)
+  })
+
+  test('of Terragrunt without a signature is rejected, with the first version that has one', async () => {
+    const url = 'https://github.com/gruntwork-io/terragrunt/releases/download/v0.80.0/SHA256SUMS'
+    const site = open('terragrunt', { [url]: `${'a'.repeat(64)}  terragrunt_linux_amd64\n` })
+    await expect(site.release('0.80.0')).rejects.toThrow(/has no OpenPGP signature.*signed since 0\.98\.0/)
+  })
+})

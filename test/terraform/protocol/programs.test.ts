@@ -1,0 +1,88 @@
+import fc from 'fast-check'
+import { describe, expect, test } from 'vitest'
+import {
+  archiveName,
+  findArchivePlatform,
+  PROGRAMS,
+  parseReleasePath,
+  parseVersionsPage,
+  releaseDirectory,
+} from '../../../src/terraform/protocol/programs.ts'
+import { parseVersionFile } from '../../../src/terraform/protocol/version-files.ts'
+import { parseWarmWords } from '../../../src/terraform/protocol/warm-source.ts'
+
+const version = fc.stringMatching(/^[1-9]\.[0-9]\.[1-9][0-9]?(-(alpha2024|rc)[1-9])?$/)
+
+describe('release paths', () => {
+  test('lead back to the program, version and platform that they were made for', () => {
+    const platform = fc.record({ os: fc.constantFrom('linux', 'windows'), arch: fc.constantFrom('386', 'arm64') })
+    fc.assert(
+      fc.property(fc.constantFrom(...Object.values(PROGRAMS)), version, platform, (program, version, platform) => {
+        const filename = archiveName(program, version, platform)
+        const path = program.site + releaseDirectory(program, version) + filename
+        expect(parseReleasePath(path)).toEqual({ program, version, filename })
+        expect(findArchivePlatform(program, version, filename)).toEqual(platform)
+        expect(findArchivePlatform(program, version, `${filename}.zip`)).toBeUndefined()
+      }),
+    )
+  })
+
+  test.each([
+    'releases.hashicorp.com/vault/1.0.0/',
+    'releases.hashicorp.com/terraform-ls/',
+    'releases.hashicorp.com/terraform/index.json',
+    'releases.hashicorp.com/terraform/1.5/x.zip',
+    'releases.hashicorp.com/terraform/v1.5.0/x.zip',
+    'github.com/opentofu/opentofu/releases/download/1.8.0/x.zip',
+    'github.com/opentofu/opentofu/releases/download/v1.8.0/a/b',
+  ])('do not include %s', (path) => {
+    expect(parseReleasePath(path)).toBeUndefined()
+  })
+})
+
+test('a page of versions counts links, whatever else it says', () => {
+  const page = (versions: string[], noise: string) =>
+    `<a href="../">${noise}</a>${versions.map((each) => `<a href="/terraform/${each}/">x</a>`).join('')} Artifactory/7.77.3`
+  fc.assert(
+    fc.property(fc.array(version), fc.string(), (versions, noise) => {
+      expect(parseVersionsPage(page(versions, noise.replaceAll('"', '')))).toEqual(versions)
+    }),
+  )
+})
+
+describe('version files', () => {
+  const read = (name: string, text: string) =>
+    parseVersionFile(name, text).map(({ program, line, version }) => `${program.name} ${version} in line ${line}`)
+
+  test('may have comments, blank lines, CRLF and a v', () => {
+    const comment = fc.string().map((text) => ` #${text}`)
+    fc.assert(
+      fc.property(version, comment, fc.constantFrom('\n', '\r\n'), (version, comment, end) => {
+        expect(read('.opentofu-version', `${comment}${end}${end}v${version}${comment}${end}`)).toEqual([
+          `tofu ${version} in line 3`,
+        ])
+      }),
+    )
+  })
+
+  test('.tool-versions gives the first version of each program, and ignores other tools', () => {
+    const text = 'terraform-docs 0.21.0\n# terragrunt 1.0.0\nterraform\t1.9.8  1.5.7\nopentofu 1.8.1\n'
+    expect(read('.tool-versions', text)).toEqual(['terraform 1.9.8 in line 3', 'tofu 1.8.1 in line 4'])
+  })
+
+  test.each(['latest', 'latest:^1.3', 'min-required', '1.9', '~> 1.9.0'])('"%s" is not an exact version', (text) => {
+    expect(read('.terraform-version', text)).toEqual(['terraform undefined in line 1'])
+  })
+})
+
+test('warm takes the name of a program for a new item, but not after a repository', () => {
+  const words = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@~> 1.8', 'git::https://git.example/a/b', 'terragrunt']
+  expect(parseWarmWords(words)).toEqual({
+    providers: [
+      { source: 'hashicorp/aws' },
+      { source: 'terraform', version: '1.9.8' },
+      { source: 'opentofu', version: '~> 1.8' },
+    ],
+    modules: [{ source: 'git::https://git.example/a/b?ref=terragrunt' }],
+  })
+})
