@@ -1,7 +1,13 @@
 import { dirname, join } from 'node:path'
 import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
-import { findProgramNamed, PROGRAM_NAMES, type Program, parseExactVersion } from '../../terraform/protocol/programs.ts'
+import {
+  expandSeries,
+  findProgramNamed,
+  PROGRAM_NAMES,
+  type Program,
+  parseExactVersion,
+} from '../../terraform/protocol/programs.ts'
 import {
   type PinnedProgram,
   parseVersionFile,
@@ -68,11 +74,9 @@ function parseWantedVersion(program: Program, text: string): WantedProgram {
   const version = parseExactVersion(text)
   if (version !== undefined) return { program, version }
   if (text === 'latest') return { program, constraint: ANY_VERSION, source: text }
-  // As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15, not 1.15.0.
-  const series = /^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/.exec(text)?.[1]
   if (!/\d/.test(text))
     throw wrongUse(`${program.name}: expected a version; quote a range: '${program.name}@~> 1.15.0'`)
-  const constraint = parseArgument(() => parseVersionConstraint(series ? `~> ${series}.0` : text))
+  const constraint = parseArgument(() => parseVersionConstraint(expandSeries(text)))
   return { program, constraint, source: text }
 }
 

@@ -116,6 +116,11 @@ export function parseExactVersion(text: string): Version | undefined {
   return version === text.replace(/^v/, '') ? version : undefined
 }
 
+/** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15, not 1.15.0. Other text stays as it is. */
+export function expandSeries(text: string): string {
+  return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
+}
+
 /** Splits a path that begins with a maker's host. What it does not have is undefined. */
 export function parseReleasePath(
   path: string,

@@ -2,7 +2,7 @@ import { attempt, MirrorError, messageOf } from '../../base/errors.ts'
 import { redactInput } from '../../base/redaction.ts'
 import { DEFAULT_REGISTRIES } from './default-registry.ts'
 import { type ItemAddress, parseItemAddress } from './item-address.ts'
-import { findProgramNamed } from './programs.ts'
+import { expandSeries, findProgramNamed } from './programs.ts'
 import { isRepositoryName } from './repository-address.ts'
 
 /** A provider or module that is to be warmed, as the API takes it. */
@@ -51,7 +51,8 @@ export function parseWarmSource(text: string): WarmSource {
       `${quote(text)}: expected [HOST/]NAMESPACE/TYPE [VERSION], or git::https://HOST/PATH for a repository`,
     )
   }
-  if (!source.includes('/') && findProgramNamed(source) === undefined) {
+  const isProgram = findProgramNamed(source) !== undefined
+  if (!source.includes('/') && !isProgram) {
     throw invalid(`${quote(text)}: expected NAMESPACE/TYPE [VERSION]; a directory begins with ./ or /`)
   }
   if (separator === '') return { source }
@@ -65,7 +66,7 @@ export function parseWarmSource(text: string): WarmSource {
   // People copy versions from release tags.
   return {
     source,
-    version: version.replace(/^v(?=\d)/, ''),
+    version: (isProgram ? expandSeries(version) : version).replace(/^v(?=\d)/, ''),
     ...(platform === undefined ? {} : { platforms: [platform] }),
   }
 }

@@ -76,12 +76,12 @@ describe('version files', () => {
 })
 
 test('warm takes the name of a program for a new item, but not after a repository', () => {
-  const words = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@~> 1.8', 'git::https://git.example/a/b', 'terragrunt']
+  const words = ['hashicorp/aws', 'terraform', '1.9.8', 'opentofu@1.8', 'git::https://git.example/a/b', 'terragrunt']
   expect(parseWarmWords(words)).toEqual({
     providers: [
       { source: 'hashicorp/aws' },
       { source: 'terraform', version: '1.9.8' },
-      { source: 'opentofu', version: '~> 1.8' },
+      { source: 'opentofu', version: '~> 1.8.0' },
     ],
     modules: [{ source: 'git::https://git.example/a/b?ref=terragrunt' }],
   })

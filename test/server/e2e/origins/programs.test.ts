@@ -10,6 +10,7 @@ import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../../../fixtures/release-site.ts'
 import { runCommand } from '../../../fixtures/run-command.ts'
 import { tokenEntry, tokenOf } from '../../access/two-teams.ts'
+import { signIn } from '../../ui/console-client.ts'
 import { visit } from '../../ui/visit.ts'
 
 const TERRAFORM = 'releases.hashicorp.com/hashicorp/terraform'
@@ -144,7 +145,7 @@ describe('a forgery at the release site', () => {
 })
 
 describe('a program is not a provider', () => {
-  test('in the provider protocols, the client profile and the catalog', async () => {
+  test('in the provider protocols, the client profile, the catalog and the console', async () => {
     await mirror.ask(terraform.archive)
     const paths = [
       `/providers/${TERRAFORM}/index.json`,
@@ -159,6 +160,8 @@ describe('a program is not a provider', () => {
     expect((await mirror.ask(`/browse/providers/${TERRAFORM}`)).status).toBe(404)
     expect((await visit(mirror, '/browse/programs')).text).toMatch(/hashicorp\/terraform.*1\.9\.8.*Test Releases/s)
     expect((await visit(mirror, `/browse/programs/${TERRAFORM}`)).text).toContain('terramirror install terraform@1.9.8')
+    const { open } = await signIn(mirror, await readToken(mirror))
+    expect((await open('item?q=terraform')).text).toMatch(/1\.9\.8.*Purge/s)
     expect((await visit(mirror, '/')).text).toContain(`${mirror.url}releases/releases.hashicorp.com`)
   })
 
