@@ -120,6 +120,7 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
       const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
       const defaults = {
         git,
+        programs: {},
         installer: { enabled: false },
         verify: { every: 'off' },
         log: { level: 'warn', format: 'text' },
