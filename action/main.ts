@@ -1,5 +1,7 @@
+import { spawnSync } from 'node:child_process'
 import { appendFile } from 'node:fs/promises'
 import { EOL } from 'node:os'
+import { delimiter } from 'node:path'
 import { messageOf } from '../src/base/errors.ts'
 import { findPrivateCa } from '../src/client/mirror-trust.ts'
 import { downloadPackage } from './download-package.ts'
@@ -8,6 +10,7 @@ import { unpackCommand } from './unpack-command.ts'
 /* The GitHub Action. A runner starts these sources as they are, so they and their imports use no npm package. */
 
 const { env } = process
+const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
 
 async function run(): Promise<void> {
   const url = readUrl()
@@ -16,11 +19,26 @@ async function run(): Promise<void> {
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
   })
   const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
-  const { bin } = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
-  await tellRunner('GITHUB_PATH', bin)
+  const command = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
+  process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
+  installPrograms(command, url)
+  await tellRunner('GITHUB_PATH', command.bin)
   await tellRunner('GITHUB_ENV', `TERRAMIRROR_URL=${url}`)
   await tellRunner('GITHUB_OUTPUT', `sha256=${sha256}`)
-  process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
+}
+
+function installPrograms({ bin, program }: { bin: string; program: string }, url: URL): void {
+  const wanted = PROGRAMS.flatMap((name) => {
+    const version = readInput(`${name}-version`)
+    if (version === undefined) return []
+    return version === 'file' ? name : `${name}@${version}`
+  })
+  if (wanted.length === 0) return
+  const { status } = spawnSync(process.execPath, [program, 'install', '--dir', bin, ...wanted], {
+    env: { ...env, TERRAMIRROR_URL: url.href, PATH: [bin, env.PATH].join(delimiter) },
+    stdio: ['ignore', 'inherit', 'inherit'],
+  })
+  if (status !== 0) throw new Error(`cannot install ${wanted.join(', ')}; the reason is in the lines above`)
 }
 
 function readInput(name: string): string | undefined {

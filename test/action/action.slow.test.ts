@@ -10,10 +10,13 @@ import { finish } from '../client/laptop.ts'
 import { type SpawnedMirror, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 
+import { type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+
 const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
 
 let directory: string
 let origin: TestOrigin
+let site: ReleaseSite
 let mirror: SpawnedMirror
 
 beforeAll(async () => {
@@ -23,11 +26,13 @@ beforeAll(async () => {
     await cp(join(PROJECT, path), join(directory, path), { recursive: true })
   }
   origin = await startOrigin()
-  mirror = await spawnMirror({ origin, config: { auth: { tokens: { ci: { sha256: hash('sha256', TOKEN) } } } } })
+  site = await startReleaseSite()
+  const auth = { tokens: { ci: { sha256: hash('sha256', TOKEN) } } }
+  mirror = await spawnMirror({ origin, config: { auth, programs: site.programs } })
   await writeFile(join(directory, 'ca.pem'), mirror.caPem)
 })
 afterAll(async () => {
-  for (const each of [mirror, origin]) await each[Symbol.asyncDispose]()
+  for (const each of [mirror, site, origin]) await each[Symbol.asyncDispose]()
   await rm(directory, { recursive: true })
 })
 
@@ -61,6 +66,18 @@ test('later steps have the command, the URL and the CA', async () => {
   expect(step).toMatchObject({ code: 0, stdout: expect.stringContaining('TF_VAR_a-b=kept') })
 })
 
+test('installs programs by version, range and version file', async () => {
+  await site.publish('terraform', '1.15.5')
+  await site.publish('tofu', '1.11.2')
+  await site.publish('terragrunt', '1.0.6')
+  await writeFile(join(directory, '.terragrunt-version'), '1.0.6\n')
+  const versions = { 'terraform-version': '1.15.5', 'tofu-version': '~> 1.11.0', 'terragrunt-version': 'file' }
+  const run = await runAction({ url: mirror.url, 'ca-file': 'ca.pem', ...versions }, site.env)
+  expect(run).toMatchObject({ code: 0, stderr: '' })
+  const { stdout } = await run.runStep('terraform; tofu; terragrunt')
+  expect(stdout).toBe('terraform 1.15.5\ntofu 1.11.2\nterragrunt 1.0.6\n')
+})
+
 test('a fingerprint replaces the CA file', async () => {
   const { fingerprint256 } = new X509Certificate(mirror.caPem)
   expect(await runAction({ url: mirror.url, 'ca-fingerprint': fingerprint256 })).toMatchObject({ code: 0 })
@@ -68,11 +85,16 @@ test('a fingerprint replaces the CA file', async () => {
 
 test.each([
   ['another package than the pinned one', { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) }, 'update the input sha256'],
+  ['a version that does not exist', { 'ca-file': 'ca.pem', 'tofu-version': '0.0.1' }, 'cannot install tofu@0.0.1'],
   ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
   ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
   ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
   ['credentials in the URL', { url: 'https://user:secret@mirror.example.test/' }, 'without credentials'],
 ])('fails for %s, and adds nothing to the PATH', async (_, inputs, reason) => {
   const { code, stdout, path } = await runAction({ url: mirror.url, ...inputs })
-  expect({ code, stdout, path }).toEqual({ code: 1, stdout: expect.stringMatching(`^::error::.*${reason}`), path: '' })
+  expect({ code, stdout, path }).toEqual({
+    code: 1,
+    stdout: expect.stringMatching(`(^|\n)::error::.*${reason}`),
+    path: '',
+  })
 })

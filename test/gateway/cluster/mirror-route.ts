@@ -190,6 +190,8 @@ async function expectOnlyPublicPaths(question: Question): Promise<void> {
     '/v1/x',
     '/git/x',
     '/releases/x',
+    '/install.sh',
+    '/install/x',
     '/t/token/providers/x',
   ]) {
     const { headers } = await browse(path)

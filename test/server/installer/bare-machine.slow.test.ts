@@ -5,13 +5,15 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { finish, requireProviders } from '../../client/laptop.ts'
+import { findPrograms } from '../../clients.ts'
 import { type LoneNetwork, loneNetworkPermitted, openLoneNetwork } from '../../fixtures/lone-network.ts'
 import { type SpawnedMirror, spawnMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { startReleaseSite } from '../../fixtures/release-site.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
-import { addProgram, createRoot, enterRoot } from './bare-machine.ts'
+import { createRoot, enterRoot } from './bare-machine.ts'
 
 const TOKEN = 'a-token-that-is-long-enough-for-the-mirror'
 const ready = hasPrograms('terraform', 'busybox', 'curl', 'dash', 'openssl') && loneNetworkPermitted()
@@ -20,6 +22,7 @@ let directory: string
 let origin: TestOrigin
 let mirror: SpawnedMirror
 let network: LoneNetwork
+let releaseKey: string
 
 beforeAll(async () => {
   if (!ready) return
@@ -27,12 +30,20 @@ beforeAll(async () => {
   origin = await startOrigin()
   await origin.publish({ provider: 'acme/widget', version: '1.0.0', platforms: [CURRENT_PLATFORM] })
   const folder = join(directory, 'mirror')
+  await using site = await startReleaseSite()
+  const [terraform = ''] = findPrograms('terraform')
+  const release = await site.publish('terraform', '1.15.5', {
+    executable: await readFile(terraform),
+    platforms: [CURRENT_PLATFORM],
+  })
+  releaseKey = site.key.asciiArmor
   {
-    await using online = await startMirror({ origin, folder })
+    await using online = await startMirror({ origin, folder, config: { programs: site.programs } })
+    expect((await online.ask(release.archive)).status).toBe(200)
     expect((await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)
   }
   const auth = { tokens: { ci: { sha256: hash('sha256', TOKEN) } } }
-  mirror = await spawnMirror({ origin, folder, config: { mode: 'sealed', auth } })
+  mirror = await spawnMirror({ origin, folder, config: { mode: 'sealed', auth, programs: {} } })
   const [port, originPort] = [new URL(mirror.url).port, origin.address.split(':').at(-1)]
   network = await openLoneNetwork(join(directory, 'socket'), Number(port), Number(originPort))
 })
@@ -46,51 +57,58 @@ afterAll(async () => {
 describe.runIf(ready).each([
   { system: 'Debian', download: 'curl -fsS --cacert ca.pem', runtime: ['LICENSE', 'bin'] },
   { system: 'BusyBox', download: 'SSL_CERT_FILE=ca.pem wget -qO-', runtime: ['LICENSE', 'bin', 'glibc'] },
-] as const)('on $system without Node.js, with only a sealed mirror in reach', ({ system, download, runtime }) => {
-  let root: string
-  let home: string
-  const run = (...command: string[]) => {
-    const [program = '', ...args] = [...network.runner, ...enterRoot(root), `TERRAMIRROR_TOKEN=${TOKEN}`, ...command]
-    return finish(spawn(program, args))
-  }
+] as const)(
+  'on $system without Node.js and Terraform, with only a sealed mirror in reach',
+  ({ system, download, runtime }) => {
+    let root: string
+    let home: string
+    const run = (...command: string[]) => {
+      const [program = '', ...args] = [...network.runner, ...enterRoot(root), `TERRAMIRROR_TOKEN=${TOKEN}`, ...command]
+      return finish(spawn(program, args))
+    }
 
-  beforeAll(async () => {
-    root = await createRoot(directory, system)
-    home = join(root, 'home/a user')
-    await addProgram(root, 'terraform')
-    await writeFile(join(home, 'ca.pem'), mirror.caPem)
-    await writeFile(join(home, 'main.tf'), requireProviders({ widget: '1.0.0' }))
-  })
-  afterAll(() => rm(root, { recursive: true }))
+    beforeAll(async () => {
+      root = await createRoot(directory, system)
+      home = join(root, 'home/a user')
+      await writeFile(join(home, 'release.asc'), releaseKey)
+      await writeFile(join(home, 'ca.pem'), mirror.caPem)
+      await writeFile(join(home, 'main.tf'), requireProviders({ widget: '1.0.0' }))
+    })
+    afterAll(() => rm(root, { recursive: true }))
 
-  test('two lines lead to a finished init, without root', async () => {
-    const lines = [`${download} ${mirror.url}install.sh | sh`, 'terramirror exec -- terraform init']
-    const { code, stdout, stderr } = await run('sh', '-ec', lines.join('\n'))
-    expect(code, stderr).toBe(0)
-    expect(stdout).toContain('successfully initialized')
-    expect(stderr).toContain('1 cache hit')
-    // It was prepared, so the shims work.
-    expect(await readdir(join(home, '.cache/terramirror'))).toContain('providers')
-    expect(await readFile(join(home, '.terraform.lock.hcl'), 'utf8')).toContain(`${HOST}/acme/widget`)
-    const [release = ''] = await readdir(join(home, '.local/bin/.terramirror'))
-    expect(await readdir(join(home, '.local/bin/.terramirror', release, 'node'))).toEqual(runtime)
-  })
+    test('three lines lead to a finished init, without root', async () => {
+      const lines = [
+        `${download} ${mirror.url}install.sh | sh`,
+        'terramirror install terraform@1.15.5 --terraform-keys release.asc',
+        'terramirror exec -- terraform init',
+      ]
+      const { code, stdout, stderr } = await run('sh', '-ec', lines.join('\n'))
+      expect(code, stderr).toBe(0)
+      expect(stdout).toContain('successfully initialized')
+      expect(stderr).toContain('1 cache hit')
+      // It was prepared, so the shims work.
+      expect(await readdir(join(home, '.cache/terramirror'))).toContain('providers')
+      expect(await readFile(join(home, '.terraform.lock.hcl'), 'utf8')).toContain(`${HOST}/acme/widget`)
+      const [release = ''] = await readdir(join(home, '.local/bin/.terramirror'))
+      expect(await readdir(join(home, '.local/bin/.terramirror', release, 'node'))).toEqual(runtime)
+    })
 
-  test('the command of exec gets the variables of the caller, and none for the mirror or its libraries', async () => {
-    const { stdout } = await run("TF_VAR_a-b= it's\\\n*", 'terramirror', 'exec', '--', 'env')
-    expect(stdout).toContain("TF_VAR_a-b= it's\\\n*\n")
-    expect(stdout).not.toMatch(/^(?:LD_|NODE_|MALLOC_|TERRAMIRROR_(?:URL|CA|COMMAND))/m)
-  })
+    test('the command of exec gets the variables of the caller, and none for the mirror or its libraries', async () => {
+      const { stdout } = await run("TF_VAR_a-b= it's\\\n*", 'terramirror', 'exec', '--', 'env')
+      expect(stdout).toContain("TF_VAR_a-b= it's\\\n*\n")
+      expect(stdout).not.toMatch(/^(?:LD_|NODE_|MALLOC_|TERRAMIRROR_(?:URL|CA|COMMAND))/m)
+    })
 
-  test('the installed command starts a mirror, which can install it in turn', async () => {
-    const script = [
-      'terramirror exec --local -- env >/dev/null && terramirror local stop',
-      'terramirror serve --set listen.port=9000 --set listen.tls=off --set admin=off >/dev/null 2>&1 & server=$!',
-      `trap 'kill $server; wait' EXIT`,
-      `until ${download} http://127.0.0.1:9000/install.sh >install.sh; do kill -0 $server; sleep 1; done`,
-      'sh install.sh second && second/terramirror --version',
-    ]
-    const { code, stdout, stderr } = await run('sh', '-ec', script.join('\n'))
-    expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: expect.stringMatching(/^\d+\.\d+\.\d+/m) })
-  })
-})
+    test('the installed command starts a mirror, which can install it in turn', async () => {
+      const script = [
+        'terramirror exec --local -- env >/dev/null && terramirror local stop',
+        'terramirror serve --set listen.port=9000 --set listen.tls=off --set admin=off >/dev/null 2>&1 & server=$!',
+        `trap 'kill $server; wait' EXIT`,
+        `until ${download} http://127.0.0.1:9000/install.sh >install.sh; do kill -0 $server; sleep 1; done`,
+        'sh install.sh second && second/terramirror --version',
+      ]
+      const { code, stdout, stderr } = await run('sh', '-ec', script.join('\n'))
+      expect({ code, stdout }, stderr).toEqual({ code: 0, stdout: expect.stringMatching(/^\d+\.\d+\.\d+/m) })
+    })
+  },
+)

@@ -32,7 +32,7 @@ export async function createRoot(parent: string, system: 'Debian' | 'BusyBox'): 
 }
 
 /** Copies a program of this machine into `root`, with the libraries that it needs. */
-export async function addProgram(root: string, name: string): Promise<void> {
+async function addProgram(root: string, name: string): Promise<void> {
   const [program = name] = findPrograms(name)
   await cp(program, join(root, 'usr/bin', name), { dereference: true })
   await addLibraries(root, program)

@@ -46,6 +46,8 @@
 - { type: PathPrefix, value: /v1/ }
 - { type: PathPrefix, value: /git/ }
 - { type: PathPrefix, value: /releases/ }
+- { type: Exact, value: /install.sh }
+- { type: PathPrefix, value: /install/ }
 # The same protocols with a token in the path.
 - { type: PathPrefix, value: /t/ }
 {{- end }}

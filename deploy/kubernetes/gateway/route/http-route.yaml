@@ -15,6 +15,8 @@ spec:
         - path: { type: PathPrefix, value: /v1/ }
         - path: { type: PathPrefix, value: /git/ }
         - path: { type: PathPrefix, value: /releases/ }
+        - path: { type: Exact, value: /install.sh }
+        - path: { type: PathPrefix, value: /install/ }
         # The same protocols with a token in the path.
         - path: { type: PathPrefix, value: /t/ }
       filters:
