@@ -48,6 +48,22 @@ export async function issueServerCertificate(
   return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
 }
 
+/** A certificate for one IP address that signs itself. It is no CA, so trusting it means trusting only that server. */
+export async function createSelfSignedCertificate(address: string, now: Date): Promise<KeyPair> {
+  const library = await loadX509()
+  const keys = await generateKeys()
+  const certificate = await library.X509CertificateGenerator.createSelfSigned({
+    ...issuingParameters(now, new Date(now.getTime() + LIFETIME_MS)),
+    name: 'CN=Terramirror exec',
+    keys,
+    extensions: [
+      new library.BasicConstraintsExtension(false, undefined, true),
+      new library.SubjectAlternativeNameExtension([{ type: 'ip', value: address }]),
+    ],
+  })
+  return { certificate: `${certificate.toString('pem')}\n`, key: await exportKeyPem(keys.privateKey) }
+}
+
 export interface Requirements {
   readonly authority: CertificateAuthority
   readonly names: readonly string[]

@@ -140,9 +140,9 @@ function wasHangupIgnored(): boolean {
 }
 
 /** The file that a shell would run for this name or path. */
-export function findOnPath(name: string): string | undefined {
+export function findOnPath(name: string, searchPath = process.env.PATH ?? ''): string | undefined {
   const file = process.platform === 'win32' && !name.endsWith('.exe') ? `${name}.exe` : name
-  const directories = /[\\/]/.test(name) ? ['.'] : (process.env.PATH ?? '').split(delimiter)
+  const directories = /[\\/]/.test(name) ? ['.'] : searchPath.split(delimiter)
   return directories
     .map((directory) => resolve(directory, file))
     .find((path) => {

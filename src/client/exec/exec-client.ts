@@ -8,8 +8,8 @@ import { Session } from './session.ts'
 import { NODE_OPTIONS_VARIABLE } from './shims.ts'
 
 /*
- * `terramirror exec-client SESSION CLIENT ARGUMENTS…`, which a shim calls if the client will download something. It runs
- * once for every root module, so it loads nothing of the other commands.
+ * `terramirror exec-client SESSION CLIENT ARGUMENTS…`, which a shim calls for Terragrunt, or if the client will download
+ * something. It runs once for every root module, so it loads nothing of the other commands.
  */
 
 const [directory, ...words] = process.argv.slice(3)
@@ -21,7 +21,8 @@ await endLike(words, async () => {
   const env = nodeOptions === undefined ? given : { ...given, NODE_OPTIONS: nodeOptions }
   const client = identifyClient(words[0] ?? '')
   const session = await Session.find(directory)
-  if (!client || !session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
+  if (!session) throw new CommandError('the "terramirror exec" that this command belongs to has ended')
+  if (!client) return await (await import('./run-terragrunt.ts')).runTerragrunt(words, { session, runner, env })
   // The client itself reports a mirror that cannot be reached.
   using mirror = await session.openMirror().catch(() => undefined)
   return await runClient(client, words, { session, mirror, runner, env, warn: note })

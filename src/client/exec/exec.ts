@@ -1,5 +1,5 @@
 import { stat, writeFile } from 'node:fs/promises'
-import { basename, delimiter } from 'node:path'
+import { delimiter } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
@@ -22,6 +22,7 @@ import {
 import { identifyClient, isDownloading, runClient } from './run-client.ts'
 import { SESSION_VARIABLE, Session, type SessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
+import { isTerragrunt, writeTerragruntShim } from './terragrunt-shim.ts'
 import { Traffic } from './traffic.ts'
 import { readSharedCliConfiguration } from './user-cli-configuration.ts'
 
@@ -78,7 +79,10 @@ export async function execute(
   if (client === undefined) {
     if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
     const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
-    ending = await runner.run(command, { ...env, ...variables, ...fallback })
+    const redirected = { ...env, ...variables, ...fallback }
+    ending = isTerragrunt(program)
+      ? await (await import('./run-terragrunt.ts')).runTerragrunt(command, { session, runner, env: redirected })
+      : await runner.run(command, redirected)
   } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
   // Its provisioners may start a client too.
   else ending = await runner.run(command, { ...env, ...variables })
@@ -100,7 +104,8 @@ async function intercept(
   const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
   if (obstacle === undefined) {
     await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
-    return { variables: { PATH: [session.clientShims, session.gitShims, env.PATH].join(delimiter) }, obstacle }
+    const shims = [session.clientShims, session.gitShims, ...(await writeTerragruntShim(session))]
+    return { variables: { PATH: [...shims, env.PATH].join(delimiter) }, obstacle }
   }
   const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], env))
   const rules = formatGitConfiguration(listSafeRoutes(git, user), git, { user, env })
@@ -121,9 +126,8 @@ async function writeFallbackConfiguration(redirection: Redirection & { session: 
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */
 function guessClient(program: string): Client {
-  const isTerragrunt = basename(program, '.exe') === 'terragrunt'
-  const chosen = isTerragrunt ? identifyClient(process.env.TG_TF_PATH ?? '') : undefined
-  return chosen ?? (findOnPath('tofu') && (isTerragrunt || !findOnPath('terraform')) ? 'tofu' : 'terraform')
+  const chosen = isTerragrunt(program) ? identifyClient(process.env.TG_TF_PATH ?? '') : undefined
+  return chosen ?? (findOnPath('tofu') && (isTerragrunt(program) || !findOnPath('terraform')) ? 'tofu' : 'terraform')
 }
 
 function inTemporaryDirectory<T>(write: () => Promise<T>): Promise<T> {

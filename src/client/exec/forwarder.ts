@@ -32,8 +32,7 @@ export interface Forwarder extends Disposable {
 /** Starts the forwarder, which adds the CA and the token that the command does not have. */
 export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Promise<Forwarder> {
   const secret = randomBytes(24).toString('hex')
-  const isSecret = (text: unknown): boolean =>
-    timingSafeEqual(hash('sha256', String(text), 'buffer'), hash('sha256', secret, 'buffer'))
+  const isSecret = (text: unknown): boolean => isSameSecret(text, secret)
   const fallback = new RegistryFallback(mirror)
   const server = createServer((incoming, outgoing) => {
     const [first = '', ...rest] = (incoming.url ?? '').slice(1).split('/')
@@ -58,6 +57,11 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
       fallback[Symbol.dispose]()
     },
   }
+}
+
+/** Compares in constant time. */
+export function isSameSecret(text: unknown, secret: string): boolean {
+  return timingSafeEqual(hash('sha256', String(text), 'buffer'), hash('sha256', secret, 'buffer'))
 }
 
 async function forward(

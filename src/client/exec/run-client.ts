@@ -18,10 +18,10 @@ import { readUserCliConfiguration } from './user-cli-configuration.ts'
 export const DOWNLOADING_COMMANDS = ['init', 'get', 'providers', 'stacks']
 
 /** The client that a program is, by its name. A `terraform` that is a link to `tofu` is OpenTofu. */
-export function identifyClient(program: string): Client | undefined {
+export function identifyClient(program: string, searchPath?: string): Client | undefined {
   const name = basename(program, '.exe')
   if (name !== 'terraform' && name !== 'tofu') return undefined
-  const file = findOnPath(program)
+  const file = findOnPath(program, searchPath)
   return file !== undefined && basename(realpathSync(file), '.exe') === 'tofu' ? 'tofu' : name
 }
 
@@ -51,7 +51,7 @@ export async function runClient(client: Client, words: readonly string[], parts:
     const ending = await runInit(init, { ...parts, env })
     const { interrupted: signal } = runner
     if (signal.aborted) return ending
-    await restoreLfsFiles(init, { env: direct, signal, warn })
+    await restoreLfsFiles(init, { env: direct, signal, session, warn })
       .then((withLfs) => session.addReport({ withLfs }))
       .catch((error: Error) => warn(`cannot check the modules for Git LFS pointers: ${error.message}`))
     return (signal.reason as NodeJS.Signals | undefined) ?? ending

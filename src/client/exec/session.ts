@@ -90,10 +90,15 @@ export class Session {
     return join(this.directory, 'git-bin')
   }
 
+  get terragruntShim(): string {
+    return join(this.directory, 'terragrunt-bin')
+  }
+
   /** `env` without what this session has added to redirect clients, as the shims compute it. */
   restore(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
     const { name, value } = this.settings.configVariable
-    const path = env.PATH?.split(delimiter).filter((each) => each !== this.clientShims && each !== this.gitShims)
+    const shims = [this.clientShims, this.gitShims, this.terragruntShim]
+    const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
     return {
       ...env,
       ...(path && { PATH: path.join(delimiter) }),

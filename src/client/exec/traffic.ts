@@ -16,7 +16,7 @@ const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
 /** Keeps the summary to one readable line. */
 const MAX_NAMED = 3
 
-/** What happened around one `init`. Items are lines for `warm --from-file`. */
+/** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
 export interface ClientReport {
   /** Providers that were offered to the client unpacked. */
   readonly prepared?: readonly string[]
@@ -28,6 +28,8 @@ export interface ClientReport {
   readonly added?: readonly string[]
   /** Registry modules whose Git LFS files came from their origin. */
   readonly withLfs?: readonly string[]
+  /** What cannot be redirected, each with its reason. */
+  readonly bypassed?: readonly string[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
@@ -81,7 +83,15 @@ export class Traffic {
   }
 
   /** Call it after the last request, because an item that was installed without any has bypassed the mirror. */
-  addReport({ prepared = [], skipped = [], installed = [], added = [], withLfs = [] }: ClientReport): void {
+  addReport({
+    prepared = [],
+    skipped = [],
+    installed = [],
+    added = [],
+    withLfs = [],
+    bypassed = [],
+  }: ClientReport): void {
+    for (const text of bypassed) this.bypass(text)
     for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
     for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
     for (const item of prepared) {

@@ -33,7 +33,8 @@ export async function readDeclaredProviders({ directory, client }: InitCommand):
   }
 }
 
-function readText(file: string): string | undefined {
+/** Undefined unless it is a regular file of the size of a configuration. @throws plain system errors */
+export function readText(file: string): string | undefined {
   // A pipe can be read only once, and that must be for the client.
   const found = statSync(file)
   return found.isFile() && found.size <= MAX_FILE_BYTES ? readFileSync(file, 'utf8') : undefined

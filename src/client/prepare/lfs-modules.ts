@@ -2,7 +2,7 @@ import { execFile } from 'node:child_process'
 import { createHash } from 'node:crypto'
 import { createReadStream, existsSync } from 'node:fs'
 import { readdir, readFile, stat, writeFile } from 'node:fs/promises'
-import { join, relative, sep } from 'node:path'
+import { join, relative, resolve, sep } from 'node:path'
 import { promisify } from 'node:util'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import {
@@ -12,9 +12,11 @@ import {
   parseLfsPointer,
 } from '../../terraform/protocol/git-lfs.ts'
 import { queryGit } from '../exec/git-configuration.ts'
+import type { Session } from '../exec/session.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledModules } from './installed-items.ts'
 import { createStaging, settleStaging } from './installed-providers.ts'
+import { recallTerragruntModule } from './terragrunt-module.ts'
 
 const FETCH_LIMIT_MS = 30 * 60_000
 
@@ -46,10 +48,10 @@ interface Fetching {
  */
 export async function restoreLfsFiles(
   init: InitCommand,
-  { warn, ...fetching }: Fetching & { readonly warn: (text: string) => void },
+  { session, warn, ...fetching }: Fetching & { readonly session: Session; readonly warn: (text: string) => void },
 ): Promise<string[]> {
   const restored: string[] = []
-  for (const each of await listPackages(init)) {
+  for (const each of await listPackages(init, session)) {
     const pointers = await listPointers(each, init)
     if (pointers.length === 0) continue
     if (!checksOutLfsFiles(queryGit(['config', ...LIST_LFS_FILTERS], fetching.env), fetching.env)) continue
@@ -68,7 +70,11 @@ export async function restoreLfsFiles(
   return restored
 }
 
-async function listPackages({ directory, dataDirectory, fromModule }: InitCommand): Promise<Package[]> {
+async function listPackages(
+  { directory, dataDirectory, fromModule }: InitCommand,
+  session: Session,
+): Promise<Package[]> {
+  const unit = await recallTerragruntModule(session, resolve(directory))
   const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Key, Source, Version: version }) =>
     version ? [{ source: Source.replace(/\/\/.*/, ''), version, path: join(dataDirectory, 'modules', Key) }] : [],
   )
@@ -77,6 +83,7 @@ async function listPackages({ directory, dataDirectory, fromModule }: InitComman
     ...Array.from(alike).flatMap(([first, ...others]) =>
       first ? [{ ...first, directories: [first, ...others].map(({ path }) => path) }] : [],
     ),
+    ...(unit ? [{ ...unit, directories: [unit.directory] }] : []),
     ...(fromModule ? [{ source: fromModule, version: undefined, directories: [directory] }] : []),
   ]
 }
@@ -87,7 +94,8 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
     if (existsSync(join(directory, '.git'))) return []
     for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
       const file = join(entry.parentPath, entry.name)
-      if (entry.isFile() && (version || !file.startsWith(dataDirectory + sep))) files.push({ directory, file })
+      const isOfOther = file.startsWith(dataDirectory + sep) && !directory.startsWith(dataDirectory + sep)
+      if (entry.isFile() && !isOfOther) files.push({ directory, file })
     }
   }
   // Clients leave out hidden files when they copy a package, for `-from-module` or for a second call.

@@ -1,0 +1,103 @@
+import { basename, delimiter, resolve } from 'node:path'
+import { unlessInvalid } from '../../base/errors.ts'
+import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
+import { type CommandRunner, type Ending, findOnPath } from './child-process.ts'
+import { identifyClient } from './run-client.ts'
+import type { Session } from './session.ts'
+import { isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
+import { readTerragruntUnits, type TerragruntUnit } from './terragrunt-units.ts'
+
+interface Invocation {
+  readonly args: readonly string[]
+  readonly session: Session
+  readonly env: NodeJS.ProcessEnv
+}
+
+/**
+ * Runs Terragrunt with its `tfr:///` sources going through the forwarder, and reports the sources that cannot. `env` already
+ * redirects the clients and git.
+ * @throws the system error if Terragrunt cannot be started; MirrorError `STORAGE_FAILED`, `STORAGE_FULL`
+ */
+export async function runTerragrunt(
+  words: readonly string[],
+  { session, runner, env: given }: { session: Session; runner: CommandRunner; env: NodeJS.ProcessEnv },
+): Promise<Ending> {
+  // A version manager searches the PATH for the real program too, and must not find the shim again.
+  const path = given.PATH?.split(delimiter).filter((each) => each !== session.terragruntShim)
+  const env = { ...given, PATH: path?.join(delimiter) }
+  const invocation = { args: words.slice(1), session, env }
+  const units = await readTerragruntUnits(resolve(findOption(invocation, 'working-dir') ?? ''), {
+    isRecursive: isRecursive(invocation),
+    env,
+  })
+  const { registry, obstacle } = chooseRegistry(invocation, units)
+  const hosts = new Set(units.flatMap(({ hosts }) => hosts).filter((host) => host !== session.settings.name))
+  const bypassed = [...hosts].map((host) => `any download from tfr://${host}/ (Terragrunt contacts that host itself)`)
+  if (obstacle !== undefined && units.some(({ usesDefaultRegistry }) => usesDefaultRegistry))
+    bypassed.push(`any download from tfr:/// (${obstacle})`)
+  if (bypassed.length > 0) await session.addReport({ bypassed })
+
+  await using opened = new AsyncDisposableStack()
+  const variables = registry && (await startTerragruntRegistry({ registry, session, env }, opened))
+  return await runner.run(words, { ...env, ...variables })
+}
+
+/** The registry of `tfr:///` if it can be redirected, or else why not. Neither if its requests already reach a mirror. */
+function chooseRegistry(
+  invocation: Invocation,
+  units: readonly TerragruntUnit[],
+): { registry?: Hostname; obstacle?: string } {
+  const { session, env } = invocation
+  const client = findClient(invocation, units)
+  const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
+  if (!host) return { obstacle: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
+  if (host === session.settings.name || isTerragruntRegistry(host, env)) return {}
+  const registry = unlessInvalid(() => parseHostname(host))
+  if (!registry || !session.settings.origins.includes(registry))
+    return { obstacle: `the mirror does not serve ${host}` }
+  // Elsewhere, Go either ignores the variables for certificates, or then no longer trusts the system's.
+  if (process.platform !== 'linux') return { obstacle: 'exec redirects it only on Linux' }
+  if (session.directory.includes(delimiter)) return { obstacle: 'TMPDIR has a colon' }
+  // The provider cache takes the default registry for that of providers too, when it reads the constraints in these files.
+  const hasConstraints = clientOfRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
+  if (hasConstraints && isEnabled(invocation, 'provider-cache'))
+    return { obstacle: 'the provider cache would lock other constraints; turn it off' }
+  return { registry }
+}
+
+/** The client whose registry Terragrunt takes as the default. Undefined if its name is unknown, or does not tell. */
+function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Client | undefined {
+  const { session, env } = invocation
+  const { PATH = '' } = session.restore(env)
+  // For several units, Terragrunt ignores `terraform_binary`, and identifies the client only to set up its plugin cache.
+  const isIdentified = !env.TF_PLUGIN_CACHE_DIR && !isEnabled(invocation, 'no-auto-provider-cache-dir')
+  if (isRecursive(invocation) && !isIdentified) return 'terraform'
+  const configured = isRecursive(invocation) ? [] : (unit?.clients ?? [])
+  const chosen = findOption(invocation, 'tf-path') || findOption(invocation, 'tfpath')
+  if (!chosen && configured.length > 1) return undefined
+  const program = chosen || configured[0] || (findOnPath('tofu', PATH) ? 'tofu' : 'terraform')
+  return (
+    identifyClient(program, PATH) ?? (['tofu', 'terraform'] as const).find((name) => basename(program).includes(name))
+  )
+}
+
+/** Whether Terragrunt runs the units below its working directory. */
+function isRecursive(invocation: Invocation): boolean {
+  const isNamed = invocation.args.some((arg) => /^(?:-a|--graph|--filter.*|run-all|stack)$/s.test(arg))
+  return isNamed || isEnabled(invocation, 'all')
+}
+
+/** The value of one of Terragrunt's options, from its flag or its variable, by their current or their deprecated names. */
+function findOption({ args, env }: Invocation, name: string): string | undefined {
+  const own = args.includes('--') ? args.slice(0, args.indexOf('--')) : args
+  const index = own.findLastIndex((arg) => arg.replace(/^--?(?:terragrunt-)?([^=]*).*/s, '-$1') === `-${name}`)
+  if (index >= 0) return /=(.*)/s.exec(own[index] ?? '')?.[1] ?? own[index + 1] ?? ''
+  const variable = name.toUpperCase().replaceAll('-', '_')
+  return env[`TG_${variable}`] || env[`TERRAGRUNT_${variable}`] || undefined
+}
+
+function isEnabled(invocation: Invocation, name: string): boolean {
+  return !/^(?:0|f|false)$/i.test(findOption(invocation, name) ?? 'false')
+}

@@ -1,0 +1,72 @@
+import { existsSync } from 'node:fs'
+import { readdir } from 'node:fs/promises'
+import { dirname, join, resolve } from 'node:path'
+import { attempt } from '../../base/errors.ts'
+import { kindOfFile } from '../../terraform/hcl/file-names.ts'
+import { type Needs, startReading } from '../../terraform/hcl/needs.ts'
+import { readRoot } from '../../terraform/hcl/root-needs.ts'
+import { SourceTree } from '../../terraform/hcl/source-tree.ts'
+import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { readText } from '../prepare/declared-providers.ts'
+
+const MAX_DIRECTORIES = 20_000
+/** Marks the calls that come from `tfr:///` sources. */
+const NO_HOST = 'tfr.invalid' as Hostname
+
+/** What the files of a unit or stack say, as far as they can be read without running anything. */
+export interface TerragruntUnit {
+  /** By `terraform_binary`. Empty without that setting, and both if its value is unknown. */
+  readonly clients: readonly Client[]
+  /** It has a `tfr:///` source. */
+  readonly usesDefaultRegistry: boolean
+  /** Those of its `tfr://HOST/` sources. */
+  readonly hosts: readonly string[]
+  /** There are `.tf` files beside its `terragrunt.hcl`. */
+  readonly hasModuleFiles: boolean
+}
+
+/** Reads the unit in a directory, and with `isRecursive` those below it. Terragrunt itself reports what is invalid. */
+export async function readTerragruntUnits(
+  directory: string,
+  { isRecursive, env }: { isRecursive: boolean; env: NodeJS.ProcessEnv },
+): Promise<TerragruntUnit[]> {
+  const list = (path: string) => readdir(join(directory, path), { withFileTypes: true }).catch(() => undefined)
+  const tree = new SourceTree({
+    list: async (path) => (await list(path))?.map(({ name }) => name).filter(isTerragruntFile),
+    read: (path) => attempt(() => readText(join(directory, path))),
+    exists: (path) => existsSync(join(directory, path)),
+    environment: new Map(Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
+    location: { directory, workTree: findWorkTree(directory) },
+  })
+  const units: TerragruntUnit[] = []
+  const paths = ['']
+  for (const path of paths) {
+    const entries = (await list(path)) ?? []
+    const below = entries.filter((entry) => entry.isDirectory() && !/^(?:\.|node_modules$)/.test(entry.name))
+    if (isRecursive && paths.length < MAX_DIRECTORIES) paths.push(...below.map(({ name }) => join(path, name)))
+    if (!entries.some(({ name }) => isTerragruntFile(name))) continue
+    const reading = startReading({ client: 'tofu', defaultOrigin: NO_HOST })
+    await readRoot({ tree, path }, reading).catch(() => undefined)
+    units.push({
+      clients: [...reading.needs.clients],
+      usesDefaultRegistry: callsDefaultRegistry(reading.needs),
+      hosts: reading.needs.problems.flatMap(({ directHost }) => directHost ?? []),
+      hasModuleFiles: entries.some(({ name }) => kindOfFile(name) === 'module'),
+    })
+  }
+  return units
+}
+
+function isTerragruntFile(name: string): boolean {
+  return kindOfFile(name)?.startsWith('terragrunt') ?? false
+}
+
+function callsDefaultRegistry({ calls, separate }: Needs): boolean {
+  return calls.some(({ source }) => source.startsWith(`${NO_HOST}/`)) || separate.some(callsDefaultRegistry)
+}
+
+function findWorkTree(directory: string): string | undefined {
+  if (existsSync(resolve(directory, '.git'))) return directory
+  return dirname(directory) === directory ? undefined : findWorkTree(dirname(directory))
+}

@@ -1,0 +1,172 @@
+import { hash } from 'node:crypto'
+import { globSync } from 'node:fs'
+import { chmod, readFile } from 'node:fs/promises'
+import { delimiter, dirname, join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { findPrograms } from '../../clients.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { PROGRAM } from '../../programs.ts'
+import { type Laptop, LOCK_FILE, type RunOptions } from '../laptop.ts'
+import { World } from './world.ts'
+
+const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
+const TOKEN = 'for-the-origin'
+const ARCHIVE = 'the real archive\n'
+const INIT = ['terragrunt', 'init']
+const RUN_ALL = ['terragrunt', 'run', '--all', 'init']
+const unit = (source = 'tfr:///acme/net/aws?version=1.0.0') => `terraform {\n  source = "${source}"\n}\n`
+const PLAIN = { 'terragrunt.hcl': unit() }
+const LIVE = {
+  'root.hcl': 'terraform_binary = "terraform"\n',
+  'live/a/terragrunt.hcl': `include {\n  path = find_in_parent_folders("root.hcl")\n}\n${unit('tfr:///acme/net/aws//inner?version=1.0.0')}`,
+}
+
+describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))('tfr:// sources under exec', () => {
+  let world: World
+  let laptop: Laptop
+
+  beforeAll(async () => {
+    const config = {
+      origins: { [HOST]: { token: TOKEN } },
+      policy: { modules: { exclude: [`${TOFU}/acme/banned/*`] } },
+    }
+    world = await World.open(config, { hosts: [HOST, TERRAFORM, TOFU], tokens: { [HOST]: TOKEN } })
+    const { stage } = world
+    const publish = (module: string, location: string) =>
+      stage.origin.publishModule({ module, version: '1.0.0', location })
+    for (const host of [HOST, TERRAFORM, TOFU]) {
+      await stage.publish(host, { 'main.tf': `# ${host}`, 'inner/main.tf': '# inner' })
+      for (const name of ['net', 'banned'])
+        publish(`${host}/acme/${name}/aws`, `git::https://${host}/git/acme/${host}.git?ref=v1.0.0`)
+    }
+    publish(`${HOST}/acme/local/aws`, `git::file://${(await stage.publish('local')).path}`)
+    const { path } = await stage.publish('large', {
+      'main.tf': '',
+      '.gitattributes': '*.zip filter=lfs -text\n',
+      'code.zip': `version https://git-lfs.github.com/spec/v1\noid sha256:${hash('sha256', ARCHIVE)}\nsize ${ARCHIVE.length}\n`,
+    })
+    stage.origin.serveGit('acme/large', { path, lfsObject: ARCHIVE })
+    publish(`${TOFU}/acme/large/aws`, `git::https://${TOFU}/git/acme/large.git?ref=v1.0.0`)
+    await stage.origin.publish({ provider: `${TOFU}/acme/widget`, version: '1.0.0', platforms: [CURRENT_PLATFORM] })
+
+    laptop = await world.addUser()
+    const programs = ['terragrunt', 'tofu', 'terraform'].map((name) => dirname(findPrograms(name)[0] ?? ''))
+    Object.assign(laptop.env, { PATH: [...programs, laptop.env.PATH].join(delimiter), TG_NON_INTERACTIVE: 'true' })
+  })
+  afterAll(async () => {
+    await laptop?.[Symbol.asyncDispose]()
+    await world?.[Symbol.asyncDispose]()
+  })
+
+  /** Observes the downloaded files by their paths, so a download directory with another name is a difference. */
+  async function compare(command: readonly string[], files: Record<string, string>, env: RunOptions['env'] = {}) {
+    const cwd = await laptop.project(files)
+    const observe = async () => {
+      const patterns = [`**/.terragrunt-cache/*/*/{**/main.tf,code.zip,.terragrunt-source-version}`, LOCK_FILE]
+      const read = async (file: string) => [file, await readFile(join(cwd, file), 'utf8')] as const
+      return Object.fromEntries(await Promise.all(globSync(patterns, { cwd }).map(read)))
+    }
+    const run = await world.compare(laptop, command, { cwd, env, observe })
+    return { ...run, texts: Object.values(run.observed) }
+  }
+
+  test.each<[string, string, readonly string[], Record<string, string>]>([
+    ['OpenTofu, which Terragrunt prefers', TOFU, INIT, PLAIN],
+    ['--tf-path', TERRAFORM, ['terragrunt', 'run', '--tf-path', 'terraform', '--', 'init'], PLAIN],
+    ['a TG_TF_PATH that the command sets', TERRAFORM, ['sh', '-c', 'TG_TF_PATH=terraform terragrunt init'], PLAIN],
+    ['an included terraform_binary', TERRAFORM, [...INIT, '--working-dir=live/a'], LIVE],
+    ['run --all, which ignores terraform_binary', TOFU, RUN_ALL, LIVE],
+    [
+      'run --all with a plugin cache, which ignores the client',
+      TERRAFORM,
+      ['env', 'TF_PLUGIN_CACHE_DIR=/tmp', ...RUN_ALL],
+      PLAIN,
+    ],
+    ['a nested exec', TOFU, [...PROGRAM, 'exec', '--', 'env', ...INIT], PLAIN],
+  ])('come through the mirror from the default registry of %s', async (_, registry, command, files) => {
+    const run = await compare(command, files)
+    expect(run).toMatchObject({ code: 0, directConnections: 0, texts: expect.arrayContaining([`# ${registry}`]) })
+    expect(run.summary).toMatch(/^(?:1 cache hit, 0 downloads|0 cache hits, 1 download) through \S+$/)
+  })
+
+  test('are recorded, and denied by the policy', async () => {
+    const cwd = await laptop.project(PLAIN)
+    await laptop.exec(INIT, { cwd, flags: ['--record', 'used.txt'], env: { https_proxy: 'http://127.0.0.1:1' } })
+    expect(await readFile(join(cwd, 'used.txt'), 'utf8')).toContain(`module ${TOFU}/acme/net/aws 1.0.0\n`)
+    const banned = await laptop.project({ 'terragrunt.hcl': unit('tfr:///acme/banned/aws?version=1.0.0') })
+    expect(await laptop.exec(INIT, { cwd: banned })).toMatchObject({
+      code: 1,
+      summary: expect.stringContaining('Rejected'),
+    })
+  })
+
+  const OWN_REGISTRY = { TG_TF_DEFAULT_REGISTRY_HOST: HOST }
+  test.each([
+    ['TG_TF_REGISTRY_TOKEN', { TG_TF_REGISTRY_TOKEN: TOKEN }],
+    ['a credentials block', { TF_CLI_CONFIG_FILE: 'own.tfrc', TG_TF_REGISTRY_TOKEN: 'for-another-registry' }],
+  ])("come from the user's own registry with %s if the mirror cannot fetch them", async (_, env) => {
+    const files = {
+      'terragrunt.hcl': unit('tfr:///acme/local/aws?version=1.0.0'),
+      'own.tfrc': `credentials "${HOST}" {\n  token = "${TOKEN}"\n}\n`,
+    }
+    expect(await compare(INIT, files, { ...OWN_REGISTRY, ...env })).toMatchObject({
+      code: 0,
+      summary: expect.stringContaining(`${HOST}/acme/local/aws (the mirror failed with MODULE_SOURCE_REFUSED)`),
+    })
+  })
+
+  test("are fetched by the built-in mirror with the user's token", async () => {
+    await laptop.configureBuiltIn(world.stage.origin)
+    const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
+    const { code, summary } = await compare(INIT, PLAIN, env)
+    expect({ code, summary }).toEqual({ code: 0, summary: '0 cache hits, 1 download through the built-in mirror' })
+  })
+
+  test.each([
+    ['SSL_CERT_FILE', {}],
+    ['SSL_CERT_DIR', { SSL_CERT_FILE: undefined, SSL_CERT_DIR: '../home' }],
+  ])('with a host keep their token and the CA in %s, and are named', async (_, env) => {
+    const files = { 'terragrunt.hcl': unit(`tfr://${HOST}/acme/net/aws?version=1.0.0`) }
+    expect(await compare(INIT, files, { ...env, TG_TF_REGISTRY_TOKEN: TOKEN })).toMatchObject({
+      code: 0,
+      summary: expect.stringContaining(`Bypassed the mirror: any download from tfr://${HOST}/`),
+    })
+  })
+
+  test('are left alone and named if a command chooses the client', async () => {
+    const files = { 'terragrunt.hcl': `terraform_binary = run_cmd("echo", "terraform")\n${unit()}` }
+    expect(await compare(INIT, files)).toMatchObject({
+      texts: expect.arrayContaining([`# ${TERRAFORM}`]),
+      summary: expect.stringContaining('tfr:/// (exec cannot tell which client'),
+    })
+  })
+
+  test("come through the mirror with Terragrunt's provider cache, unless that would change the lock file", async () => {
+    const env = { TG_PROVIDER_CACHE: '1' }
+    expect(await compare(INIT, PLAIN, env)).toMatchObject({ code: 0, summary: expect.not.stringMatching(/ypassed/) })
+    const versions =
+      'terraform {\n  required_providers {\n    w = { source = "acme/widget", version = "~> 1.0" }\n  }\n}\n'
+    const { observed, summary } = await compare(INIT, { ...PLAIN, 'versions.tf': versions }, env)
+    expect(observed[LOCK_FILE]).toContain('"~> 1.0')
+    expect(summary).toContain('tfr:/// (the provider cache would lock other constraints')
+  })
+
+  test('get their Git LFS files', async () => {
+    const script = 'export GIT_CONFIG_GLOBAL=$PWD/config; git lfs install --skip-repo; terragrunt init'
+    const files = { 'terragrunt.hcl': unit('tfr:///acme/large/aws?version=1.0.0') }
+    expect((await compare(['sh', '-ec', script], files)).texts).toContain(ARCHIVE)
+  })
+
+  test('are served only to Terragrunt, which a version manager may look up again', async () => {
+    const cwd = await laptop.project({
+      'manager/terragrunt': `#!/bin/sh\nPATH=$(echo "$PATH" | sed "s|$PWD/manager:|$PWD/real:|") exec terragrunt\n`,
+      'real/terragrunt': `#!/bin/sh\ncurl -s --noproxy '*' -w '%{http_code}' "https://$TG_TF_DEFAULT_REGISTRY_HOST/.well-known/terraform.json"\n`,
+    })
+    for (const name of ['manager', 'real']) await chmod(join(cwd, name, 'terragrunt'), 0o755)
+    const env = { PATH: `${cwd}/manager:${laptop.env.PATH}` }
+    const script = 'printenv TG_TF_DEFAULT_REGISTRY_HOST TF_TOKEN_127_0_0_1 SSL_CERT_DIR; terragrunt'
+    expect((await laptop.exec(['sh', '-c', script], { cwd, env })).stdout).toBe('403')
+  })
+})
