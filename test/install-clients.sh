@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the clients and S3 servers that the slow tests use, and Node.js 20, each in its own directory below build/clients.
+# Installs the clients and S3 servers that the slow tests use, Node.js 20 and actionlint, each in its own directory below build/clients.
 # Needs micromamba. A program that is already installed is kept.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -23,7 +23,9 @@ install opentofu =1.11 --no-deps
 install terragrunt '' --no-deps
 install terraform-provider-random '' --no-deps
 install kubernetes-helm =4 --no-deps
-case $(node --version 2>/dev/null) in v20.*) ;; *) install nodejs =20 ;; esac
+# Also if the machine has Node.js 20, which may come with a newer npm than its own.
+install nodejs =20
+install actionlint '' --no-deps
 # S3 servers, for the tests of a fleet.
 install minio-server '' --no-deps
 install seaweedfs =4.18 --no-deps

@@ -1,7 +1,8 @@
 import { execFile, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { chmod, mkdir, mkdtemp, rm, symlink } from 'node:fs/promises'
-import { delimiter, join } from 'node:path'
+import { existsSync } from 'node:fs'
+import { chmod, mkdtemp, realpath, rm, symlink } from 'node:fs/promises'
+import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { PROJECT } from '../../packaging/bundle.ts'
@@ -10,7 +11,7 @@ import { spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { createMirrorWorkspace, HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { requires } from '../prerequisites.ts'
+import { hasPrograms, requires } from '../prerequisites.ts'
 
 /*
  * What npm makes of the project, and what people get who install that. npm asks the package registry, as `npm ci` does.
@@ -38,7 +39,7 @@ beforeAll(async () => {
 afterAll(() => rm(folder, { recursive: true, force: true }))
 
 const NODES = {
-  'Node.js 20': findPrograms('node').find((program) => majorOf(program) === 20),
+  'Node.js 20': findPrograms('node').findLast((program) => majorOf(program) === 20),
   'Node.js 24': process.execPath,
 }
 const hasOldNode = requires('Node.js 20', NODES['Node.js 20'] !== undefined)
@@ -49,30 +50,43 @@ function majorOf(node: string): number {
   return Number.parseInt(execFileSync(node, ['-p', 'process.versions.node'], { encoding: 'utf8' }), 10)
 }
 
-/** The environment of someone who has this Node.js on the PATH. */
+/** The environment of someone who has this Node.js on the PATH, with its own npm if it has one. */
 async function environmentWith(node: string): Promise<NodeJS.ProcessEnv> {
   const bin = await mkdtemp(join(folder, 'bin-'))
   await symlink(node, join(bin, 'node'))
+  const npm = join(dirname(node), 'npm')
+  if (existsSync(npm)) await symlink(npm, join(bin, 'npm'))
   // Without the folders that `npm test` puts before it.
   const path = (process.env.PATH ?? '').split(delimiter).filter((place) => !place.includes('node_modules'))
   return { ...process.env, PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
 }
 
 const SOURCES = [
-  { source: 'the packed file', prepare: packFile },
-  // Installing from git also installs all build tools, which takes minutes, so only `npm run test:large` does it.
-  ...(process.env.HEAVY === undefined ? [] : [{ source: 'the git URL', prepare: async () => `git+file://${clone}` }]),
+  { source: 'the packed file', node: INSTALLING_NODE, prepare: packFile },
+  ...Object.entries(NODES).flatMap(([name, node]) =>
+    node ? [{ source: `the git URL and ${name}`, node, prepare: async () => `git+file://${clone}` }] : [],
+  ),
 ]
 
-describe.each(SOURCES)('$source', ({ source, prepare }) => {
+describe.runIf(hasPrograms('script')).each(SOURCES)('$source', ({ source, node, prepare }) => {
+  let prefix: string
   let command: string
+  let terminal: string
 
   beforeAll(async () => {
-    const [place, env] = [join(folder, source), await environmentWith(INSTALLING_NODE)]
-    await mkdir(place)
-    await run('npm', ['install', '--no-audit', '--no-fund', await prepare(env)], { cwd: place, env })
-    command = join(place, 'node_modules/.bin/terramirror')
+    prefix = join(folder, source)
+    command = join(prefix, 'bin/terramirror')
+    const env = await environmentWith(node)
+    const install = 'npm install --global --prefix "$TARGET" --prefer-offline --loglevel=warn --no-progress "$SOURCE"'
+    const options = { cwd: folder, env: { ...env, TARGET: prefix, SOURCE: await prepare(env) } }
+    terminal = (await run('script', ['--quiet', '--return', '--command', install, '/dev/null'], options)).stdout
   }, 10 * MINUTE)
+
+  test("installs all files outside npm's cache, and shows what it builds", async () => {
+    expect(await realpath(command)).toBe(join(prefix, 'lib/node_modules/terramirror/dist/terramirror.js'))
+    expect(terminal).not.toContain('TAR_ENTRY_ERROR')
+    expect(/installing the build tools.*building the program/s.test(terminal)).toBe(prepare !== packFile)
+  })
 
   test.for(Object.entries(NODES))(
     'installs a command that tells its commit, serves, and stops, with %s on the PATH',
