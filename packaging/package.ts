@@ -7,7 +7,7 @@ import { PROJECT } from './bundle.ts'
 import { type Architecture, nodePackage, writeNodeRuntime } from './node-runtime.ts'
 import { createSbom } from './sbom.ts'
 
-const ARCHITECTURES: readonly Architecture[] = ['x64', 'arm64']
+export const ARCHITECTURES: readonly Architecture[] = ['x64', 'arm64']
 
 /** Files of the project that go into the package as they are. */
 const COPIED: Readonly<Record<string, string>> = {
@@ -56,7 +56,7 @@ export async function writePackage({ architecture, folder, ...options }: Package
 }
 
 /** A line for each file below, as `sha256sum --check` reads it; sorted. */
-async function sumUp(root: string): Promise<string> {
+export async function sumUp(root: string): Promise<string> {
   const entries = await readdir(root, { recursive: true, withFileTypes: true })
   const files = entries.filter((entry) => entry.isFile()).map((entry) => join(entry.parentPath, entry.name))
   const lines: string[] = []

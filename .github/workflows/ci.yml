@@ -4,6 +4,10 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call:
+    secrets:
+      SHARED_TOKEN:
+        required: false
 
 permissions:
   contents: read

@@ -1,0 +1,80 @@
+import { execFileSync } from 'node:child_process'
+import { renameSync, rmdirSync } from 'node:fs'
+import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { parseArgs } from 'node:util'
+import { findBuildTime } from './archive.ts'
+import { PROJECT } from './bundle.ts'
+import { ARCHITECTURES, sumUp, writePackage } from './package.ts'
+
+const USAGE = 'usage: npm run release:build -- TAG [--no-image]'
+const FOLDER = join(PROJECT, 'build/release')
+
+/**
+ * The release notes: the section of the changelog for this version.
+ * @throws Error if the tag does not name the version, or the changelog has no such section
+ */
+export function checkRelease(tag: string, { version, changelog }: { version: string; changelog: string }): string {
+  if (tag !== `v${version}`) throw new Error(`the tag is ${tag}, but package.json has the version ${version}`)
+  const section = changelog.split(/^## /m).find((text) => text.split(/\s/, 1)[0] === version)
+  if (section === undefined) throw new Error(`CHANGELOG.md has no heading "## ${version}" for the release notes`)
+  return section.replace(/.*\n+/, '')
+}
+
+/** Writes all files of a release and their `SHA256SUMS` into `build/release`, and its notes beside that directory. */
+async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): Promise<void> {
+  const { version } = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8')) as { version: string }
+  const notes = checkRelease(tag, { version, changelog: await readFile(join(PROJECT, 'CHANGELOG.md'), 'utf8') })
+  if (run('git', ['status', '--porcelain']) !== '') throw new Error('some changes are not committed; see "git status"')
+  await rm(FOLDER, { recursive: true, force: true })
+  await mkdir(FOLDER, { recursive: true })
+  await writeFile(`${FOLDER}-notes.md`, notes)
+
+  const time = await findBuildTime(process.env)
+  for (const architecture of ARCHITECTURES) {
+    const file = await writePackage({ architecture, folder: FOLDER, time })
+    const sbom = run('tar', ['-xOzf', file, `terramirror-${version}-linux-${architecture}/sbom.cdx.json`])
+    await writeFile(file.replace(/\.tar\.gz$/, '.cdx.json'), `${sbom}\n`)
+  }
+  run('npm', ['pack', '--silent', '--pack-destination', FOLDER])
+  writeChart(version)
+  if (hasImage) writeImage(version)
+  const sums = await sumUp(FOLDER)
+  await writeFile(join(FOLDER, 'SHA256SUMS'), sums)
+  process.stdout.write(sums)
+}
+
+/** Helm would give it the name of the npm tarball. */
+function writeChart(version: string): void {
+  const destination = join(FOLDER, 'chart')
+  run('helm', ['package', 'deploy/helm/terramirror', '--destination', destination])
+  renameSync(join(destination, `terramirror-${version}.tgz`), join(FOLDER, `terramirror-${version}-chart.tgz`))
+  rmdirSync(destination)
+}
+
+/** An OCI archive for both CPU types. BuildKit adds an SBOM for each, and provenance that names the base's digest. */
+function writeImage(version: string): void {
+  run('docker', [
+    ...['buildx', 'build', '--pull', '--platform=linux/amd64,linux/arm64', '--sbom=true', '--provenance=mode=max'],
+    ...[`--build-arg=VERSION=${version}`, `--build-arg=REVISION=${run('git', ['rev-parse', 'HEAD'])}`],
+    ...[`--output=type=oci,dest=${join(FOLDER, `terramirror-${version}-image.tar`)}`, '.'],
+  ])
+}
+
+function run(program: string, args: readonly string[]): string {
+  return execFileSync(program, args, { cwd: PROJECT, encoding: 'utf8', stdio: ['ignore', 'pipe', 'inherit'] }).trim()
+}
+
+async function main(): Promise<void> {
+  const { values, positionals } = parseArgs({ options: { 'no-image': { type: 'boolean' } }, allowPositionals: true })
+  const [tag, ...others] = positionals
+  if (tag === undefined || others.length > 0) throw new Error(USAGE)
+  await writeRelease(tag, { hasImage: !values['no-image'] })
+}
+
+if (import.meta.main) {
+  await main().catch((error: Error) => {
+    process.stderr.write(`Cannot build the release: ${error.message}\n`)
+    process.exitCode = 1
+  })
+}

@@ -1,0 +1,30 @@
+import { spawnSync } from 'node:child_process'
+import { globSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { PROJECT } from '../../packaging/bundle.ts'
+import { checkRelease } from '../../packaging/release.ts'
+import { findPrograms } from '../clients.ts'
+import { hasPrograms } from '../prerequisites.ts'
+
+const changelog =
+  '# Changelog\n\n## 1.2.0-rc.1\n\nEarly.\n\n## 1.2.0 (2027-01-04)\n\n### New\n\n- One.\n\n## 1.1.0\n\nOld.\n'
+
+test("the notes of a release are its version's section of the changelog", () => {
+  expect(checkRelease('v1.2.0', { version: '1.2.0', changelog })).toBe('### New\n\n- One.\n\n')
+  expect(() => checkRelease('v1.3.0', { version: '1.3.0', changelog })).toThrow('no heading "## 1.3.0"')
+})
+
+test('no release is built for a tag that differs from the version in package.json', () => {
+  expect(
+    spawnSync(process.execPath, ['packaging/release.ts', 'v0.0.0'], { cwd: PROJECT, encoding: 'utf8' }),
+  ).toMatchObject({
+    status: 1,
+    stderr: expect.stringContaining('the tag is v0.0.0, but package.json has the version'),
+  })
+})
+
+test.runIf(hasPrograms('actionlint'))('actionlint accepts the GitHub workflows', () => {
+  const [actionlint = ''] = findPrograms('actionlint')
+  const files = globSync('.github/workflows/*.yml', { cwd: PROJECT })
+  expect(spawnSync(actionlint, files, { cwd: PROJECT, encoding: 'utf8' })).toMatchObject({ status: 0, stdout: '' })
+})
