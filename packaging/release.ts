@@ -57,7 +57,11 @@ function writeImage(version: string): void {
   run('docker', [
     ...['buildx', 'build', '--pull', '--platform=linux/amd64,linux/arm64', '--sbom=true', '--provenance=mode=max'],
     ...[`--build-arg=VERSION=${version}`, `--build-arg=REVISION=${run('git', ['rev-parse', 'HEAD'])}`],
-    ...[`--output=type=oci,dest=${join(FOLDER, `terramirror-${version}-image.tar`)}`, '.'],
+    ...[
+      `--tag=terramirror:${version}`,
+      `--output=type=oci,dest=${join(FOLDER, `terramirror-${version}-image.tar`)}`,
+      '.',
+    ],
   ])
 }
 

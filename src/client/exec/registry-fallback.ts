@@ -47,8 +47,8 @@ export class RegistryFallback implements Disposable {
    */
   async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
-    // Terragrunt's provider cache sets tokens of its own for all registries.
-    const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
+    // Terragrunt's provider cache sets tokens of its own for all registries, and sends us the token of our own registry.
+    const [, token] = /^Bearer (?!x-api-key:|terramirror-exec:)(.+)/.exec(authorization) ?? []
     if (host && token && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
     if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
     const found = this.#withToken.get(host) ?? this.#connectWithToken(host)

@@ -42,7 +42,8 @@ export async function startTerragruntRegistry(
   opened: AsyncDisposableStack,
 ): Promise<NodeJS.ProcessEnv> {
   const { certificate, key } = await createSelfSignedCertificate(ADDRESS, new Date())
-  const token = randomBytes(24).toString('hex')
+  // By the prefix, `RegistryFallback` knows that it is not the user's.
+  const token = `terramirror-exec:${randomBytes(24).toString('hex')}`
   const server = createServer({ cert: certificate, key }, (incoming, outgoing) => {
     // Download URLs contain the forwarder's secret.
     if (!isSameSecret(incoming.headers.authorization, `Bearer ${token}`)) return void outgoing.writeHead(403).end()

@@ -8,7 +8,7 @@ import { HOST } from '../../fixtures/mirror-workspace.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import { PROGRAM } from '../../programs.ts'
-import { type Laptop, LOCK_FILE, type RunOptions } from '../laptop.ts'
+import { type Laptop, LOCK_FILE, type RunOptions, requireProviders } from '../laptop.ts'
 import { World } from './world.ts'
 
 const [TERRAFORM, TOFU] = ['registry.terraform.io', 'registry.opentofu.org']
@@ -122,6 +122,16 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', [`TF_TOKEN_${HOST.replaceAll('.', '_')}`]: TOKEN }
     const { code, summary } = await compare(INIT, PLAIN, env)
     expect({ code, summary }).toEqual({ code: 0, summary: '0 cache hits, 1 download through the built-in mirror' })
+  })
+
+  test("do not make Terragrunt's provider cache send a token to an origin", async () => {
+    const { origin } = world.stage
+    await laptop.configureBuiltIn(origin)
+    const cwd = await laptop.project({ 'terragrunt.hcl': '', 'main.tf': requireProviders({ other: '1.0.0' }) })
+    const env = { ...OWN_REGISTRY, TERRAMIRROR_URL: '', TG_PROVIDER_CACHE: '1', TG_PROVIDER_CACHE_REGISTRY_NAMES: HOST }
+    await laptop.exec(INIT, { cwd, env })
+    const requests = origin.requests.filter(({ url }) => url.includes('/acme/other/'))
+    expect(new Set(requests.map(({ headers }) => headers.authorization))).toEqual(new Set([undefined]))
   })
 
   test.each([
