@@ -16,7 +16,7 @@ const PROBE_LIMIT_MS = 30_000
 export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
 /**
- * Writes a `terraform`, a `tofu` and a `git` into the session, for those that are installed. A call that downloads nothing
+ * Writes a `terraform`, a `tofu`, a `terragrunt` and a `git` into the session, for those that are installed. A call that downloads nothing
  * becomes the real program, with what the caller would have given it.
  * @returns why shims cannot be used here; undefined if they can
  * @throws plain system errors
@@ -29,12 +29,14 @@ export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Prom
     const script = ['#!/bin/sh', 'set +aeu', RUN_UNCHANGED, ...removeShimsFromPath(session), ...lines]
     await writeFile(file, `${script.join('\n')}\n`, { mode: 0o700 })
   }
-  for (const directory of [session.clientShims, session.gitShims]) await mkdir(directory)
+  for (const directory of [session.clientShims, session.gitShims, session.terragruntShim]) await mkdir(directory)
   const shims = [
     ...Object.values(CLIENTS).map(
       ({ command }) => [session.clientShims, command, formatClientShim(command, session)] as const,
     ),
     [session.gitShims, 'git', formatGitShim(session)] as const,
+    // Almost any command of Terragrunt may download a source.
+    [session.terragruntShim, 'terragrunt', [`terramirror_run ${formatExecClient(session)}`]] as const,
   ]
   for (const [directory, name, lines] of shims) {
     const [file, real] = [join(directory, name), findOnPath(name)]
@@ -59,10 +61,11 @@ export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Prom
 }
 
 /** Version managers search the PATH for the real program too, and must not find a shim again. */
-function removeShimsFromPath({ clientShims, gitShims }: Session): string[] {
+function removeShimsFromPath({ clientShims, gitShims, terragruntShim }: Session): string[] {
+  const directories = [clientShims, gitShims, terragruntShim].map((each) => quote(`:${each}:`))
   return [
     'terramirror_path=:$PATH:',
-    `for terramirror_shims in ${quote(`:${clientShims}:`)} ${quote(`:${gitShims}:`)}; do`,
+    `for terramirror_shims in ${directories.join(' ')}; do`,
     '  while case $terramirror_path in *"$terramirror_shims"*) true ;; *) false ;; esac; do',
     `    terramirror_path=\${terramirror_path%%"$terramirror_shims"*}:\${terramirror_path#*"$terramirror_shims"}`,
     '  done',
@@ -72,16 +75,12 @@ function removeShimsFromPath({ clientShims, gitShims }: Session): string[] {
 }
 
 function formatClientShim(client: string, session: Session): string[] {
-  const { directory, cliConfigFile, clientShims, gitShims, settings } = session
+  const { cliConfigFile, clientShims, gitShims, settings } = session
   const { name, value } = settings.configVariable
-  const [, program = ''] = process.argv
-  // `env` would take a path with "=" for a variable.
-  const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
-  const words = [...node, program, 'exec-client', directory].map(quote).join(' ')
   return [
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
     'case $terramirror_word in',
-    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- \${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@" ;;`,
+    `  ${DOWNLOADING_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
     // A provisioner may run another `init`, so the shims of clients stay on the PATH. They do so only once, which the absence
     // of git's shim tells: a version manager that calls this shim back would never end.
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
@@ -95,6 +94,15 @@ function formatClientShim(client: string, session: Session): string[] {
     `if [ "$${name}" = ${quote(cliConfigFile)} ]; then set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"; fi`,
     'terramirror_run "$@"',
   ]
+}
+
+/** The arguments of `env` that hand a shim's call to `exec-client`. */
+function formatExecClient({ directory }: Session): string {
+  const [, program = ''] = process.argv
+  // `env` would take a path with "=" for a variable.
+  const node = process.execPath.includes('=') ? ['nice', '-n', '0', process.execPath] : [process.execPath]
+  const words = [...node, program, 'exec-client', directory].map(quote).join(' ')
+  return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@"`
 }
 
 function formatGitShim({ gitSettingsFile }: Session): string[] {
