@@ -6,6 +6,7 @@ import { startMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import type { Release } from '../fixtures/origin/release.ts'
+import { type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { canIsolate } from './stranger.ts'
 import { Wine } from './wine.ts'
@@ -25,6 +26,7 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
   let team: Record<string, string>
   let wine: Wine
   let widget: Release
+  let site: ReleaseSite
 
   async function write(files: Record<string, string>): Promise<void> {
     for (const [name, text] of Object.entries(files)) {
@@ -37,7 +39,8 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
     wine = opened.use(await Wine.start())
     const origin = opened.use(await startOrigin())
     widget = await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
-    const mirror = opened.use(await startMirror({ origin }))
+    site = opened.use(await startReleaseSite())
+    const mirror = opened.use(await startMirror({ origin, config: { programs: site.programs } }))
     team = { TERRAMIRROR_URL: mirror.url, TERRAMIRROR_CA_FILE: 'C:\\ca.pem' }
     await write({
       'ca.pem': mirror.caPem,
@@ -85,6 +88,20 @@ describe.runIf(canIsolate && hasPrograms('debootstrap'))('on Windows', () => {
     const exec = async (...words: string[]) => (await wine.terramirror(['exec', '--', ...words], 'work', team)).code
     expect(await exec('node', '--eval', 'process.exit(42)')).toBe(42)
     expect(await exec('no-such-program')).toBe(127)
+  })
+
+  test('install verifies programs and gives them the extension .exe, also over a previous copy', async () => {
+    await write({ 'release.asc': site.key.asciiArmor })
+    for (const [name, version] of [
+      ['tofu', '1.11.0'],
+      ['tofu', '1.11.1'],
+      ['terragrunt', '1.0.6'],
+    ] as const) {
+      await site.publish(name, version)
+      const args = ['install', `${name}@${version}`, '--dir', 'C:\\my programs', `--${name}-keys`, 'C:\\release.asc']
+      expect(await wine.terramirror(args, 'work', team)).toMatchObject({ code: 0 })
+      expect(await readFile(wine.path('my programs', `${name}.exe`), 'utf8')).toContain(version)
+    }
   })
 
   test('lock completes a lock file, and exec prepares its provider', async () => {
