@@ -9,7 +9,7 @@
 set -eu
 umask 022
 
-mirror='@MIRROR@'
+default_mirror='@MIRROR@'
 mirror_ca='@CA@'
 release='@RELEASE@'
 program_sha256='@PROGRAM_SHA256@'
@@ -22,10 +22,10 @@ say() { printf 'terramirror: %s\n' "$*" >&2; }
 fail() { say "$*"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
 is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
-show_log() { sort -u "$work/log" | sed 's/^/  /' >&2; }
+show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | sed 's/^/  /' >&2; }
 
 read_arguments() {
-  directory='' ca_file=${TERRAMIRROR_CA_FILE-}
+  directory='' mirror='' ca_file=${TERRAMIRROR_CA_FILE-}
   while [ $# -gt 0 ]; do
     case $1:$#:$directory in
       --mirror:[!1]*) mirror=${2%/}/; shift ;;
@@ -42,7 +42,7 @@ check_machine() {
   case $(uname -m) in x86_64) cpu=x64 ;; aarch64) cpu=arm64 ;; *) cpu=$(uname -m) ;; esac
   system=$(uname -s)
   case $system in
-    MINGW* | MSYS* | CYGWIN*) fail "on Windows, run: npm install --global --allow-remote=root ${mirror}install/terramirror.tgz" ;;
+    MINGW* | MSYS* | CYGWIN*) fail "on Windows, run: npm install --global --allow-remote=root ${mirror:-$default_mirror}install/terramirror.tgz" ;;
   esac
   has curl || has wget || fail 'this script needs curl or wget'
   has sha256sum || has shasum || fail 'this script needs sha256sum or shasum'
@@ -70,7 +70,19 @@ open_work_directory() {
   fi
   trap 'rm -rf "$work"' EXIT
   trap 'exit 130' HUP INT TERM
-  { printf %s "$mirror_ca"; [ -z "$ca_file" ] || cat "$ca_file"; } >"$work/ca.pem"
+}
+
+# An upgrade from the same mirror keeps the arguments that it does not repeat.
+recall_arguments() {
+  previous=$(readlink "$directory/terramirror") || true
+  previous=$directory/${previous%/*}
+  if [ "$(cat "$previous/default-mirror" 2>/dev/null)" = "$default_mirror" ]; then
+    mirror=${mirror:-$(cat "$previous/lib/mirror/url" 2>/dev/null || true)}
+    [ ! -f "$previous/given-ca.pem" ] || ca_file=${ca_file:-$previous/given-ca.pem}
+  fi
+  mirror=${mirror:-$default_mirror}
+  cat -- "${ca_file:-/dev/null}" >"$work/given-ca.pem"
+  printf %s "$mirror_ca" | cat - "$work/given-ca.pem" >"$work/ca.pem"
 }
 
 # download URL FILE [CA_FILE]
@@ -106,6 +118,7 @@ unpack() {
     advice='If the mirror was upgraded since this script was downloaded, download the script again.'
   done
   say "cannot download $url, so nothing was installed"; show_log
+  ! grep -q ' 404' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
   fail "$advice"
 }
 
@@ -166,17 +179,19 @@ add_release() {
 activate_release() {
   printf '%s\n' "$mirror" >"$work/url"
   mv -f "$work/url" "$work/ca.pem" "$releases/$release/lib/mirror/"
-  previous=$(readlink "$directory/terramirror") || true
+  printf '%s\n' "$default_mirror" >"$work/default-mirror"
+  mv -f "$work/default-mirror" "$work/given-ca.pem" "$releases/$release/"
   ln -s ".terramirror/$release/terramirror" "$work/terramirror"
   mv -f "$work/terramirror" "$directory/terramirror"
   # A release stays for two days after it was replaced, because commands may still be running from it.
-  case $previous in .terramirror/*) touch -c "$directory/${previous%/*}" ;; esac
+  case $previous in "$releases"/*) touch -c "$previous" ;; esac
   touch -c "$releases/$release"
   find "$releases" -mindepth 1 -maxdepth 1 -mtime +1 -exec rm -rf {} \; 2>/dev/null || true
 }
 
 report() {
   say "installed $(cat "$work/version") as $directory/terramirror. It uses the mirror $mirror"
+  case $mirror in http:*) say "that URL is not encrypted. If the mirror is behind a reverse proxy, its operator must set publicUrl" ;; esac
   if ! is_on_path "$directory"; then
     say "$directory is not on the PATH. Run this, and add it to your shell's profile:"
     # shellcheck disable=SC2016
@@ -189,6 +204,7 @@ report() {
 read_arguments "$@"
 check_machine
 open_work_directory
+recall_arguments
 command_runs "$releases/$release" || add_release
 activate_release
 report

@@ -10,7 +10,7 @@ import { formatKeyPath } from './schema-path.ts'
  * @throws MirrorError `CONFIGURATION` if they do not fit the keys that stay
  */
 export function takeReloadable(running: Config, wanted: Config): Config {
-  const { auth, policy, policies, origins, programs, hosts, upstream, verification } = wanted
+  const { auth, policy, policies, origins, programs, hosts, upstream, verification, installer } = wanted
   const { maxArchiveSize, recheckAfter } = wanted.archives
   const config: Config = {
     ...running,
@@ -24,6 +24,7 @@ export function takeReloadable(running: Config, wanted: Config): Config {
     git: Object.keys(running.git).length === 0 ? running.git : wanted.git,
     upstream,
     verification,
+    installer,
     // A replica builds its caches of the bucket with these times.
     freshness: running.shared === undefined ? wanted.freshness : running.freshness,
     archives: { ...running.archives, maxArchiveSize, recheckAfter },

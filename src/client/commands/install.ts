@@ -80,6 +80,6 @@ async function install(command: Command, words: readonly string[], options: Opti
 function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
   const missing = wanted.find(({ program }) => !profile.programs?.includes(program.name))
   if (missing === undefined) return
-  const remedy = 'its operator can add "programs: {}" to the configuration, and to your policy if you have one'
-  throw new CommandError(`${name} does not serve ${missing.program.name}; ${remedy}`)
+  const remedy = 'its operator must add "programs: {}" to the configuration, or allow the program in the policy'
+  throw new CommandError(`${name} does not serve ${missing.program.name} to you; ${remedy}`)
 }

@@ -34,7 +34,10 @@ export async function runTerragrunt(
   })
   const { registry, obstacle } = chooseRegistry(invocation, units)
   const hosts = new Set(units.flatMap(({ hosts }) => hosts).filter((host) => host !== session.settings.name))
-  const bypassed = [...hosts].map((host) => `any download from tfr://${host}/ (Terragrunt contacts that host itself)`)
+  const bypassed = [...hosts].map(
+    (host) =>
+      `any download from tfr://${host}/ (Terragrunt contacts that host itself; write tfr:/// and set TG_TF_DEFAULT_REGISTRY_HOST)`,
+  )
   if (obstacle !== undefined && units.some(({ usesDefaultRegistry }) => usesDefaultRegistry))
     bypassed.push(`any download from tfr:/// (${obstacle})`)
   if (bypassed.length > 0) await session.addReport({ bypassed })

@@ -11,7 +11,7 @@ import {
   releaseDirectory,
 } from '../../terraform/protocol/programs.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
-import { sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
+import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
 import { newestMatching } from '../../terraform/protocol/versions/version-constraint.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
@@ -50,7 +50,7 @@ export async function findSignedArchive(
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
   const { keyId } = await verifySignature(sums, signature, [keys], rules).catch((error: unknown) => {
     if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID')) throw error
-    const remedy = `If the signing key has changed, upgrade Terramirror or pass --${program.name}-keys. Do not take that key from the mirror`
+    const remedy = `If the signing key has changed, upgrade Terramirror, or name the key with --${program.name}-keys or TERRAMIRROR_${program.name.toUpperCase()}_KEYS. Do not take that key from the mirror`
     const message = `the checksums of ${name} from the mirror have no valid signature by a trusted key: ${error.fields.reason}. ${remedy}`
     throw new MirrorError('SIGNATURE_INVALID', message, error.fields, error)
   })
@@ -65,6 +65,7 @@ function choose({ program, constraint, source }: Extract<WantedProgram, { constr
   const versions = sortVersions(parseVersionsPage(page.toString()))
   const version = newestMatching(versions, constraint)
   if (version !== undefined) return version
-  const newest = `its newest is ${versions.at(-1) ?? 'unknown'}, and a pre-release must be named exactly`
+  const last = versions.at(-1)
+  const newest = `its newest is ${last ?? 'unknown'}${last && isPrerelease(last) ? ', which must be named exactly' : ''}. A policy hides versions, and a sealed mirror has only cached ones`
   throw new CommandError(`the mirror offers no version of ${program.name} that matches "${source}"; ${newest}`)
 }

@@ -15,7 +15,7 @@ export const INSTALLER_PATH = /^\/install(?:\.sh|\/[a-z]+\.tgz)(?:\?|$)/
 
 export interface InstallerRouteParts extends Pick<PageParts, 'publicUrl' | 'authorityPem'> {
   /** Loads its code at the first call. Undefined if the operator has turned it off. */
-  readonly installer: (() => Promise<Installer>) | undefined
+  readonly installer: () => Promise<Installer> | undefined
 }
 
 /** `/install.sh` and the archives that it downloads. */
@@ -39,12 +39,13 @@ export function createInstallerRoutes(parts: InstallerRouteParts): Hono<HttpEnv>
   return routes
 }
 
-async function begin(context: Context<HttpEnv>, { installer, publicUrl, authorityPem }: InstallerRouteParts) {
+async function begin(context: Context<HttpEnv>, { publicUrl, authorityPem, ...parts }: InstallerRouteParts) {
   accountForRoute(context)
   const url = baseUrlOf(context, publicUrl)
   // Whoever sends this header changes only their own response.
   if (publicUrl === undefined && context.req.header('x-forwarded-proto') === 'https') url.protocol = 'https:'
-  if (installer !== undefined) return { installer: await installer(), mirror: { url, ca: authorityPem() } }
+  const installer = await parts.installer()
+  if (installer !== undefined) return { installer, mirror: { url, ca: authorityPem() } }
   const message = 'this mirror does not serve the command (installer.enabled); ask its operator how to install it'
   throw new MirrorError('ROUTE_NOT_FOUND', message, { baseUrl: url.href })
 }

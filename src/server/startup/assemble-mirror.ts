@@ -30,7 +30,7 @@ export async function assembleMirror(options: ServerOptions) {
   const git = Object.keys(config.git).length === 0 ? undefined : createRepositories(foundation, access, useCases.fleet)
   const parts = { ...foundation, ...useCases }
   const prefetch = await startPrefetch(parts, access)
-  const installer = config.installer.enabled ? openInstallerLazily(foundation, opened) : undefined
+  const installer = openInstallerLazily(foundation, opened)
   const resources = opened.move()
 
   async function closeCache(): Promise<void> {

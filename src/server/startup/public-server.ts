@@ -46,7 +46,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
   const app = createPublicApp({
     repositories: git?.repositories,
     ...page,
-    installer: mirror.installer,
+    installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,
     modules,
     everything: view,

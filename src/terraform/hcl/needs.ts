@@ -18,7 +18,7 @@ export interface Place {
 /** The place that needs something. If it is `optional`, a failure to fetch that does not fail the job. */
 export interface Origin extends Place {
   readonly optional: boolean
-  /** Only the state could need it, so it is no gap if its registry does not have it. */
+  /** Only the state or another setup could need it, so it is no gap if its registry does not have it. */
   readonly isUnused?: boolean
 }
 

@@ -1,11 +1,13 @@
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { zipSync } from 'fflate'
 import { expect, test } from 'vitest'
 import { findPrograms } from '../../clients.ts'
 import { operate } from '../../fixtures/git-stage.ts'
 import { startMirror } from '../../fixtures/mirror-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../../fixtures/origin/origin.ts'
+import { bufferBody } from '../../fixtures/origin/reply.ts'
 import { publishSampleModules } from '../../fixtures/origin/sample-modules.ts'
 import { createWorkspace, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { hasPrograms } from '../../prerequisites.ts'
@@ -54,3 +56,22 @@ test.skipIf(missing)(
     }
   },
 )
+
+test("a tfr:/// module is also warmed from the registry of the unit's client, which need not have it", async () => {
+  const [terraform, tofu] = ['registry.terraform.io', 'registry.opentofu.org'] as const
+  await using origin = await startOrigin({ hosts: [terraform, tofu] })
+  const body = bufferBody(Buffer.from(zipSync({ 'main.tf': Buffer.from('# net\n') })))
+  const publish = (host: string): void => {
+    origin.page(host, '/net.zip', { status: 200, headers: {}, body })
+    origin.publishModule({ module: `${host}/acme/net/aws`, version: '1.0.0', location: `https://${host}/net.zip` })
+  }
+  await using folder = await makeTempFolder()
+  await writeFile(join(folder.path, 'terragrunt.hcl'), unit(''))
+  for (const host of [terraform, tofu]) {
+    publish(host)
+    await using mirror = await startMirror({ origin })
+    expect(await operate(mirror, 'warm', folder.path, '--strict', '--for', 'tofu')).toMatchObject({ code: 0 })
+    const { stdout } = await operate(mirror, 'list', '--modules')
+    expect([terraform, tofu].map((each) => stdout.includes(`${each}/acme/net/aws`))).toEqual([true, host === tofu])
+  }
+})

@@ -187,7 +187,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect((await finish(startInstall(script, 'tools'))).stderr).toContain(`${home}/bin/terramirror comes first`)
   })
 
-  test('behind a reverse proxy with a path and a company CA, remembers the URL and the CA that it is given', async () => {
+  test('behind a reverse proxy with a path and a company CA, remembers the given URL and CA, also in an upgrade', async () => {
     await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
     await using front = await startTlsFront({ prefix: '/mirror', target: plain.url })
     await writeFile(join(home, 'company.pem'), front.caPem)
@@ -198,6 +198,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     })
     expect(await install(text, '--mirror', front.url, '--ca-file', 'company.pem')).toMatchObject({ code: 0 })
     await rm(join(home, 'company.pem'))
+    expect(await install(text)).toMatchObject({ code: 0, stderr: expect.stringContaining(front.url) })
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
   })
 

@@ -77,12 +77,13 @@ test('another replica or a restart serves the same script, so a pinned checksum 
 
 test.runIf(hasPrograms('shellcheck'))('the script is portable sh, whatever the URL of the mirror', async () => {
   const { body: input } = await mirror.ask('/install.sh')
-  expect(input.toString()).toContain("mirror='https://mirror.example.test/it'\\''s/'")
+  expect(input.toString()).toContain("default_mirror='https://mirror.example.test/it'\\''s/'")
   execFileSync(findPrograms('shellcheck')[0] ?? '', ['--shell=sh', '-'], { input, encoding: 'utf8' })
 })
 
-test('an operator can turn it all off', async () => {
-  await using off = await startMirror({ origin, config: { auth, installer: { enabled: false } } })
+test('an operator can turn it all off, without a restart', async () => {
+  await using off = await startMirror({ origin, config: { auth } })
+  await off.reload({ auth, installer: { enabled: false } })
   for (const path of PATHS) {
     const answer = await off.ask(path)
     expect([answer.status, answer.json().error]).toEqual([404, expect.stringContaining('installer.enabled')])

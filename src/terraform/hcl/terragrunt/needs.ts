@@ -1,4 +1,5 @@
 import { posix } from 'node:path'
+import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../protocol/default-registry.ts'
 import { EMPTY_SCOPE, lazyObject } from '../evaluation.ts'
 import { type FileKind, kindOfFile } from '../file-names.ts'
 import { blocksOf } from '../hcl-body.ts'
@@ -156,14 +157,19 @@ async function followSource(call: Call, reading: Reading, follow: Follow, genera
   const [, host, address, query] = /^tfr:\/\/([^/]*)\/([^?]*)\??(.*)$/s.exec(call.source) ?? []
   if (address !== undefined) {
     const version = new URLSearchParams(query).get('version') ?? call.version
-    const source = `${host || reading.defaultOrigin}/${address.replace(/\/+\.?$/, '')}`
+    const at = (registry: string) => ({ ...call, source: `${registry}/${address.replace(/\/+\.?$/, '')}`, version })
     // A user name in the host may be a token, and such a source is rejected anyway.
     if (host && !host.includes('@')) {
       const reason = `tfr://${host}/ bypasses the mirror: Terragrunt contacts that host directly`
       const remedy = `Write tfr:/// without the host, and set TG_TF_DEFAULT_REGISTRY_HOST to a mirror whose defaultOrigin is ${host}.`
       reading.needs.problems.push({ ...call.origin, kind: 'unknown', reason, remedy, directHost: host })
     }
-    return await followCall({ ...call, source, version }, reading, follow)
+    const { defaultOrigin, client } = reading
+    await followCall(at(host || defaultOrigin), reading, follow)
+    if (host || (clientOfRegistry(defaultOrigin) ?? client) === client) return
+    // Under `exec`, Terragrunt uses the registry of its client instead.
+    const origin = { ...call.origin, optional: true, isUnused: true }
+    return await followCall({ ...at(DEFAULT_REGISTRIES[client]), origin }, readSeparately(reading), follow)
   }
   const written = call.source.replace(/^(?:file::?(?:\/\/)?)/, '')
   const isRemote = /^(?:\w+::|\w+:\/\/|[^/]+@|[^./]+\.[^/]+\/)/.test(written)
