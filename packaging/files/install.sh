@@ -8,6 +8,7 @@
 {
 set -eu
 umask 022
+unset NODE_OPTIONS
 
 default_mirror='@MIRROR@'
 mirror_ca='@CA@'
@@ -28,7 +29,9 @@ read_arguments() {
   directory='' mirror='' ca_file=${TERRAMIRROR_CA_FILE-}
   while [ $# -gt 0 ]; do
     case $1:$#:$directory in
-      --mirror:[!1]*) mirror=${2%/}/; shift ;;
+      --mirror:[!1]*)
+        case $2 in https://?* | http://?*) mirror=${2%/}/ ;; *) fail '--mirror: expected a URL such as https://mirror.example.com/' ;; esac
+        shift ;;
       --ca-file:[!1]*) ca_file=$2; shift ;;
       [!-]*:) directory=$1 ;;
       *) say "cannot use \"$1\"; the arguments are [DIRECTORY] [--mirror URL] [--ca-file FILE]"; exit 2 ;;
@@ -62,6 +65,9 @@ choose_directory() {
 open_work_directory() {
   directory=${directory:-$(choose_directory)}
   case $directory in /*) ;; *) directory=$PWD/${directory#./} ;; esac
+  case $directory in *[:\\]*) fail "cannot install in $directory, because it has a colon or a backslash; name another directory: sh -s DIRECTORY" ;; esac
+  # Node.js would resolve ".." before symbolic links.
+  case $directory/ in */../*) directory=$(mkdir -p "$directory" && cd -P "$directory" && pwd) ;; esac
   directory=${directory%/}
   releases=$directory/.terramirror
   [ ! -d "$directory/terramirror" ] || fail "$directory/terramirror is a directory; move it, or name another directory: sh -s DIRECTORY"
@@ -70,6 +76,10 @@ open_work_directory() {
   fi
   trap 'rm -rf "$work"' EXIT
   trap 'exit 130' HUP INT TERM
+  find "$releases" -mindepth 1 -maxdepth 1 -name 'work.*' -mmin +120 -exec rm -rf {} \; 2>/dev/null || true
+  echo '#!/bin/sh' 2>/dev/null >"$work/probe" || fail "cannot write to $releases; is the disk full?"
+  chmod 755 "$work/probe"
+  "$work/probe" 2>/dev/null || fail "programs cannot run in $directory, which may be mounted noexec; name another directory: sh -s DIRECTORY"
 }
 
 # An upgrade from the same mirror keeps the arguments that it does not repeat.
@@ -81,7 +91,8 @@ recall_arguments() {
     [ ! -f "$previous/given-ca.pem" ] || ca_file=${ca_file:-$previous/given-ca.pem}
   fi
   mirror=${mirror:-$default_mirror}
-  cat -- "${ca_file:-/dev/null}" >"$work/given-ca.pem"
+  # The file may have a private key too.
+  sed -n '/-BEGIN CERTIFICATE-/,/-END CERTIFICATE-/p' <"${ca_file:-/dev/null}" >"$work/given-ca.pem"
   printf %s "$mirror_ca" | cat - "$work/given-ca.pem" >"$work/ca.pem"
 }
 
@@ -111,14 +122,16 @@ unpack() {
     { { [ -s "$work/ca.pem" ] && download "$url" "$work/$1" "$work/ca.pem"; } || download "$url" "$work/$1"; } 2>>"$work/log" || continue
     found=$(sha256 <"$work/$1")
     if [ "${found%% *}" = "$2" ]; then
-      tar -xzof "$work/$1" -C "$work/$release" 2>"$work/log" && rm "$work/$1" && return
-      say "cannot unpack $1 in $releases"; show_log; exit 1
+      reason=$(tar -xzof "$work/$1" -C "$work/$release" 2>&1) && rm "$work/$1" && return
+      fail "cannot unpack $1 in $releases, so nothing was installed: $reason"
     fi
     echo "its SHA-256 is ${found%% *}, but this script expects $2" >"$work/log"
     advice='If the mirror was upgraded since this script was downloaded, download the script again.'
   done
   say "cannot download $url, so nothing was installed"; show_log
   ! grep -q ' 404' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
+  ! grep -q 'TLS error from peer' "$work/log" || advice='This wget cannot connect on its own. Install curl or openssl.'
+  [ -s "$work/log" ] || advice="Check that $releases has 200 MB of free space."
   fail "$advice"
 }
 
@@ -159,6 +172,16 @@ explain_missing_node() {
 
 command_runs() { "$1/terramirror" --version </dev/null >"$work/version" 2>"$work/log"; }
 
+# It changes with the content, the mode or the time of any file of the program.
+fingerprint() { (cd "$1" && tar -cf - terramirror lib/dist lib/node_modules) 2>/dev/null | sha256; }
+
+is_intact() { [ "$(fingerprint "$1")" = "$(cat "$1/fingerprint" 2>/dev/null)" ] && command_runs "$1"; }
+
+# Another URL or CA must first prove itself in a download.
+is_up_to_date() {
+  [ "$(cat "$1/lib/mirror/url" "$1/lib/mirror/ca.pem" 2>/dev/null)" = "$(echo "$mirror"; cat "$work/ca.pem")" ] && is_intact "$1"
+}
+
 # A release has the layout of the offline package, and its launcher.
 add_release() {
   say "downloading the command from $mirror"
@@ -170,7 +193,8 @@ add_release() {
   chmod 755 "$new/terramirror"
   add_node_of_mirror || add_node_of_path || explain_missing_node
   command_runs "$new" || { say "the command does not run in $releases, so nothing was installed"; show_log; exit 1; }
-  if [ -e "$releases/$release" ] && ! command_runs "$releases/$release"; then mv "$releases/$release" "$work/damaged"; fi
+  fingerprint "$new" >"$new/fingerprint"
+  if [ -e "$releases/$release" ] && ! is_intact "$releases/$release"; then mv "$releases/$release" "$work/damaged"; fi
   # This fails if another job has installed the same release in the meantime.
   mv "$new" "$releases/" 2>/dev/null || true
   command_runs "$releases/$release" || fail "cannot write $releases/$release"
@@ -195,7 +219,7 @@ report() {
   if ! is_on_path "$directory"; then
     say "$directory is not on the PATH. Run this, and add it to your shell's profile:"
     # shellcheck disable=SC2016
-    printf '  export PATH="%s:$PATH"\n' "$directory" >&2
+    printf '  export PATH="%s:$PATH"\n' "$(printf '%s\n' "$directory" | sed 's/["$`]/\\&/g')" >&2
   elif hash -r && current=$(command -v terramirror) && [ "$(readlink "$current")" != ".terramirror/$release/terramirror" ]; then
     say "$current comes first on the PATH. Remove it to use the new command"
   fi
@@ -205,7 +229,7 @@ read_arguments "$@"
 check_machine
 open_work_directory
 recall_arguments
-command_runs "$releases/$release" || add_release
+is_up_to_date "$releases/$release" || add_release
 activate_release
 report
 }

@@ -7,6 +7,8 @@ import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../te
 import { type HttpRequest, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 
+/** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
+const REPORT_USE_LIMIT_MS = 1_000
 const FETCH_LIMIT_MS = 30_000
 /** How often one request is repeated because the built-in mirror has ended. */
 const MAX_REPEATS = 3
@@ -66,6 +68,13 @@ export class MirrorConnection implements Disposable {
     const response = await this.request(path, { signal: signal ? AbortSignal.any([signal, limit]) : limit })
     if (response.statusCode !== 200) throw await this.readRejection(response)
     return await readBody(response, this.#endpoint.url)
+  }
+
+  /** For an archive that was taken from a local cache: a request for one byte keeps the mirror's usage and eviction order right. Never rejects. */
+  async reportUse(path: string): Promise<void> {
+    const request = { headers: { range: 'bytes=0-0' }, signal: AbortSignal.timeout(REPORT_USE_LIMIT_MS) }
+    const response = await this.request(path, request).catch(() => undefined)
+    response?.on('error', () => undefined).resume()
   }
 
   /** Reads an error response. `detail` is the mirror's error code, if the response came from a mirror. */

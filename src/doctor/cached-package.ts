@@ -1,6 +1,7 @@
 import type { Log } from '../base/log.ts'
 import { DiskRecordStore } from '../server/store/disk/disk-record-store.ts'
 import { DurableDirectories } from '../server/store/disk/durable-directories.ts'
+import { findProgramAt } from '../terraform/protocol/programs.ts'
 import { findProviderAddress, type ProviderAddress } from '../terraform/protocol/provider-address.ts'
 
 export interface CachedPackage {
@@ -30,7 +31,7 @@ export async function* listCachedPackages(
     for (const namespace of await below(hostname)) {
       for (const type of await below(hostname, namespace)) {
         const address = findProviderAddress({ hostname, namespace, type })
-        if (address === undefined || ++looks > MAX_LOOKS) continue
+        if (address === undefined || findProgramAt(hostname) || ++looks > MAX_LOOKS) continue
         for (const version of await below(hostname, namespace, type, 'versions')) {
           const [platform] = await below(hostname, namespace, type, 'versions', version, 'archives')
           if (platform === undefined) continue

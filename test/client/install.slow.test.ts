@@ -67,6 +67,8 @@ describe('install', () => {
     const isCached = async () =>
       JSON.parse((await laptop.install('terraform@1.9.8', '--json')).stdout).programs[0].cached
     expect([await isCached(), await isCached()]).toEqual([false, true])
+    // The mirror still learns of the use.
+    await expect.poll(() => mirror.logLines).toContainEqual(expect.objectContaining({ version: '1.9.8', status: 206 }))
     const cache = join(laptop.cache, 'programs')
     const forged = await makeZip([['terraform', '#!/bin/sh\necho forged\n']])
     await writeFile(join(cache, hash('sha256', site.files.get(terraform.archive) as Buffer)), forged)

@@ -1,4 +1,8 @@
+import { execFile } from 'node:child_process'
+import { createReadStream } from 'node:fs'
 import { basename, delimiter, resolve } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
 import { unlessInvalid } from '../../base/errors.ts'
 import type { Client } from '../../terraform/protocol/client-configuration.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
@@ -6,8 +10,11 @@ import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.
 import { type CommandRunner, type Ending, findOnPath } from './child-process.ts'
 import { identifyClient } from './run-client.ts'
 import type { Session } from './session.ts'
-import { isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
+import { hasOtherLoopbackToken, isTerragruntRegistry, startTerragruntRegistry } from './terragrunt-registry.ts'
 import { readTerragruntUnits, type TerragruntUnit } from './terragrunt-units.ts'
+
+/** A version manager may install the client first. */
+const VERSION_LIMIT_MS = 300_000
 
 interface Invocation {
   readonly args: readonly string[]
@@ -30,10 +37,13 @@ export async function runTerragrunt(
   const invocation = { args: words.slice(1), session, env }
   const units = await readTerragruntUnits(resolve(findOption(invocation, 'working-dir') ?? ''), {
     isRecursive: isRecursive(invocation),
-    env,
+    env: { ...env, TG_FEATURE: listOptions(invocation, 'feature').join(',') },
   })
-  const { registry, obstacle } = chooseRegistry(invocation, units)
-  const hosts = new Set(units.flatMap(({ hosts }) => hosts).filter((host) => host !== session.settings.name))
+  const { registry, obstacle } = await chooseRegistry(invocation, units)
+  const [, ...ofOption] = /^tfr:\/\/([^/@]+)\//.exec(findOption(invocation, 'source') ?? '') ?? []
+  const hosts = new Set(
+    [...ofOption, ...units.flatMap(({ hosts }) => hosts)].filter((host) => host !== session.settings.name),
+  )
   const bypassed = [...hosts].map(
     (host) =>
       `any download from tfr://${host}/ (Terragrunt contacts that host itself; write tfr:/// and set TG_TF_DEFAULT_REGISTRY_HOST)`,
@@ -48,12 +58,12 @@ export async function runTerragrunt(
 }
 
 /** The registry of `tfr:///` if it can be redirected, or else why not. Neither if its requests already reach a mirror. */
-function chooseRegistry(
+async function chooseRegistry(
   invocation: Invocation,
   units: readonly TerragruntUnit[],
-): { registry?: Hostname; obstacle?: string } {
+): Promise<{ registry?: Hostname; obstacle?: string }> {
   const { session, env } = invocation
-  const client = findClient(invocation, units)
+  const client = env.TG_TF_DEFAULT_REGISTRY_HOST ? undefined : await findClient(invocation, units)
   const host = env.TG_TF_DEFAULT_REGISTRY_HOST || (client && DEFAULT_REGISTRIES[client])
   if (!host) return { obstacle: 'exec cannot tell which client the unit uses; set TG_TF_DEFAULT_REGISTRY_HOST' }
   if (host === session.settings.name || isTerragruntRegistry(host, env)) return {}
@@ -63,6 +73,9 @@ function chooseRegistry(
   // Elsewhere, Go either ignores the variables for certificates, or then no longer trusts the system's.
   if (process.platform !== 'linux') return { obstacle: 'exec redirects it only on Linux' }
   if (session.directory.includes(delimiter)) return { obstacle: 'TMPDIR has a colon' }
+  if (hasOtherLoopbackToken(env)) return { obstacle: 'TF_TOKEN_127_0_0_1 is set, and exec would replace it' }
+  if (units.some(({ readsDefaultRegistry }) => readsDefaultRegistry))
+    return { obstacle: 'a unit reads TG_TF_DEFAULT_REGISTRY_HOST, and exec would replace it' }
   // The provider cache takes the default registry for that of providers too, when it reads the constraints in these files.
   const hasConstraints = clientOfRegistry(registry) && units.some(({ hasModuleFiles }) => hasModuleFiles)
   if (hasConstraints && isEnabled(invocation, 'provider-cache'))
@@ -71,34 +84,61 @@ function chooseRegistry(
 }
 
 /** The client whose registry Terragrunt takes as the default. Undefined if its name is unknown, or does not tell. */
-function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Client | undefined {
+async function findClient(invocation: Invocation, [unit]: readonly TerragruntUnit[]): Promise<Client | undefined> {
   const { session, env } = invocation
-  const { PATH = '' } = session.restore(env)
+  const restored = session.restore(env)
+  const { PATH = '' } = restored
   // For several units, Terragrunt ignores `terraform_binary`, and identifies the client only to set up its plugin cache.
   const isIdentified = !env.TF_PLUGIN_CACHE_DIR && !isEnabled(invocation, 'no-auto-provider-cache-dir')
   if (isRecursive(invocation) && !isIdentified) return 'terraform'
   const configured = isRecursive(invocation) ? [] : (unit?.clients ?? [])
   const chosen = findOption(invocation, 'tf-path') || findOption(invocation, 'tfpath')
-  if (!chosen && configured.length > 1) return undefined
+  if (!chosen && (configured.length > 1 || findOption(invocation, 'config'))) return undefined
   const program = chosen || configured[0] || (findOnPath('tofu', PATH) ? 'tofu' : 'terraform')
   return (
-    identifyClient(program, PATH) ?? (['tofu', 'terraform'] as const).find((name) => basename(program).includes(name))
+    (await identifyScript(findOnPath(program, PATH), restored)) ??
+    identifyClient(program, PATH) ??
+    (['tofu', 'terraform'] as const).find((name) => basename(program).includes(name))
   )
+}
+
+/** A script named `terraform` may run OpenTofu, so Terragrunt goes by the output of `-version`. Undefined for other files. */
+async function identifyScript(file: string | undefined, env: NodeJS.ProcessEnv): Promise<Client | undefined> {
+  if (file === undefined || (await text(createReadStream(file, { end: 1 })).catch(() => '')) !== '#!') return undefined
+  const asking = promisify(execFile)(file, ['-version'], {
+    env: { ...env, CHECKPOINT_DISABLE: '1' },
+    timeout: VERSION_LIMIT_MS,
+  })
+  asking.child.stdin?.end()
+  const [, product] = /^(OpenTofu|Terraform) v/m.exec((await asking.catch(() => undefined))?.stdout ?? '') ?? []
+  return product === 'OpenTofu' ? 'tofu' : product === 'Terraform' ? 'terraform' : undefined
 }
 
 /** Whether Terragrunt runs the units below its working directory. */
 function isRecursive(invocation: Invocation): boolean {
-  const isNamed = invocation.args.some((arg) => /^(?:-a|--graph|--filter.*|run-all|stack)$/s.test(arg))
-  return isNamed || isEnabled(invocation, 'all')
+  const isNamed = ownArguments(invocation).some((arg) => /^(?:-a|--graph|--filter.*|run-all|stack)$/s.test(arg))
+  return isNamed || isEnabled(invocation, 'all') || findOption(invocation, 'filter') !== undefined
 }
 
-/** The value of one of Terragrunt's options, from its flag or its variable, by their current or their deprecated names. */
-function findOption({ args, env }: Invocation, name: string): string | undefined {
-  const own = args.includes('--') ? args.slice(0, args.indexOf('--')) : args
-  const index = own.findLastIndex((arg) => arg.replace(/^--?(?:terragrunt-)?([^=]*).*/s, '-$1') === `-${name}`)
-  if (index >= 0) return /=(.*)/s.exec(own[index] ?? '')?.[1] ?? own[index + 1] ?? ''
+/** The values of one of Terragrunt's options, from its variable and then its flags, by their current or their deprecated names. */
+function listOptions(invocation: Invocation, name: string): string[] {
+  const own = ownArguments(invocation)
+  const ofFlags = own.flatMap((arg, index) => {
+    const [, flag, value] = /^--?(?:terragrunt-)?([^=]*)(?:=(.*))?/s.exec(arg) ?? []
+    return flag === name ? (value ?? own[index + 1] ?? '') : []
+  })
   const variable = name.toUpperCase().replaceAll('-', '_')
-  return env[`TG_${variable}`] || env[`TERRAGRUNT_${variable}`] || undefined
+  const ofVariable = invocation.env[`TG_${variable}`] || invocation.env[`TERRAGRUNT_${variable}`]
+  return ofVariable ? [ofVariable, ...ofFlags] : ofFlags
+}
+
+function findOption(invocation: Invocation, name: string): string | undefined {
+  return listOptions(invocation, name).at(-1)
+}
+
+/** The others are for the client. */
+function ownArguments({ args }: Invocation): readonly string[] {
+  return args.includes('--') ? args.slice(0, args.indexOf('--')) : args
 }
 
 function isEnabled(invocation: Invocation, name: string): boolean {

@@ -19,6 +19,9 @@ import type { Session } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 const ADDRESS = '127.0.0.1'
+/** By this, `RegistryFallback` knows that a token is not the user's. */
+const TOKEN_PREFIX = 'terramirror-exec:'
+const TOKEN_VARIABLE = nameTokenVariable(ADDRESS as Hostname)
 const MODULES = '/v1/modules/'
 /** Where Go looks for CA certificates on Linux, unless `SSL_CERT_DIR` is set. */
 const SYSTEM_DIRECTORIES = ['/etc/ssl/certs', '/etc/pki/tls/certs']
@@ -42,8 +45,7 @@ export async function startTerragruntRegistry(
   opened: AsyncDisposableStack,
 ): Promise<NodeJS.ProcessEnv> {
   const { certificate, key } = await createSelfSignedCertificate(ADDRESS, new Date())
-  // By the prefix, `RegistryFallback` knows that it is not the user's.
-  const token = `terramirror-exec:${randomBytes(24).toString('hex')}`
+  const token = TOKEN_PREFIX + randomBytes(24).toString('hex')
   const server = createServer({ cert: certificate, key }, (incoming, outgoing) => {
     // Download URLs contain the forwarder's secret.
     if (!isSameSecret(incoming.headers.authorization, `Bearer ${token}`)) return void outgoing.writeHead(403).end()
@@ -55,13 +57,18 @@ export async function startTerragruntRegistry(
     ...(await withStorageErrors('write to', 'the temporary directory', () => trust(certificate, target, opened))),
     TG_TF_DEFAULT_REGISTRY_HOST: `${ADDRESS}:${(server.address() as AddressInfo).port}`,
     // Not TG_TF_REGISTRY_TOKEN, which Terragrunt sends to other registries too.
-    [nameTokenVariable(ADDRESS as Hostname)]: token,
+    [TOKEN_VARIABLE]: token,
   }
 }
 
 /** Whether this is the address of such a server. A hook that runs another `exec` inherits it. */
 export function isTerragruntRegistry(host: string, env: NodeJS.ProcessEnv): boolean {
-  return host.startsWith(`${ADDRESS}:`) && readRegistryTokens(env).has(ADDRESS as Hostname)
+  return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(TOKEN_PREFIX) === true
+}
+
+/** Whether the user has a token for a registry of their own on that address. */
+export function hasOtherLoopbackToken(env: NodeJS.ProcessEnv): boolean {
+  return env[TOKEN_VARIABLE]?.startsWith(TOKEN_PREFIX) === false
 }
 
 async function respond(

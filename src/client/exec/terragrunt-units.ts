@@ -22,6 +22,8 @@ export interface TerragruntUnit {
   readonly usesDefaultRegistry: boolean
   /** Those of its `tfr://HOST/` sources. */
   readonly hosts: readonly string[]
+  /** It or an earlier unit passes `TG_TF_DEFAULT_REGISTRY_HOST` to `get_env`. */
+  readonly readsDefaultRegistry: boolean
   /** There are `.tf` files beside its `terragrunt.hcl`. */
   readonly hasModuleFiles: boolean
 }
@@ -32,9 +34,14 @@ export async function readTerragruntUnits(
   { isRecursive, env }: { isRecursive: boolean; env: NodeJS.ProcessEnv },
 ): Promise<TerragruntUnit[]> {
   const list = (path: string) => readdir(join(directory, path), { withFileTypes: true }).catch(() => undefined)
+  let readsDefaultRegistry = false
   const tree = new SourceTree({
     list: async (path) => (await list(path))?.map(({ name }) => name).filter(isTerragruntFile),
-    read: (path) => attempt(() => readText(join(directory, path))),
+    read(path) {
+      const text = attempt(() => readText(join(directory, path)))
+      readsDefaultRegistry ||= /get_env\(\s*"TG_TF_DEFAULT_REGISTRY_HOST/.test(text ?? '')
+      return text
+    },
     exists: (path) => existsSync(join(directory, path)),
     environment: new Map(Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
     location: { directory, workTree: findWorkTree(directory) },
@@ -52,6 +59,7 @@ export async function readTerragruntUnits(
       clients: [...reading.needs.clients],
       usesDefaultRegistry: callsDefaultRegistry(reading.needs),
       hosts: reading.needs.problems.flatMap(({ directHost }) => directHost ?? []),
+      readsDefaultRegistry,
       hasModuleFiles: entries.some(({ name }) => kindOfFile(name) === 'module'),
     })
   }

@@ -52,6 +52,7 @@ export class ProgramCache implements AsyncDisposable {
     const file = join(this.#directory, digest)
     if ((await hashFile(file).catch(() => undefined)) === digest) {
       await utimes(file, new Date(), new Date()).catch(() => undefined)
+      await connection.reportUse(path)
       return { file, isCached: true }
     }
     const progress = { what: `${program.name} ${version}`, quiet, ifInterrupted: 'nothing was installed' }

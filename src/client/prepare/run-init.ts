@@ -12,9 +12,6 @@ import { type LockEntry, openLockFile } from './lock-entries.ts'
 import { createOffer } from './offer.ts'
 import { PLATFORM, type PreparedProvider } from './prepare-provider.ts'
 
-/** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
-const REPORT_USE_LIMIT_MS = 1_000
-
 export interface InitParts {
   readonly session: Session
   /** Undefined if it cannot be reached. */
@@ -69,7 +66,7 @@ export async function runInit(
   )
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
   await Promise.allSettled([
-    ...used.filter(({ isNew }) => !isNew).map((provider) => mirror && reportUse(provider, mirror)),
+    ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
       prepared: used.filter((each) => !each.isInstalled).map(({ entry }) => nameOf(entry)),
@@ -94,13 +91,6 @@ async function unshareOthers(
     const isLeftAlone = isOutdated || prepared.some(({ entry }) => isSameRelease(entry, each))
     if (!isLeftAlone || settings.linkMode === 'copy') await unshare(each)
   }
-}
-
-/** The client requested no archive. A request for one byte keeps the mirror's usage and eviction order right. */
-async function reportUse({ archive }: PreparedProvider, { connection }: OpenMirror): Promise<void> {
-  const signal = AbortSignal.timeout(REPORT_USE_LIMIT_MS)
-  const response = await connection.request(archive, { headers: { range: 'bytes=0-0' }, signal })
-  response.on('error', () => undefined).resume()
 }
 
 function nameOf({ address, version }: LockEntry): string {

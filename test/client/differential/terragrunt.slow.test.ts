@@ -84,6 +84,21 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
       ['env', 'TF_PLUGIN_CACHE_DIR=/tmp', ...RUN_ALL],
       PLAIN,
     ],
+    ['TG_FILTER, which ignores terraform_binary', TOFU, ['env', 'TG_FILTER=./live/a', ...INIT], LIVE],
+    [
+      'a --feature that sets terraform_binary',
+      TERRAFORM,
+      [...INIT, '--feature', 'client=terraform'],
+      {
+        'terragrunt.hcl': `feature "client" {\n  default = "tofu"\n}\nterraform_binary = feature.client.value\n${unit()}`,
+      },
+    ],
+    [
+      'a script named terraform that runs OpenTofu',
+      TOFU,
+      ['sh', '-c', 'chmod +x bin/terraform; terragrunt init --tf-path "$PWD/bin/terraform"'],
+      { ...PLAIN, 'bin/terraform': '#!/bin/sh\nexec tofu "$@"\n' },
+    ],
     ['a nested exec', TOFU, [...PROGRAM, 'exec', '--', 'env', ...INIT], PLAIN],
   ])('come through the mirror from the default registry of %s', async (_, registry, command, files) => {
     const run = await compare(command, files)
@@ -153,6 +168,27 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     })
   })
 
+  test.each<[string, readonly string[], Record<string, string>, string]>([
+    [
+      '--config',
+      [...INIT, '--config', 'other.hcl'],
+      { ...PLAIN, 'other.hcl': `terraform_binary = "terraform"\n${unit()}` },
+      'exec cannot tell',
+    ],
+    ['a token for 127.0.0.1', ['env', 'TF_TOKEN_127_0_0_1=mine', ...INIT], PLAIN, 'TF_TOKEN_127_0_0_1 is set'],
+    [
+      'a unit that reads the variable',
+      INIT,
+      { 'terragrunt.hcl': `inputs = { host = get_env("TG_TF_DEFAULT_REGISTRY_HOST", "") }\n${unit()}` },
+      'a unit reads',
+    ],
+  ])('are left alone and named with %s', async (_, command, files, reason) => {
+    expect(await compare(command, files)).toMatchObject({
+      code: 0,
+      summary: expect.stringContaining(`tfr:/// (${reason}`),
+    })
+  })
+
   test("come through the mirror with Terragrunt's provider cache, unless that would change the lock file", async () => {
     const env = { TG_PROVIDER_CACHE: '1' }
     expect(await compare(INIT, PLAIN, env)).toMatchObject({ code: 0, summary: expect.not.stringMatching(/ypassed/) })
@@ -161,6 +197,15 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     const { observed, summary } = await compare(INIT, { ...PLAIN, 'versions.tf': versions }, env)
     expect(observed[LOCK_FILE]).toContain('"~> 1.0')
     expect(summary).toContain('tfr:/// (the provider cache would lock other constraints')
+  })
+
+  test('come through the mirror for an exec in a hook, which inherits the registry', async () => {
+    const command = JSON.stringify([...PROGRAM, 'exec', '--', ...INIT, '--working-dir', 'inner'])
+    const hook = `terraform {\n  before_hook "inner" {\n    commands = ["init"]\n    execute = ${command}\n  }\n}\n`
+    const cwd = await laptop.project({ 'terragrunt.hcl': hook, 'main.tf': '', 'inner/terragrunt.hcl': unit() })
+    const { code, stderr } = await laptop.exec(INIT, { cwd })
+    expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringContaining('Bypassed') })
+    expect(stderr).toMatch(/1 cache hit|1 download/)
   })
 
   test('get their Git LFS files', async () => {

@@ -105,7 +105,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   test('downloads nothing the second time, but repairs a damaged release', async () => {
     await install()
     expect((await install()).stderr).not.toContain('downloading')
-    await rm(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/dist/main.js'))
+    await rm(join(home, 'bin/.terramirror', `${await activeRelease()}`, 'lib/dist/forwarder.js'))
     expect(await install()).toMatchObject({ code: 0, stderr: expect.stringContaining('downloading') })
     expect(await terramirror(['--version'])).toMatchObject({ code: 0 })
   })
@@ -146,6 +146,27 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await install(nextScript, ...relay.args)).toMatchObject({ code: 1, stderr: expect.stringContaining(reason) })
     expect([await listReleases(), [await activeRelease()]]).toEqual([before, before])
     expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+  })
+
+  test.each([
+    ['that does not respond', ['--mirror', 'https://localhost:1/']],
+    ['without a scheme', ['--mirror', 'localhost']],
+    ['that is empty', ['--mirror', '']],
+  ])('keeps the previous mirror if it is given a URL %s', async (_, args) => {
+    await install()
+    expect(await install(script, ...args)).toMatchObject({ code: 1 })
+    expect(await terramirror(['exec', '--', 'true'])).toMatchObject({ code: 0 })
+  })
+
+  test('copies no private key from the CA file', async () => {
+    const { cert, key } = await (await createTestAuthority()).issue(['localhost'])
+    await writeFile(join(home, 'both.pem'), `${key}\n${cert}`)
+    await install(script, '--ca-file', 'both.pem')
+    const files = ['given-ca.pem', 'lib/mirror/ca.pem'].map(async (name) =>
+      readFile(join(home, 'bin/.terramirror', `${await activeRelease()}`, name), 'utf8'),
+    )
+    for (const text of await Promise.all(files))
+      expect([text.includes(cert.trim()), text.includes('PRIVATE')]).toEqual([true, false])
   })
 
   test('tries again if a replica has another release', async () => {

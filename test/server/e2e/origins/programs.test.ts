@@ -1,7 +1,9 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { createLog } from '../../../../src/base/log.ts'
 import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
+import { findCachedPackage } from '../../../../src/doctor/cached-package.ts'
 import { Laptop } from '../../../client/laptop.ts'
 import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -260,4 +262,11 @@ describe('operators', () => {
     expect(await operate(mirror, 'export', file, '--layout', 'mirror')).toMatchObject({ code: 0 })
     expect(await readdir(file)).toEqual([origin.hosts[0]])
   })
+})
+
+test('doctor does not take a cached program for its sample provider', async () => {
+  await using other = await start()
+  expect((await other.ask(terraform.archive)).status).toBe(200)
+  const log = createLog({ level: 'silent', format: 'json' }, { write: () => undefined })
+  expect(await findCachedPackage(other.dataDir, log)).toBeUndefined()
 })
