@@ -16,15 +16,16 @@ Each ratio compares two setups that ran in the same round of the benchmark.
 
 const INIT = `## terraform init
 
-With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. A faster
-server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. Even with \`exec\`, the client still hashes the unpacked
+With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. Without
+a lock file, it does so once. A faster server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. Even with \`exec\`, the client still hashes the unpacked
 provider. On a CPU without SHA extensions, that hashing takes about four times as long, and an unpacked provider gets less than half the speedup
 shown here. The [method](performance-figures.md#terraform-init) names the CPU.
 `
 
 const MANY_ROOTS = `## Many root modules
 
-Terragrunt initializes twelve units that share a provider of 400 MB, on an empty runner.
+Terragrunt initializes twelve units that share a provider of 400 MB, on an empty runner. \`exec\` starts a Node.js process for each unit, so it is
+a little slower than Terragrunt's provider cache. In return, it writes the same lock files as a plain \`init\`.
 `
 
 /** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
