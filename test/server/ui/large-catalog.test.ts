@@ -51,7 +51,7 @@ test('a policy judges each address once, until one of its versions is old enough
   }
   const viewer = {
     ...OPERATOR,
-    filter: { isEnforced: true, judgeAddress: () => [], judgeVersions },
+    filter: { isEnforced: true, allowsAddress: () => true, judgeVersions },
   } as unknown as Viewer
   const timed = createLargeCatalog(() => now)
   const rows = async () =>
