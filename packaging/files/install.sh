@@ -129,7 +129,7 @@ unpack() {
     advice='If the mirror was upgraded since this script was downloaded, download the script again.'
   done
   say "cannot download $url, so nothing was installed"; show_log
-  ! grep -q ' 404' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
+  ! grep -Eq ' 404($|[: ])' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
   ! grep -q 'TLS error from peer' "$work/log" || advice='This wget cannot connect on its own. Install curl or openssl.'
   [ -s "$work/log" ] || advice="Check that $releases has 200 MB of free space."
   fail "$advice"
