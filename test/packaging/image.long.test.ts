@@ -66,7 +66,6 @@ describe.runIf(canBuild)('the image', () => {
       'docs',
       'node_modules',
       'package.json',
-      'packaging',
       'sbom.cdx.json',
     ])
     expect((await readdir(join(root, 'app/node_modules'))).sort()).toEqual(['eckey-utils', 'openpgp'])
@@ -103,7 +102,7 @@ describe.runIf(canBuild)('the image', () => {
     expect(await output).toContain('"msg":"stopped"')
   })
 
-  test('installs a provider as a user that nobody knows, on a volume of another user', async () => {
+  test('serves a provider and its own command as a user that nobody knows, on a volume of another user', async () => {
     await using origin = await startOrigin()
     await origin.publish({ provider: 'acme/widget', version: '1.0.0' })
     const volume = await makeVolume('foreign')
@@ -113,5 +112,7 @@ describe.runIf(canBuild)('the image', () => {
     expect((await mirror.archive('acme/widget', '1.0.0', 'linux_amd64')).status, mirror.logText).toBe(200)
     const hashes = async () => (await mirror.version('acme/widget', '1.0.0')).json().archives.linux_amd64.hashes
     await expect.poll(hashes, { timeout: MINUTE }).toEqual([expect.any(String), expect.stringMatching(/^h1:/)])
+    const script = (await mirror.ask('/install.sh')).body.toString()
+    expect(script.match(/_sha256='[0-9a-f]{64}'/g)).toHaveLength(3)
   })
 })
