@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
+import { chmod, mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { installExecutable } from '../../src/client/install/executable.ts'
@@ -93,7 +93,10 @@ describe('install', () => {
     await using laptop = await openLaptop(mirror)
     await laptop.write({ 'bin/tofu': '', file: '' })
     const later = join(laptop.home, 'later')
-    laptop.env.PATH += delimiter + later
+    laptop.env.PATH = [laptop.bin, later, laptop.env.PATH].join(delimiter)
+    // A shell skips a file that it cannot run.
+    expect((await laptop.install('tofu@1.8.0', '--dir', later)).stderr).toBe('')
+    await chmod(join(laptop.bin, 'tofu'), 0o755)
     expect((await laptop.install('tofu@1.8.0', '--dir', later)).summary).toContain(
       `${laptop.bin}/tofu comes first on the PATH`,
     )

@@ -13,6 +13,8 @@ import { nameTokenVariable } from '../registry-tokens.ts'
 import type { MirrorResponse } from '../resumed-response.ts'
 import { discoverServices } from './service-discovery.ts'
 
+/** Starts the token of the registry that `exec` gives Terragrunt, which must never reach an origin. */
+export const OWN_TOKEN_PREFIX = 'terramirror-exec:'
 const REGISTRY = /^v1\/(?:providers|modules)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
@@ -48,8 +50,9 @@ export class RegistryFallback implements Disposable {
   async request(path: string, request: HttpRequest, authorization = ''): Promise<MirrorResponse> {
     const host = decodePath(REGISTRY.exec(path)?.[1] ?? '')
     // Terragrunt's provider cache sets tokens of its own for all registries, and sends us the token of our own registry.
-    const [, token] = /^Bearer (?!x-api-key:|terramirror-exec:)(.+)/.exec(authorization) ?? []
-    if (host && token && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
+    const [, token] = /^Bearer (?!x-api-key:)(.+)/.exec(authorization) ?? []
+    const isUsers = token !== undefined && !token.startsWith(OWN_TOKEN_PREFIX)
+    if (host && isUsers && clientOfRegistry(host as Hostname) === undefined) this.#tokens.set(host, token)
     if (!this.#mirror.isBuiltIn || !this.#tokens.has(host)) return await this.#mirror.connection.request(path, request)
     const found = this.#withToken.get(host) ?? this.#connectWithToken(host)
     this.#withToken.set(host, found)

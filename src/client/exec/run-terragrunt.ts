@@ -40,7 +40,8 @@ export async function runTerragrunt(
     env: { ...env, TG_FEATURE: listOptions(invocation, 'feature').join(',') },
   })
   const { registry, obstacle } = await chooseRegistry(invocation, units)
-  const [, ...ofOption] = /^tfr:\/\/([^/@]+)\//.exec(findOption(invocation, 'source') ?? '') ?? []
+  const source = findOption(invocation, 'source') ?? ''
+  const [, ...ofOption] = /^tfr:\/\/([^/@]+)\//.exec(source) ?? []
   const hosts = new Set(
     [...ofOption, ...units.flatMap(({ hosts }) => hosts)].filter((host) => host !== session.settings.name),
   )
@@ -48,7 +49,9 @@ export async function runTerragrunt(
     (host) =>
       `any download from tfr://${host}/ (Terragrunt contacts that host itself; write tfr:/// and set TG_TF_DEFAULT_REGISTRY_HOST)`,
   )
-  if (obstacle !== undefined && units.some(({ usesDefaultRegistry }) => usesDefaultRegistry))
+  // The file of `--config` is not read, so it may have such a source.
+  const isGiven = source.startsWith('tfr:///') || findOption(invocation, 'config') !== undefined
+  if (obstacle !== undefined && (isGiven || units.some(({ usesDefaultRegistry }) => usesDefaultRegistry)))
     bypassed.push(`any download from tfr:/// (${obstacle})`)
   if (bypassed.length > 0) await session.addReport({ bypassed })
 

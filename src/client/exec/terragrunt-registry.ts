@@ -15,12 +15,11 @@ import { fetchWhole } from '../http-request.ts'
 import { rememberTerragruntModule } from '../prepare/terragrunt-module.ts'
 import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
 import { isSameSecret } from './forwarder.ts'
+import { OWN_TOKEN_PREFIX } from './registry-fallback.ts'
 import type { Session } from './session.ts'
 import { readUserCliConfiguration } from './user-cli-configuration.ts'
 
 const ADDRESS = '127.0.0.1'
-/** By this, `RegistryFallback` knows that a token is not the user's. */
-const TOKEN_PREFIX = 'terramirror-exec:'
 const TOKEN_VARIABLE = nameTokenVariable(ADDRESS as Hostname)
 const MODULES = '/v1/modules/'
 /** Where Go looks for CA certificates on Linux, unless `SSL_CERT_DIR` is set. */
@@ -45,7 +44,7 @@ export async function startTerragruntRegistry(
   opened: AsyncDisposableStack,
 ): Promise<NodeJS.ProcessEnv> {
   const { certificate, key } = await createSelfSignedCertificate(ADDRESS, new Date())
-  const token = TOKEN_PREFIX + randomBytes(24).toString('hex')
+  const token = OWN_TOKEN_PREFIX + randomBytes(24).toString('hex')
   const server = createServer({ cert: certificate, key }, (incoming, outgoing) => {
     // Download URLs contain the forwarder's secret.
     if (!isSameSecret(incoming.headers.authorization, `Bearer ${token}`)) return void outgoing.writeHead(403).end()
@@ -63,12 +62,12 @@ export async function startTerragruntRegistry(
 
 /** Whether this is the address of such a server. A hook that runs another `exec` inherits it. */
 export function isTerragruntRegistry(host: string, env: NodeJS.ProcessEnv): boolean {
-  return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(TOKEN_PREFIX) === true
+  return host.startsWith(`${ADDRESS}:`) && env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === true
 }
 
 /** Whether the user has a token for a registry of their own on that address. */
 export function hasOtherLoopbackToken(env: NodeJS.ProcessEnv): boolean {
-  return env[TOKEN_VARIABLE]?.startsWith(TOKEN_PREFIX) === false
+  return env[TOKEN_VARIABLE]?.startsWith(OWN_TOKEN_PREFIX) === false
 }
 
 async function respond(

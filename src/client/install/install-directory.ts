@@ -4,6 +4,7 @@ import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { attempt } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
+import { findOnPath } from '../exec/child-process.ts'
 
 const COMMAND = 'terramirror'
 
@@ -29,7 +30,7 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
 export function findPathProblem(path: string, env: NodeJS.ProcessEnv): string | undefined {
   const isSame = (a: string, b: string): boolean =>
     attempt(() => realpathSync.native(a) === realpathSync.native(b)) === true
-  const first = findInPath(basename(path), env)
+  const first = findOnPath(basename(path), env.PATH ?? '')
   if (first !== undefined && isSame(first, path)) return undefined
   const directory = dirname(path)
   return listPath(env).some((each) => isSame(each, directory))
@@ -40,14 +41,9 @@ export function findPathProblem(path: string, env: NodeJS.ProcessEnv): string | 
 /** Node.js does not resolve the symbolic link in `argv`. A launcher script hides its own path, unless it sets the variable. */
 function findCommandDirectory(env: NodeJS.ProcessEnv): string | undefined {
   const [, script = ''] = process.argv
-  const command = env.TERRAMIRROR_COMMAND || (basename(script) === COMMAND ? script : findInPath(COMMAND, env))
-  return command && dirname(command)
-}
-
-function findInPath(name: string, env: NodeJS.ProcessEnv): string | undefined {
-  return listPath(env)
-    .map((directory) => join(directory, name))
-    .find((path) => existsSync(path))
+  const command = env.TERRAMIRROR_COMMAND || (basename(script) === COMMAND ? script : undefined)
+  // Not `findOnPath`, which on Windows finds only an .exe.
+  return command ? dirname(command) : listPath(env).find((directory) => existsSync(join(directory, COMMAND)))
 }
 
 function listPath({ PATH = '' }: NodeJS.ProcessEnv): string[] {

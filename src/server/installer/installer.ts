@@ -13,7 +13,7 @@ import { type InstalledMirror, listMirrorFiles, listProgramFiles } from './progr
 
 const SCRIPT = new URL('dist/install.sh', PROJECT_FOLDER)
 const TAR_END_BYTES = 1024
-/** The first job waits for the compression. The default level takes twice as long, and saves a tenth. */
+/** The first job waits for the compression. The default level takes twice as long, and saves only 7%. */
 const GZIP = { level: 2, chunkSize: 256 * 1024 }
 
 const CONTENTS = { 'terramirror.tgz': listProgramFiles, 'node.tgz': listNodeFiles, 'glibc.tgz': listGlibcFiles }

@@ -172,7 +172,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     [
       '--config',
       [...INIT, '--config', 'other.hcl'],
-      { ...PLAIN, 'other.hcl': `terraform_binary = "terraform"\n${unit()}` },
+      { 'other.hcl': `terraform_binary = "terraform"\n${unit()}` },
       'exec cannot tell',
     ],
     ['a token for 127.0.0.1', ['env', 'TF_TOKEN_127_0_0_1=mine', ...INIT], PLAIN, 'TF_TOKEN_127_0_0_1 is set'],

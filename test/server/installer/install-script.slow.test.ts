@@ -213,6 +213,8 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     await using front = await startTlsFront({ prefix: '/mirror', target: plain.url })
     await writeFile(join(home, 'company.pem'), front.caPem)
     const text = (await plain.ask('/install.sh', { headers: { host: new URL(front.url).host } })).body.toString()
+    const forwarded = { headers: { host: 'mirror.example.test', 'x-forwarded-proto': 'https' } }
+    expect((await plain.ask('/install.sh', forwarded)).body.toString()).toContain("='https://mirror.example.test/'")
     expect(await install(text)).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('--mirror URL --ca-file FILE'),
