@@ -13,7 +13,7 @@ export const Fetch = z.object({
   item: z.string(),
   /** The name of a token or identity, or else an IP address. */
   caller: z.string(),
-  /** The repository or project in the claims of an OIDC token, or else its subject. */
+  /** The project or the person that an OIDC token names, or else its subject. */
   project: z.string().nullable(),
   firstFetchedAt: time,
   lastFetchedAt: time,

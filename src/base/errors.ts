@@ -1,4 +1,5 @@
 import { redactInput } from './redaction.ts'
+import type { TokenHolder } from './token-holder.ts'
 
 /**
  * Every error that Terramirror raises on purpose, as one closed union of codes.
@@ -25,11 +26,11 @@ export interface ErrorFields {
   /** The mirror has `auth`, and a client sent no credentials. */
   CREDENTIALS_MISSING: Record<string, never>
   TOKEN_UNKNOWN: Record<string, never>
-  /** `caller` is the name of a static token. */
-  TOKEN_EXPIRED: { caller?: string }
+  /** `caller` is the name of a static token or an identity. `holder` is set for a JWT with a valid signature. */
+  TOKEN_EXPIRED: { caller?: string; holder?: TokenHolder }
   TOKEN_REVOKED: { caller: string }
   /** A JWT that matches no identity, or a token in a URL that may not be used there. */
-  TOKEN_REFUSED: { caller?: string; reason?: string }
+  TOKEN_REFUSED: { caller?: string; reason?: string; holder?: TokenHolder }
   /** A JWT cannot be checked, because no key of its issuer is known. */
   ISSUER_UNAVAILABLE: { issuer: string }
   /** A signed link that was altered, or made for something else. */

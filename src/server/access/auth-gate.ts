@@ -95,12 +95,12 @@ export class AuthGate implements Gate {
     })
     const account = verified ? this.#accounts.get(verified.identity.name) : undefined
     if (!verified || account === undefined) return this.#unknown()
-    const { identity, subject, project, validUntil } = verified
+    const { identity, holder, validUntil } = verified
     const { fields, view } = account.caller
     const caller = {
       ...account.caller,
-      fields: { ...fields, issuer: identity.issuer, subject, ...(project && { project }) },
-      view: { ...view, id: `${view.id} ${JSON.stringify([subject, project])}` },
+      fields: { ...fields, issuer: identity.issuer, ...holder },
+      view: { ...view, id: `${view.id} ${JSON.stringify(holder)}` },
     }
     this.#jwts.set(digest, { caller, validUntil })
     return caller

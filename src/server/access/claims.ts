@@ -1,3 +1,4 @@
+import type { TokenHolder } from '../../base/token-holder.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 
 /**
@@ -28,9 +29,28 @@ const PROJECT_CLAIMS = [
   'kubernetes.io.namespace',
 ]
 
-/** The repository or project that a token was issued for, if it says so. */
-export function findProject(claims: unknown): string | undefined {
-  return PROJECT_CLAIMS.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string')
+/** Where providers put a name that people recognize. Entra ID's version 1 tokens have only the last two. */
+const USER_CLAIMS = ['email', 'preferred_username', 'upn', 'unique_name']
+const MAX_NAME_LENGTH = 300
+
+/** Whom a token was issued to. */
+export function findHolder(claims: unknown): TokenHolder {
+  const findText = (names: readonly string[]): string | undefined =>
+    names
+      .map((name) => findClaim(claims, name))
+      .find((value): value is string => typeof value === 'string' && value !== '')
+      ?.slice(0, MAX_NAME_LENGTH)
+  // Where people enter their own address, an unverified one may be that of a colleague.
+  const isUnverified = String(findClaim(claims, 'email_verified')) === 'false'
+  const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !isUnverified))
+  const project = findText(PROJECT_CLAIMS)
+  const subject = String(findClaim(claims, 'sub') ?? '').slice(0, MAX_NAME_LENGTH)
+  return { subject, ...(project && { project }), ...(user && { user }) }
+}
+
+/** The name by which operators know the holder of a token. */
+export function nameOf({ project, user, subject }: Partial<TokenHolder>): string {
+  return project ?? user ?? subject ?? ''
 }
 
 /** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */

@@ -1,8 +1,9 @@
 import { decodeJwt, errors, type JWTPayload } from 'jose'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
+import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { findProject, findUnmatched } from './claims.ts'
+import { findHolder, findUnmatched } from './claims.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
 /** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
@@ -11,7 +12,6 @@ const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256
 const CLOCK_SKEW_MS = 60_000
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
-const MAX_SUBJECT_LENGTH = 300
 
 /** A configured identity with the keys of its issuer. */
 export interface Identity {
@@ -22,13 +22,13 @@ export interface Identity {
 /** A JWT that matches an identity. */
 export interface VerifiedJwt {
   readonly identity: IdentityConfig
-  /** `sub`, for the log. */
-  readonly subject: string
-  /** The repository or project in its claims. */
-  readonly project: string | undefined
+  readonly holder: TokenHolder
   /** Until when it needs no new verification, in milliseconds since 1970. */
   readonly validUntil: number
 }
+
+/** `payload` is set if the signature is valid. Without a `problem`, the token is for the identity's audience, but may have expired. */
+type Reading = { payload: JWTPayload; problem?: undefined } | { payload?: JWTPayload; problem: string }
 
 /** Verifies the JWTs that CI systems and clusters issue. */
 export class Identities {
@@ -49,41 +49,45 @@ export class Identities {
     const issuer = readIssuer(token)
     if (issuer === undefined) return undefined
     const mismatches: string[] = []
+    let holder: TokenHolder | undefined
     let isValid = false
     let isExpired = false
     let reason = 'its issuer is not configured here'
     for (const { config, keys } of this.#identities.filter(({ config }) => config.issuer === issuer)) {
-      const payload = await this.#readPayload(token, { config, keys })
-      if (typeof payload === 'string') {
-        reason = payload
-        mismatches.push(`${config.name}, for the audience ${config.audience}: ${payload}`)
+      const reading = await this.#read(token, { config, keys })
+      holder ??= reading.payload && findHolder(reading.payload)
+      if (reading.problem !== undefined) {
+        reason = reading.problem
+        mismatches.push(`${config.name}, for the audience ${config.audience}: ${reason}`)
         continue
       }
-      const subject = String(payload.sub ?? '').slice(0, MAX_SUBJECT_LENGTH)
-      const project = findProject(payload)?.slice(0, MAX_SUBJECT_LENGTH)
+      const { payload } = reading
       const [[claim, pattern] = []] = findUnmatched(config.claims, payload)
       const endsAt = (payload.exp ?? 0) * 1_000 + config.leeway
       isExpired = endsAt <= this.#now()
       // An expired token must not move on to a later identity with more leeway and another policy.
       if (claim === undefined && isExpired) break
-      if (claim === undefined)
-        return { identity: config, subject, project, validUntil: Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS) }
+      if (claim === undefined) {
+        const validUntil = Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS)
+        return { identity: config, holder: findHolder(payload), validUntil }
+      }
       isValid = true
-      mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but it does not match for ${subject}`)
+      mismatches.push(
+        `${config.name} requires ${claim} to match "${pattern}", but it does not match for ${holder?.subject}`,
+      )
     }
     if (isExpired) {
       const message =
         'the JWT has expired; request a new one right before the command, or have the operator raise "leeway" of the identity'
-      throw new MirrorError('TOKEN_EXPIRED', message, {})
+      throw new MirrorError('TOKEN_EXPIRED', message, { ...(holder && { holder }) })
     }
     const cause = new Error(mismatches.join('; ') || `no identity has the issuer ${redactUrl(issuer).slice(0, 200)}`)
     if (isValid) reason = 'its claims match no identity'
     const message = `the JWT was rejected: ${reason}; the operator can check it with "terramirror doctor"`
-    throw new MirrorError('TOKEN_REFUSED', message, { reason }, cause)
+    throw new MirrorError('TOKEN_REFUSED', message, { reason, ...(holder && { holder }) }, cause)
   }
 
-  /** The claims of an authentic token for the audience of an identity, even if it has expired; else what is wrong with it. */
-  async #readPayload(token: string, { config, keys }: Identity): Promise<JWTPayload | string> {
+  async #read(token: string, { config, keys }: Identity): Promise<Reading> {
     try {
       const payload = await keys.verify(token, {
         algorithms: ALGORITHMS,
@@ -93,10 +97,13 @@ export class Identities {
         // jose has one tolerance for both ends of the validity, but `leeway` extends only the expiry.
         clockTolerance: Number.MAX_SAFE_INTEGER,
       })
-      return (payload.nbf ?? 0) * 1_000 > this.#now() + CLOCK_SKEW_MS ? 'it is not valid yet' : payload
+      const isEarly = (payload.nbf ?? 0) * 1_000 > this.#now() + CLOCK_SKEW_MS
+      return isEarly ? { payload, problem: 'it is not valid yet' } : { payload }
     } catch (error) {
       if (isMirrorError(error)) throw error
-      return describeFailure(error)
+      // jose checks the claims only after the signature.
+      const isAuthentic = error instanceof errors.JWTClaimValidationFailed
+      return { problem: describeFailure(error), ...(isAuthentic && { payload: error.payload }) }
     }
   }
 }

@@ -1,4 +1,6 @@
 import { DENIALS, isMirrorError, type MirrorError } from '../../base/errors.ts'
+import type { TokenHolder } from '../../base/token-holder.ts'
+import { nameOf } from '../access/claims.ts'
 import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
 import type { Activity } from '../operations/activity/activity.ts'
 import { isGit } from './client-program.ts'
@@ -15,7 +17,7 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
   const requestOf = (fields: Fields, client = '') => ({
     item: itemOf(fields),
     caller: fields.caller ?? client,
-    project: fields.project ?? fields.subject ?? '',
+    project: nameOf(fields),
   })
   const isFetch = ({ route, fields }: Pick<Exchange, 'route' | 'fields'>): boolean => {
     if (fields.repository !== undefined) return route.endsWith('/git-upload-pack')
@@ -30,8 +32,8 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
         activity.fetched(requestOf(fields, client))
       // An error with a complete response only says why that was stale.
       if (!isMirrorError(error) || (isServed && ending.complete) || !isNotable(error, fields, ending)) return
-      const { caller } = error.fields as { caller?: string }
-      const request = requestOf({ ...(caller && { caller }), ...fields }, client)
+      const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
+      const request = requestOf({ ...(caller && { caller }), ...holder, ...fields }, client)
       activity.rejected({ ...request, code: error.code, ...causeOf(error), requestId })
     },
     repeated({ fields, outcome }: RepeatedResponse) {
