@@ -166,6 +166,7 @@ verification:
       #audience: https://mirror.example.com/ # their "aud"
       #claims: { repository_owner_id: "1234567" } # all must match
       #leeway: 60s # how long a token is still accepted after it has expired
+      #admin: { role: read } # a role in the admin API; default: none
     #- name: staff # people who run "terramirror login"
       #issuer: https://sso.example.com # your OIDC provider
       #audience: terramirror # the client ID, so that ID tokens are accepted
@@ -175,6 +176,9 @@ verification:
     #scopes: [openid, profile, email, offline_access] # what clients request
     #parameters: { prompt: consent } # additional parameters of the authorization request
     #ports: [10000, 10010] # for the redirect to http://localhost:PORT/login
+    #browser: # also for the catalog and the console; "browser: {}" uses the client above
+      #clientId: terramirror-web # a separate web client at the provider
+      #clientSecret: ${env:OIDC_CLIENT_SECRET} # its secret
   #linksValidFor: 1h # how long the signed links in metadata responses are valid
   #linkKey: ${env:LINK_KEY} # signs links; default: a key created in stateDir/link-key
 

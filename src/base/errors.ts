@@ -33,6 +33,8 @@ export interface ErrorFields {
   TOKEN_REFUSED: { caller?: string; reason?: string; holder?: TokenHolder }
   /** A JWT cannot be checked, because no key of its issuer is known. */
   ISSUER_UNAVAILABLE: { issuer: string }
+  /** The OIDC provider did not sign in a browser, or its response does not belong to that browser. */
+  SIGN_IN_FAILED: Record<string, never>
   /** A signed link that was altered, or made for something else. */
   LINK_INVALID: Record<string, never>
   LINK_EXPIRED: Record<string, never>

@@ -7,3 +7,8 @@ export type TokenHolder = {
   /** The email address or user name of a person. */
   readonly user?: string
 }
+
+/** The name by which operators know the holder of a token. */
+export function nameOf({ project, user, subject }: Partial<TokenHolder>): string {
+  return project ?? user ?? subject ?? ''
+}

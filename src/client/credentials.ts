@@ -42,6 +42,12 @@ export function findCredentials(
   const token = env[TOKEN_VARIABLE]?.trim()
   if (token) return { source: TOKEN_VARIABLE, getToken: async () => checkToken(token, TOKEN_VARIABLE) }
   if (login !== undefined) return { source: '"terramirror login"', getToken: keepRenewed(mirror, login) }
+  return findGitHubCredentials(audience)
+}
+
+/** Undefined unless this is a job of GitHub Actions that may request OIDC tokens. */
+export function findGitHubCredentials(audience: string): Credentials | undefined {
+  const { env } = process
   const url = URL.parse(env.ACTIONS_ID_TOKEN_REQUEST_URL ?? '')
   if (url === null || !env.ACTIONS_ID_TOKEN_REQUEST_TOKEN) return undefined
   url.searchParams.set('audience', audience)

@@ -6,6 +6,7 @@ import { expiry, tokenDigest, tokenName } from './token-schema.ts'
 import { choice, entry, orFalse, type Path, token, wholeNumber } from './value-kinds.ts'
 
 const DEFAULT_PORT = 8444
+const WRONG_ADDRESSES = 'the role publish needs a list of addresses, and no other role takes one'
 
 /** Where the admin API is and what opens it, or `off`. */
 export function admin(path: Path) {
@@ -44,6 +45,20 @@ export function publishPattern() {
   })
 }
 
+/** The role of everyone who matches an identity. */
+export function adminRole() {
+  return z
+    .strictObject(
+      { role: choice(OPERATOR_ROLES), addresses: z.array(publishPattern()).exactOptional() },
+      { error: 'expected { role: ROLE }' },
+    )
+    .refine(hasRightAddresses, { error: WRONG_ADDRESSES })
+}
+
+function hasRightAddresses({ role, addresses }: { role: string; addresses?: readonly unknown[] | undefined }): boolean {
+  return role === 'publish' ? Boolean(addresses?.length) : addresses === undefined
+}
+
 export function operatorName() {
   return tokenName().refine((name) => !/^admin[.-]token$/.test(name), {
     error: 'the audit log uses this name for the main token; choose another',
@@ -74,10 +89,8 @@ function operators() {
   return entry(
     z.record(operatorName(), operator).superRefine((named, context) => {
       for (const [name, { sha256, role, addresses }] of Object.entries(named)) {
-        if (role === 'publish' ? !addresses?.length : addresses !== undefined) {
-          const message = 'the role publish needs a list of addresses, and no other role takes one'
-          context.addIssue({ code: 'custom', path: [name], message })
-        }
+        if (!hasRightAddresses({ role, addresses }))
+          context.addIssue({ code: 'custom', path: [name], message: WRONG_ADDRESSES })
         const first = Object.keys(named).find((other) => named[other]?.sha256 === sha256)
         const message = `the same token as ${first}; each operator needs a separate one`
         if (first !== name) context.addIssue({ code: 'custom', path: [name, 'sha256'], message })

@@ -75,7 +75,24 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
     names.add(identity.name)
     checkKeySource(identity, (key, message) => report([...path, key], message))
     checkOwner(identity, (message) => report([...path, 'claims'], message))
+    checkRole(identity, auth.identities.slice(0, index), (message) => report([...path, 'admin'], message))
   }
+}
+
+function checkRole(
+  { admin, issuer, audience, claims }: IdentityConfig,
+  earlier: readonly IdentityConfig[],
+  report: (message: string) => void,
+): void {
+  if (admin === undefined) return
+  if (Object.keys(claims).length === 0) report('every account at the issuer would get this role; add "claims"')
+  const wider = earlier.find(
+    (other) =>
+      other.issuer === issuer &&
+      other.audience === audience &&
+      Object.entries(other.claims).every(([name, pattern]) => claims[name] === pattern),
+  )
+  if (wider) report(`no token gets this role, because the identity ${wider.name} matches first; move this one above it`)
 }
 
 /** Only discovery needs the issuer to be a URL. */

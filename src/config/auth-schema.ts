@@ -1,13 +1,17 @@
 import { z } from 'zod'
 import { hostAndPort } from './address-kinds.ts'
+import { adminRole } from './admin-schema.ts'
 import { expiry, tokenDigest, tokenName } from './token-schema.ts'
-import { entry, filled, flag, type Path, time, wholeNumber } from './value-kinds.ts'
+import { entry, filled, flag, type Path, time, token, wholeNumber } from './value-kinds.ts'
 
 /** Which clients may use the mirror. */
 export type AuthConfig = z.output<ReturnType<typeof auth>>
 
 /** One kind of JWT that is accepted. */
 export type IdentityConfig = AuthConfig['identities'][number]
+
+/** How people sign in. */
+export type LoginConfig = NonNullable<AuthConfig['login']>
 
 /** The schema of the section `auth`. `auth-rules.ts` checks what depends on other keys. */
 export function auth(path: Path) {
@@ -71,6 +75,28 @@ function login() {
         kind: '`[first, last]`',
         description: 'The ports that clients may use for the redirect to `http://localhost:PORT/login`.',
       }),
+    browser: entry(browserClient())
+      .exactOptional()
+      .describe(
+        'Lets people [sign in to the catalog and the console](login.md#sign-in-with-a-browser) at the same provider.',
+      ),
+  })
+}
+
+function browserClient() {
+  return z.strictObject({
+    clientId: z
+      .string({ error: 'expected the ID of a client at the provider, in quotes' })
+      .min(1)
+      .exactOptional()
+      .meta({
+        description: 'The ID of a separate web client at the provider. Default: `auth.login.clientId`.',
+        example: 'terramirror-web',
+      }),
+    clientSecret: token().exactOptional().meta({
+      description: 'The secret of that client, if it has one. The mirror sends it only to the provider.',
+      example: `\${env:OIDC_CLIENT_SECRET}`,
+    }),
   })
 }
 
@@ -98,6 +124,7 @@ function identity(path: Path) {
     audience: z.string().min(1, { error: 'expected the "aud" claim of the tokens, such as the URL of this mirror' }),
     claims: filled(z.record(z.string(), claim.transform(String)), 'the claims that must match').prefault({}),
     policy: tokenName().exactOptional(),
+    admin: adminRole().exactOptional(),
     leeway: time(0, 86_400_000).prefault('60s'),
     keys: path.exactOptional(),
     keysUrl: z.string().refine(isHttpsUrl, { error: 'expected the https URL of a JSON Web Key Set' }).exactOptional(),

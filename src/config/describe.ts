@@ -2,7 +2,7 @@ import { formatVersionConstraint, type VersionConstraint } from '../terraform/pr
 import type { Config } from './schema.ts'
 
 const MASK = '[secret]'
-const SECRET_KEYS: readonly string[] = ['token', 'basic']
+const SECRET_KEYS: readonly string[] = ['token', 'basic', 'clientSecret']
 
 /** The configuration as it may be logged: tokens, passwords and the proxy's user-info are masked. */
 export function describeConfig(config: Config): unknown {

@@ -37,7 +37,7 @@ test('the example loads with every setting switched on, and names every key that
       file: 'all.yaml',
       set: [],
       cwd: folder,
-      env: { LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' },
+      env: { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' },
     })
     for (const key of collectKeys(parseDocument(variant).toJS())) seen.add(key)
   }

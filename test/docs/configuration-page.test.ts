@@ -38,7 +38,7 @@ describe('every example of the page', () => {
     const name = path[0] === 'programs' ? 'tofu' : 'a.example'
     const whole = path.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), example)
     await writeFile(join(folder, 'config.yaml'), stringify(completed(whole)))
-    const env = { LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
+    const env = { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
     await expect(loadConfig({ set: [], cwd: folder, env })).resolves.toBeDefined()
   })
 })

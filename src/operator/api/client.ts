@@ -5,11 +5,11 @@ import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
 import { parseJson } from '../../base/json.ts'
 import { readWhole, sendHttp, type TransportError } from '../../base/net/http-transport.ts'
+import type { Credentials } from '../../client/credentials.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import type { Endpoint } from './endpoint.ts'
 import { readEventStream, type ServerSentEvent } from './event-stream.ts'
 import { API_PATH, explainFailure, explainForeignResponse, explainProblem, Unreachable } from './failure.ts'
-import type { FoundToken } from './token.ts'
 import type { Trust } from './trust.ts'
 
 const RESPONSE_LIMIT_MS = 60_000
@@ -55,7 +55,7 @@ export interface Page<Item> {
 
 export interface AdminClientParts {
   readonly endpoint: Endpoint
-  readonly token: FoundToken
+  readonly token: Credentials
   readonly trust: Trust
   /** Default: direct connections. */
   readonly agent?: HttpAgent | undefined
@@ -178,7 +178,7 @@ export class AdminClient {
     }
   }
 
-  #send(
+  async #send(
     { method = 'GET', path, query = {}, body }: AdminRequest<z.ZodType>,
     { signal, silenceMs, accept = 'application/json', upload }: Sending,
   ): Promise<IncomingMessage> {
@@ -192,7 +192,7 @@ export class AdminClient {
     const headers = {
       host: hostHeader(endpoint),
       accept,
-      authorization: `Bearer ${token.token}`,
+      authorization: `Bearer ${await token.getToken()}`,
       'user-agent': `terramirror/${version}`,
       ...(content === undefined
         ? {}
@@ -201,7 +201,7 @@ export class AdminClient {
       ...(upload?.size !== undefined && { 'content-length': upload.size }),
     }
     const request = { method, headers, body: upload?.source ?? content, agent: this.#agent, signal, silenceMs }
-    return sendHttp(target, request).catch((error: TransportError) => {
+    return await sendHttp(target, request).catch((error: TransportError) => {
       throw explainFailure(error, endpoint, trust)
     })
   }
@@ -221,7 +221,10 @@ export class AdminClient {
     const { success, data } = Problem.safeParse(body)
     if (status === 401) {
       const which = data?.expired_at === undefined ? '' : `, which expired at ${data.expired_at}`
-      return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}`)
+      // The mirror explains a JWT itself. Its advice on other tokens is for callers without this command.
+      const reason =
+        data && /\b(?:JWT|identity)\b/.test(data.error) ? `\n${data.error} (request ${data.request_id})` : ''
+      return new CommandError(`${this.name} does not accept the token${which}; it came from ${token.source}${reason}`)
     }
     // The clients' port knows no other methods than GET and HEAD.
     const isElsewhere = success && ['ROUTE_NOT_FOUND', 'METHOD_NOT_ALLOWED'].includes(data.code)

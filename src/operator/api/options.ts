@@ -10,6 +10,7 @@ import { AdminClient } from './client.ts'
 import type { Endpoint } from './endpoint.ts'
 import { configuredEndpoint, parseEndpoint } from './endpoint.ts'
 import { API_PATH } from './failure.ts'
+import { findSignIn } from './sign-in.ts'
 import { findToken, type TokenOptions } from './token.ts'
 import type { Trust } from './trust.ts'
 import { findTrust } from './trust.ts'
@@ -29,7 +30,8 @@ Finding the mirror:
   Without --server, the configuration (--config, or ./config.yaml) gives the address of the admin API. The default is
   https://localhost:8444/. The token is read from --token-file, the variable ${ADMIN_TOKEN_VARIABLE}, the
   configuration (admin.token), or the file admin-token in stateDir, which the mirror creates. Avoid --token on a shared
-  machine, because other users can see command-line arguments.
+  machine, because other users can see command-line arguments. Without a token, "terramirror login" or a CI job's OIDC
+  token is used. That needs --server, and an identity with an admin role.
 
 Exit codes:
   0 success   1 the command or some items failed   2 usage error   130 interrupted
@@ -42,6 +44,8 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
     .option('--token <token>', `the token itself; prefer --token-file or ${ADMIN_TOKEN_VARIABLE}`)
+    .option('--mirror <url>', 'the mirror whose login to use, if the admin API has another host name')
+    .option('--audience <text>', "for the OIDC token of a GitHub Actions job; default: the mirror's URL, else --server")
     .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')
     .option('--json', 'print the result as JSON', false)
     .addHelpText('after', `\nExamples:\n${examples.map((line) => `  ${line}\n`).join('')}${WHERE}`)
@@ -59,7 +63,7 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     return new AdminClient({
       // Node.js warns about an IP address as the name of a TLS server.
       endpoint: { ...parseEndpoint(mirror.adminUrl), serverName: 'localhost' },
-      token: { token: mirror.token, source: 'the built-in mirror' },
+      token: { getToken: async () => mirror.token, source: 'the built-in mirror' },
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
       version: versionOf(command),
     })
@@ -73,8 +77,9 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     return loadConfigFor(options, { only, skipsFile: true })
   })
   const endpoint = given ?? configuredEndpoint(config)
-  const found = await findToken(options, config, endpoint)
-  const trust = await findTrust(endpoint, config, caFile)
+  const { credentials, ca } = await findSignIn(options, endpoint)
+  const found = await findToken(options, config, endpoint, credentials)
+  const trust = await findTrust(endpoint, config, caFile, ca)
   const agent = await findProxyAgent(endpoint, trust)
   return new AdminClient({ endpoint, token: found, trust, agent, version: versionOf(command) })
 }

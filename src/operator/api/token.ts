@@ -1,48 +1,50 @@
 import { join } from 'node:path'
 import { loadText } from '../../base/files/text-file.ts'
+import type { Credentials } from '../../client/credentials.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Endpoint } from './endpoint.ts'
+import type { SignInOptions } from './sign-in.ts'
 
-/** What is sent to the admin API as bearer token, and where it was found, for messages. */
-export interface FoundToken {
-  readonly token: string
-  readonly source: string
-}
+const SIGN_IN =
+  'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name. On GitHub Actions, give the job the permission "id-token: write".'
 
-export interface TokenOptions {
+export interface TokenOptions extends SignInOptions {
   readonly token?: string
   readonly tokenFile?: string
 }
 
 /**
  * Finds the token: `--token`, `--token-file`, the variable, and for a mirror of this machine `admin.token` of the
- * configuration and `admin-token` in `stateDir`. Those two go to no other machine.
+ * configuration and `admin-token` in `stateDir`. Those two go to no other machine. `signedIn` comes last, or with `--mirror`
+ * before those two.
  * @throws CommandError that says where it looked; never with a token
  */
 export async function findToken(
-  { token, tokenFile }: TokenOptions,
+  { token, tokenFile, mirror }: TokenOptions,
   config: Pick<Config, 'admin' | 'stateDir'>,
   endpoint: Endpoint,
-): Promise<FoundToken> {
+  signedIn: Credentials | undefined,
+): Promise<Credentials> {
   if (token !== undefined) return check(token, '--token')
   if (tokenFile !== undefined) return readToken(tokenFile, { source: `--token-file ${tokenFile}`, isOurs: false })
   const fromEnvironment = process.env[ADMIN_TOKEN_VARIABLE]
   if (fromEnvironment !== undefined && fromEnvironment !== '') return check(fromEnvironment, ADMIN_TOKEN_VARIABLE)
   const file = join(config.stateDir, 'admin-token')
-  if (!endpoint.isOurs) {
+  if (!endpoint.isOurs || mirror !== undefined) {
+    if (signedIn !== undefined) return signedIn
     throw new CommandError(
-      `no token for ${endpoint.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)`,
+      `no token for ${endpoint.name}: set ${ADMIN_TOKEN_VARIABLE}, or give --token-file FILE (on the mirror's machine it is in admin-token in its stateDir)\n${SIGN_IN}`,
     )
   }
   const configured = config.admin === 'off' ? undefined : config.admin.token
   if (configured !== undefined) return check(configured, 'admin.token of the configuration')
-  return readToken(file, { source: file, isOurs: true })
+  return await readToken(file, { source: file, isOurs: true }).catch((error) => signedIn ?? Promise.reject(error))
 }
 
 /** `isOurs`: the file that the mirror makes itself. */
-async function readToken(file: string, { source, isOurs }: { source: string; isOurs: boolean }): Promise<FoundToken> {
+async function readToken(file: string, { source, isOurs }: { source: string; isOurs: boolean }): Promise<Credentials> {
   const read = await loadText(file)
   if ('text' in read) return check(read.text.trim(), source)
   if (read.errno === undefined) throw wrongUse(`${source} ${read.problem}`)
@@ -59,7 +61,7 @@ function explain(errno: string, file: string): string {
   return `no token: ${file} cannot be read (${errno}); give ${others}`
 }
 
-function check(token: string, source: string): FoundToken {
-  if (/^[\x21-\x7e]+$/.test(token)) return { token, source }
+function check(token: string, source: string): Credentials {
+  if (/^[\x21-\x7e]+$/.test(token)) return { getToken: async () => token, source }
   throw wrongUse(`${source}: expected a token of printable ASCII characters without spaces`)
 }

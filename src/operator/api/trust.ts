@@ -20,8 +20,8 @@ export interface Trust {
 
 /**
  * What is trusted at the endpoint: the authority that the mirror of the configuration made itself, and the file of
- * `--ca-file`. For a server named by its URL without such a file, also the public roots, `TERRAMIRROR_CA_FILE`, and the CA
- * of the mirror that installed this command.
+ * `--ca-file`. For a server named by its URL without such a file, also the public roots, `TERRAMIRROR_CA_FILE`, the CA
+ * of the mirror that installed this command, and `loginCa`.
  * The mirror of the configuration may also show its very own certificate file, whatever the names in it.
  * @throws CommandError if the file of `--ca-file` cannot be read or contains no certificate
  */
@@ -29,6 +29,7 @@ export async function findTrust(
   endpoint: Endpoint,
   { listen: { tls }, stateDir, dataDir }: Pick<Config, 'listen' | 'stateDir' | 'dataDir'>,
   caFile: string | undefined,
+  loginCa: readonly string[] = [],
 ): Promise<Trust> {
   const given =
     caFile === undefined
@@ -52,12 +53,13 @@ export async function findTrust(
     ...(caFile === undefined ? [] : [caFile]),
     ...(extra?.length ? [variable] : []),
     ...(installed === undefined ? [] : ['the CA that was installed with this command']),
+    ...(isKnown || loginCa.length === 0 ? [] : ['the CA of the login']),
     ...(isKnown ? [] : ['the public roots']),
   ].join(', ')
   const ca = [
     ...[...given, ...(extra ?? [])].map(String),
     ...[own, installed].filter((pem) => pem !== undefined),
-    ...(isKnown ? [] : listPublicRoots()),
+    ...(isKnown ? [] : [...loginCa, ...listPublicRoots()]),
   ]
   const isPinned = certFile !== undefined && own !== undefined
   return { trusted, options: { ca, allowPartialTrustChain: true, ...(isPinned ? pinTo(own) : {}) } }

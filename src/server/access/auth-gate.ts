@@ -2,11 +2,12 @@ import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import type { AuthConfig } from '../../config/auth-schema.ts'
+import type { TokenHolder } from '../../base/token-holder.ts'
+import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import type { View } from '../mirror/view.ts'
-import type { Caller, Credentials, Gate } from './gate.ts'
+import type { Caller, Credentials, Gate, LoginAccount, SignedOwner } from './gate.ts'
 import type { Identities } from './identities.ts'
-import type { LinkOwner, SignedLinks } from './signed-links.ts'
+import type { SignedLinks } from './signed-links.ts'
 
 const MAX_REMEMBERED_JWTS = 10_000
 const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
@@ -18,19 +19,21 @@ export interface AuthGateParts {
   readonly links: SignedLinks
   /** Undefined if there are none. */
   readonly identities: Identities | undefined
+  /** Who a session's cookie belongs to, if it is valid. */
+  readonly findSession: (cookie: string) => { owner: LoginAccount; holder: TokenHolder | undefined } | undefined
   readonly now: () => number
   readonly log: Log
 }
 
 /** A static token or an identity. */
-interface Account extends LinkOwner {
+interface Account extends SignedOwner {
   readonly caller: Caller
   readonly expires?: number
   readonly revoked?: boolean
   readonly inPath?: boolean
 }
 
-/** The gate of a mirror with `auth`. A link counts before a token in the path, and that before a header. */
+/** The gate of a mirror with `auth`. A link counts before a token in the path, that before a header, and that before a cookie. */
 export class AuthGate implements Gate {
   readonly anonymous: Caller | undefined
   readonly #parts: AuthGateParts
@@ -53,10 +56,12 @@ export class AuthGate implements Gate {
     }
   }
 
-  identify({ token, pathToken, link }: Credentials): Caller | Promise<Caller> {
+  identify({ token, pathToken, link, session }: Credentials): Caller | Promise<Caller> {
     if (link !== undefined) return this.#byLink(link)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     if (token !== undefined) return this.#byHeader(token)
+    const { owner, holder } = (session && this.#parts.findSession(session)) || {}
+    if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
     if (this.anonymous !== undefined) return this.anonymous
     const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
@@ -93,17 +98,17 @@ export class AuthGate implements Gate {
       if (this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
       this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
     })
-    const account = verified ? this.#accounts.get(verified.identity.name) : undefined
-    if (!verified || account === undefined) return this.#unknown()
-    const { identity, holder, validUntil } = verified
-    const { fields, view } = account.caller
-    const caller = {
-      ...account.caller,
-      fields: { ...fields, issuer: identity.issuer, ...holder },
-      view: { ...view, id: `${view.id} ${JSON.stringify(holder)}` },
-    }
-    this.#jwts.set(digest, { caller, validUntil })
+    if (!verified) return this.#unknown()
+    const caller = this.#callerOf(verified.identity, verified.holder)
+    this.#jwts.set(digest, { caller, validUntil: verified.validUntil })
     return caller
+  }
+
+  #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {
+    const caller = this.#accounts.get(name)?.caller
+    if (caller === undefined) throw new Error(`there is no identity ${name}`)
+    const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }
+    return { ...caller, fields: { ...caller.fields, issuer, ...holder }, view }
   }
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */

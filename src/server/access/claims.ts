@@ -48,11 +48,6 @@ export function findHolder(claims: unknown): TokenHolder {
   return { subject, ...(project && { project }), ...(user && { user }) }
 }
 
-/** The name by which operators know the holder of a token. */
-export function nameOf({ project, user, subject }: Partial<TokenHolder>): string {
-  return project ?? user ?? subject ?? ''
-}
-
 /** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */
 export function findUnmatched(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
   return Object.entries(patterns).filter(([name, pattern]) => {

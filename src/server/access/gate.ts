@@ -1,4 +1,6 @@
 import type { JsonObject } from '../../base/json.ts'
+import type { TokenHolder } from '../../base/token-holder.ts'
+import type { IdentityConfig } from '../../config/auth-schema.ts'
 import type { LoginSettings } from '../../terraform/protocol/login.ts'
 import type { View } from '../mirror/view.ts'
 
@@ -10,6 +12,15 @@ export interface Credentials {
   readonly pathToken?: string | undefined
   /** The segment of a signed link. */
   readonly link?: string | undefined
+  /** The cookie of a browser that signed in at the OIDC provider. */
+  readonly session?: string | undefined
+}
+
+/** The token or identity that a link or a session is made for. */
+export interface SignedOwner {
+  readonly name: string
+  /** Signed, but not sent. It changes when the name is given to another token or identity, which ends its links and sessions. */
+  readonly fingerprint: string
 }
 
 /** The path segment that makes the links of one document work without credentials. */
@@ -25,6 +36,8 @@ export interface Caller {
   readonly fields: Readonly<Record<string, string>>
   /** No other caller has a view with the same id, not even the same caller after a reload. */
   readonly view: View
+  /** True for a browser that signed in at the OIDC provider. */
+  readonly hasSession?: boolean
   /** Signs a link to the files of `scope`. Undefined for anonymous callers, who need none. */
   readonly signLink?: (scope: string) => SignedLink
   /**
@@ -50,4 +63,42 @@ export interface LoginOffer {
   readonly settings: LoginSettings
   /** The `login.v1` service. Undefined until the issuer has responded once. Never rejects. */
   findService(): Promise<JsonObject | undefined>
+}
+
+/** The first identity that a JWT matches, and whom the JWT was issued to. */
+export interface IdentityMatch {
+  readonly identity: IdentityConfig
+  readonly holder: TokenHolder
+}
+
+/** An identity as the owner of sessions. */
+export interface LoginAccount extends SignedOwner {
+  readonly identity: IdentityConfig
+}
+
+/** What a browser keeps while it is at the OIDC provider. */
+export interface PendingSignIn {
+  readonly state: string
+  readonly nonce: string
+  /** For PKCE. */
+  readonly verifier: string
+  readonly redirectUri: string
+}
+
+/** A person whom the OIDC provider has signed in. */
+export interface SignedIn {
+  readonly account: LoginAccount
+  readonly holder: TokenHolder
+}
+
+/** How browsers sign in at the OIDC provider. */
+export interface BrowserLogin {
+  readonly accounts: readonly LoginAccount[]
+  /** Where to send the browser. @throws MirrorError `UPSTREAM_*` */
+  begin(redirectUri: string): Promise<{ readonly url: URL; readonly pending: PendingSignIn }>
+  /**
+   * Redeems the code in the `query` with which the browser returned.
+   * @throws MirrorError `SIGN_IN_FAILED`, `UPSTREAM_*`, `OVERLOADED`; as `Identities.verify`
+   */
+  finish(pending: PendingSignIn, query: string): Promise<SignedIn>
 }

@@ -4,6 +4,7 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { findHolder, findUnmatched } from './claims.ts'
+import type { IdentityMatch } from './gate.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
 /** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
@@ -20,9 +21,7 @@ export interface Identity {
 }
 
 /** A JWT that matches an identity. */
-export interface VerifiedJwt {
-  readonly identity: IdentityConfig
-  readonly holder: TokenHolder
+export interface VerifiedJwt extends IdentityMatch {
   /** Until when it needs no new verification, in milliseconds since 1970. */
   readonly validUntil: number
 }

@@ -10,7 +10,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchIssuerKeys, fetchLoginEndpoints, KeySet, parseJsonAs } from '../upstream/openid-issuer.ts'
-import type { LoginOffer } from './gate.ts'
+import type { BrowserLogin, LoginOffer } from './gate.ts'
 import { Identities, type Identity } from './identities.ts'
 import { IssuerKeys } from './issuer-keys.ts'
 import { createLoginOffer } from './login-offer.ts'
@@ -57,19 +57,42 @@ export class Issuers {
 
   /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
   offerLogin({ login, identities }: AuthConfig): LoginOffer | undefined {
-    const { upstreams, now, log } = this.#parts
+    const { now, log } = this.#parts
     const index = identities.findIndex(({ name }) => name === login?.identity)
     const identity = identities[index]
     if (login === undefined || identity === undefined) return undefined
-    const fetchEndpoints = async () => {
-      if (upstreams === undefined) throw new MirrorError('CONFIGURATION', 'a sealed mirror contacts no issuer', {})
-      return await upstreams.withClient(
-        new URL(identity.issuer).host as Hostname,
-        await readConnection(identity, `auth.identities[${index}]`),
-        (client) => fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_MS)),
+    const fetchEndpoints = () =>
+      this.#withClient(identity, index, (client) =>
+        fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_MS)),
       )
-    }
     return createLoginOffer(login, identity, { fetchEndpoints, now, log })
+  }
+
+  /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. @throws as `open` */
+  async openBrowserLogin({ login, identities }: AuthConfig): Promise<BrowserLogin | undefined> {
+    const index = identities.findIndex(({ name }) => name === login?.identity)
+    const identity = identities[index]
+    if (login?.browser === undefined || identity === undefined) return undefined
+    if (this.#parts.upstreams === undefined) {
+      this.#parts.log.warn(
+        'auth.login.browser: a sealed mirror contacts no issuer, so browsers need a token to sign in',
+      )
+      return undefined
+    }
+    const client = { id: login.browser.clientId ?? login.clientId, secret: login.browser.clientSecret }
+    const { OidcBrowserLogin } = await import('./browser-login.ts')
+    return new OidcBrowserLogin({
+      login,
+      client,
+      identity,
+      candidates: identities.filter(({ issuer }) => issuer === identity.issuer),
+      accessTokens: await this.open(identities),
+      // An ID token is always issued for the client that requested it.
+      idTokens: await this.open(
+        identities.map((each) => (each.audience === identity.audience ? { ...each, audience: client.id } : each)),
+      ),
+      withClient: (work) => this.#withClient(identity, index, work),
+    })
   }
 
   /** The keys that were last fetched for an identity, which is one of `all`. */
@@ -80,6 +103,17 @@ export class Issuers {
     const isClear = all.every((each) => each.issuer !== issuer || (each.address === address && !each.keysUrl))
     const stored = (await records.get(recordKey(config))) ?? (isClear && (await records.get(recordKey({ issuer }))))
     return KeySet.safeParse(stored).data
+  }
+
+  async #withClient<T>(
+    identity: IdentityConfig,
+    index: number,
+    work: (client: OriginClient) => Promise<T>,
+  ): Promise<T> {
+    const { upstreams } = this.#parts
+    if (upstreams === undefined) throw new MirrorError('CONFIGURATION', 'a sealed mirror contacts no issuer', {})
+    const connection = await readConnection(identity, `auth.identities[${index}]`)
+    return await upstreams.withClient(new URL(identity.issuer).host as Hostname, connection, work)
   }
 
   async #keysOf(config: IdentityConfig, key: string, all: readonly IdentityConfig[]): Promise<IssuerKeys> {

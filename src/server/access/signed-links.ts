@@ -2,7 +2,7 @@ import { createHmac, hash, randomBytes, timingSafeEqual } from 'node:crypto'
 import { MirrorError } from '../../base/errors.ts'
 import { AtomicFolder } from '../../base/files/atomic-folder.ts'
 import { whileYoung } from '../mirror/freshness.ts'
-import type { SignedLink } from './gate.ts'
+import type { SignedLink, SignedOwner } from './gate.ts'
 
 /** A caller gets the same link for this part of the validity, so that its documents can be cached: 5 minutes of an hour. */
 const ROUNDING = 1 / 12
@@ -11,13 +11,6 @@ const SEGMENT = /^(~([\w.-]+)\.(\d{1,12})\.([\w-]{22}))\.([\w-]{43})$/
 const REMEDY = 'run the command again to get a new one'
 const KEY_FILE = 'link-key'
 const MIN_KEY_LENGTH = 32
-
-/** The token or identity that a link is made for. */
-export interface LinkOwner {
-  readonly name: string
-  /** Signed, but not in the link. It changes when the name is given to another token or identity, which ends its links. */
-  readonly fingerprint: string
-}
 
 export interface SignedLinksOptions {
   /** The first key signs; all are accepted. */
@@ -36,7 +29,7 @@ export class SignedLinks {
   }
 
   /** A link for `owner` to the files of `scope`. */
-  sign(owner: LinkOwner, scope: string): SignedLink {
+  sign(owner: SignedOwner, scope: string): SignedLink {
     const { keys, validForMs, now } = this.#options
     const stepMs = Math.ceil(validForMs * ROUNDING)
     const from = Math.floor(now() / stepMs) * stepMs
@@ -48,7 +41,7 @@ export class SignedLinks {
    * The owner of a link, and the check that it is used for its scope. No error tells which owners exist.
    * @throws MirrorError `LINK_INVALID`, `LINK_EXPIRED`
    */
-  verify<Owner extends LinkOwner>(
+  verify<Owner extends SignedOwner>(
     segment: string,
     owners: ReadonlyMap<string, Owner>,
   ): { owner: Owner; assertScope: (scope: string | undefined) => void } {
@@ -92,6 +85,6 @@ function digestOf(scope: string): string {
   return hash('sha256', scope, 'base64url').slice(0, 22)
 }
 
-function signatureOf(key: string, claim: string, owner: LinkOwner | undefined): string {
+function signatureOf(key: string, claim: string, owner: SignedOwner | undefined): string {
   return createHmac('sha256', key).update(`link\n${claim}\n${owner?.fingerprint}`).digest('base64url')
 }

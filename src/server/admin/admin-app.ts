@@ -15,7 +15,7 @@ import { createChangeRoutes } from './change-routes.ts'
 import { createJobRoutes } from './job-routes.ts'
 import { createDocumentRoutes } from './openapi-document.ts'
 import type { Operations } from './operations.ts'
-import { operatorOf } from './operators.ts'
+import { operatorOf, roleSettingOf } from './operators.ts'
 import { createPinRoutes } from './pin-routes.ts'
 import { createPublishRoutes } from './publish-routes.ts'
 import { createRepositoryRoutes } from './repository-routes.ts'
@@ -96,10 +96,11 @@ const accountForRoute: MiddlewareHandler<AdminEnv> = async (context, next) => {
 
 /** Decides by method and path alone, before the body is read, so that no route can forget it. `/metrics` is not in this app. */
 const enforceRole: MiddlewareHandler<AdminEnv> = async (context, next) => {
-  const { name, role } = operatorOf(context.env.incoming)
+  const operator = operatorOf(context.env.incoming)
+  const { name, role } = operator
   const needed = context.req.path === PUBLISH ? 'publish' : context.var.change.isChange ? 'write' : 'read'
   if (role !== needed && role !== 'write') {
-    const message = `${name} has the role ${role}, and this request needs the role ${needed} (admin.tokens)`
+    const message = `${name} has the role ${role}, and this request needs the role ${needed} (${roleSettingOf(operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   await next()

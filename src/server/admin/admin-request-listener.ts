@@ -31,10 +31,10 @@ export function createAdminRequestListener(
   return createRequestListener(app, {
     account: accountForAdmin({ observer, log }),
     proxies,
-    findRefusal(incoming) {
+    async findRefusal(incoming) {
       const { id: requestId, fields } = exchangeOf(incoming)
-      const caller = operators.authenticate(incoming)
-      if ('name' in caller) fields.operator = caller.name
+      const caller = await operators.authenticate(incoming)
+      if ('name' in caller && caller.name) fields.operator = caller.name
       if (!('refusal' in caller)) return findHostileTarget(incoming.url ?? '')
       observer.tokenRefused(caller.refusal)
       void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
@@ -56,7 +56,8 @@ export function accountForAdmin({
   }
 }
 
-function unauthorized(url: string, caller: TokenRefusal): MirrorError {
+function unauthorized(url: string, caller: TokenRefusal): Error {
+  if ('error' in caller) return caller.error
   if (caller.refusal === 'expired') {
     const expiredAt = new Date(caller.expires).toISOString()
     const message = `the token of ${caller.name} expired at ${expiredAt}; ask for a new one`

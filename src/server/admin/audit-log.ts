@@ -4,6 +4,9 @@ import type { Journal } from '../store/journal.ts'
 export interface AuditEntry {
   /** The name of the operator; null for requests without a valid token. */
   readonly who: string | null
+  /** With `subject`, if `who` is the person or project in a JWT. */
+  readonly identity?: string
+  readonly subject?: string
   /** The client's address, or `socket`. */
   readonly client: string
   /** The operation's name in the OpenAPI document. */

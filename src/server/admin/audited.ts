@@ -32,9 +32,11 @@ export function auditChanges({ audit, observer, actionOf }: AuditParts): Middlew
     const { id, error } = exchangeOf(incoming)
     const code = error === undefined ? undefined : isMirrorError(error) ? error.code : 'UNEXPECTED'
     const { status } = context.res
+    const { name, oidc } = operatorOf(incoming)
     try {
       await audit.record({
-        who: operatorOf(incoming).name,
+        who: name,
+        ...oidc,
         client: clientOf(incoming),
         action,
         target: change.target,

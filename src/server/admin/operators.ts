@@ -1,15 +1,24 @@
 import { hash, timingSafeEqual } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
+import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { nameOf } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
+import type { IdentityMatch } from '../access/gate.ts'
 
 /** A person or program that may use the admin API. */
 export interface Operator {
-  /** The name in the log and the audit. */
+  /** The name in the log and the audit: that of the token, or the person or project in a JWT. */
   readonly name: string
   /** `metrics` allows only `/metrics`; `read` allows GET and HEAD; `write` allows everything; `publish` allows only `/publish`. */
   readonly role: 'metrics' | 'read' | 'write' | 'publish'
   /** What the role `publish` may publish. */
   readonly addresses?: readonly AddressPattern[]
+  /** Set if the role is that of an identity. Unlike the name, these two cannot be mistaken for another operator. */
+  readonly oidc?: { readonly identity: string; readonly subject: string }
+}
+
+/** An operator with a static token. */
+export interface TokenOperator extends Operator {
   /** The SHA-256 of the operator's token, in hex. */
   readonly sha256: string
   /** The first millisecond since the epoch at which the token is rejected. */
@@ -17,7 +26,7 @@ export interface Operator {
 }
 
 /** Operators by name, as in `admin.tokens`. */
-export type NamedOperators = Readonly<Record<string, Omit<Operator, 'name'>>>
+export type NamedOperators = Readonly<Record<string, Omit<TokenOperator, 'name'>>>
 
 /** The token that has all rights. */
 export interface MainToken {
@@ -26,22 +35,28 @@ export interface MainToken {
   readonly name: string
 }
 
-/** Why a request has no operator. */
+/** Why a request has no operator. For a JWT, `error` says it. */
 export type TokenRefusal =
   | { readonly refusal: 'missing' | 'wrong' }
   | { readonly refusal: 'expired'; readonly name: string; readonly expires: number }
+  | { readonly refusal: 'wrong' | 'expired'; readonly name?: string; readonly error: Error }
+
+/** As `Identities.verify`. Returns undefined if there are no identities. */
+type VerifyJwt = (token: string) => Promise<IdentityMatch | undefined> | undefined
 
 const authenticated = new WeakMap<IncomingMessage, Operator>()
 
-/** The tokens that open the admin API: the main token, which has all rights, and those of named operators. */
+/** Who may use the admin API: the main token, which has all rights, named operators, and identities with a role. */
 export class Operators {
-  #main: Operator
+  #main: TokenOperator
   readonly #now: () => number
-  #named: readonly Operator[] = []
+  readonly #verifyJwt: VerifyJwt
+  #named: readonly TokenOperator[] = []
 
-  constructor(main: MainToken, now: () => number) {
+  constructor(main: MainToken, now: () => number, verifyJwt: VerifyJwt = () => undefined) {
     this.#main = mainOperator(main)
     this.#now = now
+    this.#verifyJwt = verifyJwt
   }
 
   /** Replaces all named operators, and the main token if one is given, from the next request on. */
@@ -50,19 +65,20 @@ export class Operators {
     this.#named = Object.entries(named).map(([name, operator]) => ({ ...operator, name }))
   }
 
-  /** Finds the operator of a request by its bearer token, in constant time, and remembers it for `operatorOf`. */
-  authenticate(incoming: IncomingMessage): Operator | TokenRefusal {
+  /** Finds the operator of a request by its bearer token, and remembers it for `operatorOf`. Never rejects. */
+  async authenticate(incoming: IncomingMessage): Promise<Operator | TokenRefusal> {
     const { authorization } = incoming.headers
     if (authorization === undefined) return { refusal: 'missing' }
     const [, token] = /^Bearer +(\S+) *$/i.exec(authorization) ?? []
     if (token === undefined) return { refusal: 'wrong' }
-    const operator = this.identify(token)
+    const known = this.identify(token)
+    const operator = 'name' in known ? known : await this.#identifyJwt(token)
     if (!('refusal' in operator)) attributeTo(incoming, operator)
     return operator
   }
 
-  /** Finds the operator of a token, in constant time. */
-  identify(token: string): Operator | TokenRefusal {
+  /** Finds the operator of a static token, in constant time. */
+  identify(token: string): TokenOperator | TokenRefusal {
     const digest = hash('sha256', token, 'buffer')
     const [operator] = [this.#main, ...this.#named].filter(({ sha256 }) =>
       timingSafeEqual(digest, Buffer.from(sha256, 'hex')),
@@ -74,9 +90,39 @@ export class Operators {
   }
 
   /** The operators whose tokens have not expired. */
-  listValid(): Operator[] {
+  listValid(): TokenOperator[] {
     return [this.#main, ...this.#named].filter(({ expires }) => expires === undefined || this.#now() < expires)
   }
+
+  async #identifyJwt(token: string): Promise<Operator | TokenRefusal> {
+    try {
+      const verified = await this.#verifyJwt(token)
+      if (verified === undefined) return { refusal: 'wrong' }
+      const { identity, holder } = verified
+      const name = nameOf(holder)
+      const message = `${name} matches the identity ${identity.name}, which has no admin role`
+      return operatorFor(verified) ?? { refusal: 'wrong', name, error: new MirrorError('UNAUTHORIZED', message, {}) }
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED'))
+        return { refusal: 'wrong', error: error as Error }
+      const { holder } = error.fields
+      return {
+        refusal: error.code === 'TOKEN_EXPIRED' ? 'expired' : 'wrong',
+        ...(holder && { name: nameOf(holder) }),
+        error: new MirrorError('UNAUTHORIZED', error.message, {}, error.cause),
+      }
+    }
+  }
+}
+
+/** The operator that the holder of an identity's token is. Undefined if the identity has no admin role. */
+export function operatorFor({ identity: { name, admin }, holder }: IdentityMatch): Operator | undefined {
+  return admin && { ...admin, name: nameOf(holder) || name, oidc: { identity: name, subject: holder.subject } }
+}
+
+/** The setting that gives an operator its role, for messages. */
+export function roleSettingOf({ oidc }: Operator): string {
+  return oidc === undefined ? 'admin.tokens' : `admin of the identity ${oidc.identity}`
 }
 
 /** Makes `operatorOf` return this operator for a request. */
@@ -91,6 +137,6 @@ export function operatorOf(incoming: IncomingMessage): Operator {
   return operator
 }
 
-function mainOperator({ token, name }: MainToken): Operator {
+function mainOperator({ token, name }: MainToken): TokenOperator {
   return { name, role: 'write', sha256: hash('sha256', token) }
 }

@@ -6,7 +6,7 @@ import { matchesAddress } from '../../terraform/protocol/address-pattern.ts'
 import { assertItemVersion, formatItemAddress, parseFullAddress } from '../../terraform/protocol/item-address.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { operatorOf } from './operators.ts'
+import { operatorOf, roleSettingOf } from './operators.ts'
 import { atMinimumRate } from './request-limits.ts'
 import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
 import { bodyOf } from './transfer-routes.ts'
@@ -36,11 +36,12 @@ export function createPublishRoutes(parts: Pick<Operations, 'publish'>): OpenAPI
     const version = query.version === undefined ? undefined : assertItemVersion(item.kind, query.version)
     const address = formatItemAddress(item)
     context.var.change.target = version === undefined ? address : `${address} ${version}`
-    const { name, role, addresses = [] } = operatorOf(incoming)
+    const operator = operatorOf(incoming)
+    const { name, role, addresses = [] } = operator
     const authorize = (served: string): void => {
       if (role !== 'publish' || addresses.some((pattern) => matchesAddress(pattern, served))) return
       const reason = served === address ? '' : ', whose origin has the same directory'
-      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (admin.tokens)`
+      const message = `${name} may publish only ${addresses.join(', ')}, not ${served}${reason} (${roleSettingOf(operator)})`
       throw new MirrorError('ROLE_INSUFFICIENT', message, {})
     }
     authorize(address)

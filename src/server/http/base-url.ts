@@ -10,9 +10,9 @@ const HOST = /^(?=.{1,255}$)(?:[a-z\d](?:[\w.-]*[a-z\d])?|\[[\da-f:.]+\])(?::\d{
  * The base URL under which clients reach this mirror; ends with `/`. It is `publicUrl`, or else the scheme and `Host` of
  * this request. An invalid `Host` becomes `localhost`.
  */
-export function baseUrlOf(context: Context<HttpEnv>, publicUrl: string | undefined): URL {
+export function baseUrlOf({ env }: { env: HttpEnv['Bindings'] }, publicUrl: string | undefined): URL {
   if (publicUrl !== undefined) return new URL(publicUrl)
-  const { headers, socket } = context.env.incoming
+  const { headers, socket } = env.incoming
   const scheme = (socket as TLSSocket).encrypted ? 'https' : 'http'
   const host = headers.host ?? ''
   const asked = HOST.test(host) ? URL.parse(`${scheme}://${host}/`) : null

@@ -1,5 +1,9 @@
 import type { IncomingMessage } from 'node:http'
+import { parse } from 'hono/utils/cookie'
 import type { Credentials } from '../access/gate.ts'
+
+/** Has the session of a browser that signed in to the catalog. */
+export const SESSION_COOKIE = 'terramirror-session'
 
 /** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
 const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
@@ -16,7 +20,12 @@ export function takeCredentials(incoming: IncomingMessage): Credentials {
   const rest = url.slice(prefix.length)
   const [upToLink = '', before = '', link] = (rest.includes('/~') && LINK.exec(rest)) || []
   incoming.url = before + rest.slice(upToLink.length)
-  return { token: readToken(headers.authorization), pathToken, link }
+  // Other sites can make a browser send its cookies, so a session changes nothing.
+  const session =
+    headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
+      ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
+      : undefined
+  return { token: readToken(headers.authorization), pathToken, link, session }
 }
 
 /** True if a request target may contain a token or a signed link. */

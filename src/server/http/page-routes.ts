@@ -2,13 +2,14 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
-import { MirrorError } from '../../base/errors.ts'
+import type { BrowserLogin } from '../access/gate.ts'
 import type { View } from '../mirror/view.ts'
 import { baseUrlOf } from './base-url.ts'
 import { viewOf } from './caller.ts'
 import { type ErrorDocument, errorDocument, errorResponse } from './error-response.ts'
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
+import { parseNext } from './single-sign-on.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPath {
@@ -22,8 +23,17 @@ export interface PageVisit {
   readonly baseUrl: URL
   readonly wrongPath?: WrongPath
   readonly view: View
-  /** Set if the mirror has `auth`. `caller` is undefined for anonymous visitors. */
-  readonly auth: { readonly caller: string | undefined } | undefined
+  /** Set if the mirror has `auth`. */
+  readonly auth: Visitor | undefined
+}
+
+/** Who is looking at a page. */
+export interface Visitor {
+  /** The name of the token or identity. Undefined for anonymous visitors. */
+  readonly caller: string | undefined
+  /** The person's own name, if the OIDC provider has told it. */
+  readonly user?: string | undefined
+  readonly canSignOut?: boolean | undefined
 }
 
 /** A visit of the catalog or the manual. */
@@ -48,13 +58,16 @@ export interface Pages {
   catalog(visit: BrowseVisit): Promise<HtmlPage>
   /** `path` is that of a Markdown file, or `docs/` for the table of contents. Undefined if there is no such page. */
   manual(path: string, visit: BrowseVisit): Promise<HtmlPage | undefined>
-  signIn(denial: ErrorDocument): HtmlPage
+  /** `links` is set if the visitor can sign in at an OIDC provider. */
+  signIn(denial: ErrorDocument, links?: { readonly sso: string; readonly token: string }): HtmlPage
 }
 
 export interface PageParts {
   /** Loads their code at the first call. */
   readonly pages: () => Promise<Pages>
   readonly manual: Manual
+  /** Undefined without `auth.login.browser`. */
+  readonly browserLogin: () => BrowserLogin | undefined
   /** The certificate that clients must trust (PEM), if the mirror made it itself. */
   readonly authorityPem: () => string | undefined
   /** The same with the public roots. */
@@ -70,13 +83,6 @@ export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
   routes.get('/', (context) => {
     accountForRoute(context)
     return sendPage(context, parts)
-  })
-  // Browsers show their password dialog only after a 401.
-  routes.get('/sign-in', (context) => {
-    const { auth, fields } = accountForRoute(context)
-    if (auth === undefined) return context.notFound()
-    if (fields.caller !== undefined) return sendPage(context, parts)
-    throw new MirrorError('CREDENTIALS_MISSING', 'sign in with any user name, and your token as the password', {})
   })
   routes.get('/ca.pem', (context) => {
     accountForRoute(context)
@@ -122,17 +128,27 @@ export function redirectBrowser(context: Context<HttpEnv>, { publicUrl }: PagePa
   return sendText(context, '', { Location: baseUrlOf(context, publicUrl).href + path, Vary: 'Accept' }, 302)
 }
 
-/** The response for a failed request. With a 401, a browser gets a page that says how to sign in. */
+/** The response for a failed request. With a 401 or a failed sign-in, a browser gets a page that says how to sign in. */
 export async function sendError(context: Context<HttpEnv>, parts: PageParts, error: unknown): Promise<Response> {
   const exchange = exchangeOf(context.env.incoming)
   const { status, reasonPhrase, headers, body } = errorResponse(error, exchange.id, exchange)
   context.env.outgoing.statusMessage = reasonPhrase
-  if (status !== 401 || !isBrowser(context)) return new Response(body, { status, headers })
-  const page = (await parts.pages()).signIn(errorDocument(error, exchange.id))
+  const isSignIn = status === 401 || ['/sso', '/callback'].includes(exchange.route)
+  if (!isSignIn || !isBrowser(context)) return new Response(body, { status, headers })
+  const { pathname, search } = new URL(context.req.url)
+  const base = baseUrlOf(context, parts.publicUrl)
+  const next = parseNext(pathname.slice(1) + search)
+  const links = parts.browserLogin() && {
+    sso: `${base}sso${next && `?${new URLSearchParams({ next })}`}`,
+    token: `${base}sign-in?token`,
+  }
+  const page = (await parts.pages()).signIn(errorDocument(error, exchange.id), links)
+  // The challenge for Basic opens the password dialog, which would cover the page.
+  const challenge = links && search !== '?token' ? 'Bearer realm="Terramirror"' : headers['WWW-Authenticate']
   return sendHtml(
     context,
     { ...page, status },
-    { 'WWW-Authenticate': headers['WWW-Authenticate'] ?? '', Vary: 'Accept' },
+    { ...(status === 401 && { 'WWW-Authenticate': challenge }), Vary: 'Accept' },
   )
 }
 
@@ -177,8 +193,9 @@ export function reportError(incoming: IncomingMessage, error: unknown): ReturnTy
 }
 
 function visitOf(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
-  const { auth, fields } = exchangeOf(context.env.incoming)
-  return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && { caller: fields.caller } }
+  const { auth, fields, caller } = exchangeOf(context.env.incoming)
+  const visitor = { caller: fields.caller, user: fields.user, canSignOut: caller?.hasSession }
+  return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && visitor }
 }
 
 function browseVisitOf(context: Context<HttpEnv>, parts: PageParts): BrowseVisit {

@@ -22,12 +22,13 @@ import { createInstallerRoutes, type InstallerRouteParts } from './installer-rou
 import { MODULE_REGISTRY_BASE, NETWORK_MIRROR_BASE, PROVIDER_REGISTRY_BASE } from './links.ts'
 import { createModuleRegistryRoutes } from './module-registry-routes.ts'
 import { createNetworkMirrorRoutes } from './network-mirror-routes.ts'
-import { createPageRoutes, isBrowser, type PageParts, redirectBrowser, sendError, sendPage } from './page-routes.ts'
+import { createPageRoutes, isBrowser, redirectBrowser, sendError, sendPage } from './page-routes.ts'
 import { createProviderRegistryRoutes } from './provider-registry-routes.ts'
 import { createReleaseRoutes, RELEASES_BASE, type ReleaseRouteParts } from './release-routes.ts'
 import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
+import { createSignInRoutes, type SignInRouteParts } from './sign-in-routes.ts'
 
-export interface PublicAppParts extends PageParts, InstallerRouteParts, Pick<ReleaseRouteParts, 'programKeys'> {
+export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, Pick<ReleaseRouteParts, 'programKeys'> {
   readonly providers: Providers
   readonly modules: Modules
   /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
@@ -65,6 +66,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   app.route(RELEASES_BASE, createReleaseRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))
+  app.route('/', createSignInRoutes(parts))
   app.route('/', createPageRoutes(parts))
   app.notFound((context) => {
     exchangeOf(context.env.incoming).route = 'not found'

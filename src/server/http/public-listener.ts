@@ -15,6 +15,9 @@ import { isForwardedFrom, type TrustedProxies } from './trusted-proxies.ts'
 const OPEN_PATH =
   /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json|releases\/[^/?#]+\/(?:\.well-known\/pgp-key\.txt|opentofu\.asc))(?:\?|$)/
 
+/** A browser visits these to get its credentials. Unlike open paths, they count toward the limit on requests. */
+const SIGN_IN_PATH = /^\/(?:sso|callback)(?:\?|$)/
+
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'account'> {
   readonly gate: () => Gate
@@ -82,7 +85,8 @@ export function createPublicListener(app: Pick<Hono<HttpEnv>, 'fetch'>, parts: P
     const credentials = takeCredentials(incoming)
     const auth = { hasPathToken: credentials.pathToken !== undefined }
     const { url = '' } = incoming
-    if (OPEN_PATH.test(url) || INSTALLER_PATH.test(url)) return answer(incoming, outgoing, undefined, auth)
+    if (OPEN_PATH.test(url) || INSTALLER_PATH.test(url) || SIGN_IN_PATH.test(url))
+      return answer(incoming, outgoing, undefined, auth)
     const who = attempt(() => gate.identify?.(credentials))
     if (!(who instanceof Promise)) return answer(incoming, outgoing, who, auth)
     void who.catch(toError).then((late) => outgoing.destroyed || answer(incoming, outgoing, late, auth))

@@ -1,6 +1,5 @@
 import { DENIALS, isMirrorError, type MirrorError } from '../../base/errors.ts'
-import type { TokenHolder } from '../../base/token-holder.ts'
-import { nameOf } from '../access/claims.ts'
+import { nameOf, type TokenHolder } from '../../base/token-holder.ts'
 import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
 import type { Activity } from '../operations/activity/activity.ts'
 import { isGit } from './client-program.ts'

@@ -11,8 +11,8 @@ import type { TrustedProxies } from './trusted-proxies.ts'
 
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>
-  /** Why a request is rejected before its path is parsed. Default: other methods than GET and HEAD, and hostile targets. */
-  readonly findRefusal?: (incoming: IncomingMessage) => MirrorError | undefined
+  /** Why a request is rejected before its path is parsed. Must not fail. Default: other methods than GET and HEAD, and hostile targets. */
+  readonly findRefusal?: (incoming: IncomingMessage) => Error | undefined | Promise<Error | undefined>
   /** The proxies that may name the client. A reload changes them. Default: none. */
   readonly proxies?: (() => TrustedProxies) | undefined
 }
@@ -25,7 +25,9 @@ export function createRequestListener<Env extends HttpEnv>(
   const dispatch = createDispatch(app, account)
   return (incoming, outgoing) => {
     beginExchange(incoming, outgoing, proxies?.().clientOf(incoming.socket.remoteAddress, incoming.headers))
-    dispatch(incoming, outgoing, findRefusal(incoming))
+    const refusal = findRefusal(incoming)
+    if (!(refusal instanceof Promise)) return dispatch(incoming, outgoing, refusal)
+    void refusal.then((late) => outgoing.destroyed || dispatch(incoming, outgoing, late))
   }
 }
 

@@ -49,7 +49,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   const { operations, ready, identity, onHandshakeFailure } = options
   await using opened = new AsyncDisposableStack()
   const token = await openAdminToken(config.token, stateDir)
-  const operators = new Operators(token, now)
+  const operators = new Operators(token, now, (jwt) => access.identities?.verify(jwt))
   operators.replace(config.tokens ?? {})
   const journal = opened.use(await state.journal(AUDIT_JOURNAL))
   const audit = await AuditLog.open({ journal, now, onLine: fleet?.audit })
@@ -62,7 +62,8 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   })
   const consoleApp = loadOnFirstRequest(ready, async () => {
     const { createConsoleApp } = await import('../ui/console/console-app.ts')
-    return createConsoleApp({ ...parts, operations, catalog, defaultOrigin, sessionKey: fleet?.sessionKey })
+    const signIn = { browserLogin: () => access.browserLogin, sessionKey: fleet?.sessionKey }
+    return createConsoleApp({ ...parts, ...signIn, operations, catalog, defaultOrigin })
   })
   // They are separate apps, so a session of the console never opens the API.
   const api = createAdminRequestListener(withMetrics(app, metrics), parts)
@@ -78,6 +79,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
     identity: isSocket ? undefined : withoutClientCertificates(identity),
     handle: (incoming, outgoing) => (isForConsole(incoming) ? pages : api)(incoming, outgoing),
     takesUploads: true,
+    takesJwts: () => access.identities !== undefined,
     onHandshakeFailure,
   })
   const resources = opened.move()

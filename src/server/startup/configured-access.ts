@@ -4,10 +4,12 @@ import type { Config } from '../../config/schema.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import { AuthGate } from '../access/auth-gate.ts'
-import type { Gate, LoginOffer } from '../access/gate.ts'
+import type { BrowserLogin, Gate, LoginOffer } from '../access/gate.ts'
+import type { Identities } from '../access/identities.ts'
 import type { Issuers } from '../access/issuers.ts'
 import { policiesOf } from '../access/policies.ts'
 import { openLinkKey, SignedLinks } from '../access/signed-links.ts'
+import { Sessions } from '../http/sessions.ts'
 import { TrustedProxies } from '../http/trusted-proxies.ts'
 import type { OriginList } from '../mirror/origin-lists.ts'
 import type { View } from '../mirror/view.ts'
@@ -29,8 +31,18 @@ export interface PolicyView extends View {
 /** The view of each named policy, and under `undefined` that of callers without one. */
 type Views = ReadonlyMap<string | undefined, PolicyView>
 
+/** How callers are identified, by one state of the configuration. */
+interface Callers {
+  readonly gate: Gate
+  readonly identities?: Identities | undefined
+  readonly browserLogin?: BrowserLogin | undefined
+  readonly sessionKey?: string
+}
+
 /** Who may send requests and what they see, by the current configuration. What is learned about versions outlives a reload. */
 export class ConfiguredAccess {
+  /** Of the catalog and the manual. The console has its own. */
+  readonly sessions: Sessions
   readonly #foundation: Foundation
   readonly #fleet: Fleet | undefined
   /** For times that one replica writes and another one reads. */
@@ -38,12 +50,11 @@ export class ConfiguredAccess {
   readonly #history: VersionHistory
   readonly #research: VersionResearch
   readonly #report: ObjectionReport
-  #gate: Gate = { anonymous: undefined }
   #views: Views = new Map()
   #proxies = new TrustedProxies([])
   #login: LoginOffer | undefined
+  #callers: Callers | undefined
   #countsAge = false
-  #takesJwts = false
   #generation = 0
   #issuers: Issuers | undefined
 
@@ -55,21 +66,26 @@ export class ConfiguredAccess {
     this.#foundation = foundation
     this.#fleet = fleet
     this.#commonNow = now
+    this.sessions = new Sessions({ key: () => this.#callers?.sessionKey ?? '', now })
     this.#history = new VersionHistory({ records: dataDirectory.records, fleet: sharedHistory, now, log })
     this.#research = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
     this.#report = new ObjectionReport({ observer: metrics.access, now, log })
   }
 
   get gate(): Gate {
-    return this.#gate
+    return this.#callers?.gate ?? { anonymous: undefined }
   }
 
   get proxies(): TrustedProxies {
     return this.#proxies
   }
 
-  get takesJwts(): boolean {
-    return this.#takesJwts
+  get identities(): Identities | undefined {
+    return this.#callers?.identities
+  }
+
+  get browserLogin(): BrowserLogin | undefined {
+    return this.#callers?.browserLogin
   }
 
   get login(): LoginOffer | undefined {
@@ -92,21 +108,20 @@ export class ConfiguredAccess {
       if (view === undefined) throw new Error(`there is no policy ${name}`)
       return view
     }
-    const gate = auth
-      ? await this.#createGate(auth, stateDir, viewOf)
-      : { anonymous: { fields: {}, view: viewOf(undefined) } }
+    const callers = auth
+      ? await this.#openAuth(auth, stateDir, viewOf)
+      : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
     const countsAge = [policy, ...Object.values(policies)].some(
       (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
     )
     const proxies = new TrustedProxies(config.listen.trustedProxies)
     const login = auth?.login && (await this.#loadIssuers()).offerLogin(auth)
     return () => {
-      this.#gate = gate
+      this.#callers = callers
       this.#login = login
       this.#views = views
       this.#proxies = proxies
       this.#countsAge = countsAge
-      this.#takesJwts = (auth?.identities.length ?? 0) > 0
     }
   }
 
@@ -166,13 +181,17 @@ export class ConfiguredAccess {
     return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
   }
 
-  async #createGate(auth: AuthConfig, stateDir: string, viewOf: (name: string | undefined) => View): Promise<Gate> {
+  async #openAuth(auth: AuthConfig, stateDir: string, viewOf: (name: string | undefined) => View): Promise<Callers> {
     const { now, log } = this.#foundation
     const identities =
       auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
     const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonNow })
-    return new AuthGate({ auth, viewOf, links, identities, now, log })
+    const browserLogin = auth.login && (await (await this.#loadIssuers()).openBrowserLogin(auth))
+    const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
+    const gate = new AuthGate({ auth, viewOf, links, identities, findSession, now, log })
+    // Mirrors that serve one name share the key of their links, and it survives a restart.
+    return { gate, identities, browserLogin, sessionKey: `sessions ${keys[0]}` }
   }
 
   /** Only a mirror with OIDC identities loads jose. */

@@ -55,6 +55,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     allowsDirectDownload: (callerView, item) =>
       allowsDirectDownload(callerView, item, { config, cachedModules, fleet: fleet?.modules }),
     login: () => access.login,
+    sessions: access.sessions,
     instanceId,
     delivery: config.archives.delivery,
     documents,
@@ -82,7 +83,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     }),
     accept: (socket, handOver) => front.accept(socket, handOver),
     onHandshakeFailure,
-    takesJwts: () => access.takesJwts,
+    takesJwts: () => access.identities !== undefined,
     onOversizedHeaders: (message) => log.warn({ status: 431 }, message),
   })
 }
@@ -94,6 +95,7 @@ async function createPageParts(mirror: Mirror, identity: TlsIdentity | undefined
   return {
     pages: () => (pages ??= import('./pages.ts').then(({ createPages }) => createPages(mirror, identity, manual))),
     manual,
+    browserLogin: () => mirror.access.browserLogin,
     authorityPem: () => identity?.authorityPem?.(),
     readAuthorityBundle: async () => identity?.readAuthorityBundle?.(),
     publicUrl: mirror.config.publicUrl,

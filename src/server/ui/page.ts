@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
-import type { HtmlPage } from '../http/page-routes.ts'
+import type { HtmlPage, Visitor } from '../http/page-routes.ts'
 import { choiceStyle } from './choice.ts'
 import { CLIENT_CHOICE, clientSection, FORM_CHOICE } from './client-section.ts'
 import type { Markup } from './code-block.ts'
@@ -42,8 +42,8 @@ export interface PageVisit {
   readonly baseUrl: URL
   /** The requested path is for clients only, or nothing is there; `baseUrl` is the right one for clients. */
   readonly wrongPath?: { readonly kind: 'base-url' | 'nothing-here'; readonly baseUrl: string }
-  /** Set if the mirror has `auth`. `caller` is undefined for anonymous visitors. */
-  readonly auth?: { readonly caller: string | undefined } | undefined
+  /** Set if the mirror has `auth`. */
+  readonly auth?: Visitor | undefined
 }
 
 const OWN_STYLE = SETUP_STYLE + choiceStyle([CLIENT_CHOICE, FORM_CHOICE, SYSTEM_CHOICE, JOB_CHOICE, CREDENTIALS_CHOICE])

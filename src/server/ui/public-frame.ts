@@ -1,6 +1,5 @@
 import { html } from 'hono/html'
-import type { ErrorDocument } from '../http/error-response.ts'
-import type { HtmlPage } from '../http/page-routes.ts'
+import type { HtmlPage, Pages, Visitor } from '../http/page-routes.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 import { errorNotice } from './elements.ts'
 import { brand, navigation, renderFrame } from './frame.ts'
@@ -16,8 +15,8 @@ export interface Site extends Supply {
   readonly hasRepositories?: boolean
   /** The names of those that the visitor may use. */
   readonly programs?: readonly string[]
-  /** Set if the mirror has `auth`. `caller` is undefined for anonymous visitors. */
-  readonly auth: { readonly caller: string | undefined } | undefined
+  /** Set if the mirror has `auth`. */
+  readonly auth: Visitor | undefined
 }
 
 /** `current` is the label of the link to mark. */
@@ -33,8 +32,8 @@ export function publicHeader(site: Site, current: string): Markup {
   }
   const visitor =
     auth?.caller === undefined
-      ? html`<a href="${root}sign-in" title="Use any user name, and your token as the password">Sign in</a>`
-      : html`Signed in as <strong>${auth.caller}</strong>`
+      ? html`<a href="${root}sign-in">Sign in</a>`
+      : html`Signed in as <strong>${auth.user ?? auth.caller}</strong>${auth.canSignOut && html` · <a href="${root}sign-out">Sign out</a>`}`
   return html`${brand(root)}${navigation(links, current)}<div class="end">${stateLine(site, usage())}${auth && html`<p>${visitor}</p>`}</div>`
 }
 
@@ -54,16 +53,20 @@ export function renderPublicPage(
 }
 
 /** What a browser shows with a 401. It reveals nothing about the mirror. */
-export function renderSignIn(denial: ErrorDocument): HtmlPage {
-  const main = html`<div class="confirm">
-<h1>Sign in to this mirror</h1>
-<ul>
+export function renderSignIn(...[denial, links]: Parameters<Pages['signIn']>): HtmlPage {
+  const steps = links
+    ? html`<p><a class="button primary" href="${links.sso}">Sign in with your company account</a></p>
+<p class="note">Or <a href="${links.token}">use a token</a>: enter any user name, and the token as the password.</p>`
+    : html`<ul>
 <li>Reload this page. Your browser then asks for a user name and a password.</li>
 <li>Enter any user name, and your token as the password.</li>
 </ul>
 <p><a class="button primary" href="">Sign in</a></p>
 <p>If you have no token, ask the people who run this mirror. They create one with this command:</p>
-${codeBlock({ caption: 'For operators', code: 'terramirror token NAME\n' })}
+${codeBlock({ caption: 'For operators', code: 'terramirror token NAME\n' })}`
+  const main = html`<div class="confirm">
+<h1>Sign in to this mirror</h1>
+${steps}
 ${denial.code !== 'CREDENTIALS_MISSING' && errorNotice(denial)}
 </div>`
   return renderFrame({ title: 'Sign in · Terramirror', header: brand(''), main })

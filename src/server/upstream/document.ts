@@ -17,6 +17,7 @@ export interface DocumentJob {
   readonly headers: Readonly<Record<string, string>>
   readonly trusted: boolean
   readonly login: BasicLogin | undefined
+  readonly form?: string | undefined
   readonly maxRedirects: number
   readonly maxBytes: number
   readonly outlineDepth: number | undefined
@@ -48,6 +49,9 @@ const parsing = new Budget({ name: 'version lists being parsed (6 MB together)',
 
 /** Fetches a document as `OriginClient.fetchDocument` promises. */
 export async function fetchDocument(rules: OriginRules, job: DocumentJob): Promise<DocumentResponse> {
+  if (job.form !== undefined) {
+    return await new Retries({ ...job.retry, retries: 0, url: job.url, patienceMs: 0 }).run(() => fetchOnce(rules, job))
+  }
   const retries = new Retries({ ...job.retry, url: job.url, patienceMs })
   const attempt = (signal: AbortSignal) => fetchOnce(rules, { ...job, body: { ...job.body, signal } })
   return await retries.run(() => hedge(attempt, { afterMs: hedgeAfterMs, signal: job.body.signal }))

@@ -24,6 +24,8 @@ export interface DocumentRequest {
   readonly trusted?: boolean
   /** Sent to this URL's host instead of its configured credentials. */
   readonly login?: BasicLogin | undefined
+  /** URL-encoded fields. They make the request a POST, which is sent only once. */
+  readonly form?: string
 }
 
 /** A complete response of any status. */

@@ -4,7 +4,7 @@ import { MirrorError } from '../../base/errors.ts'
 import { parseJson } from '../../base/json.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import { LoginEndpoints } from '../../terraform/protocol/login.ts'
-import type { OriginClient } from './http-client.ts'
+import type { DocumentRequest, OriginClient } from './http-client.ts'
 
 const MAX_BYTES = 1_000_000
 
@@ -39,14 +39,27 @@ export async function fetchIssuerKeys(
   return await fetchJson(discovery.jwks_uri, KeySet, 'a JSON Web Key Set')
 }
 
-/** Fetches the URLs at which people sign in, by OpenID Connect discovery. @throws MirrorError `UPSTREAM_*` */
+/** Fetches the URLs at which people sign in, with the rest of the OpenID configuration. @throws MirrorError `UPSTREAM_*` */
 export function fetchLoginEndpoints(
   issuer: string,
   client: OriginClient,
   signal: AbortSignal,
 ): Promise<LoginEndpoints> {
   const url = `${issuer.replace(/\/$/, '')}/.well-known/openid-configuration`
-  return createJsonFetcher(client, signal)(url, LoginEndpoints, 'an OpenID configuration with https endpoints')
+  return createJsonFetcher(client, signal)(url, LoginEndpoints.loose(), 'an OpenID configuration with https endpoints')
+}
+
+/** Sends a form once, and follows no redirect. Returns the response as `fetch` would. @throws MirrorError `UPSTREAM_*` */
+export async function postToIssuer(
+  request: Pick<DocumentRequest, 'url' | 'form' | 'login' | 'signal'>,
+  client: OriginClient,
+): Promise<Response> {
+  const limits = { hops: [], maxBytes: MAX_BYTES, maxRedirects: 0, trusted: true }
+  const { status, mediaType, body } = await client.fetchDocument({ ...request, ...limits })
+  return new Response(body.length === 0 ? null : new Uint8Array(body), {
+    status,
+    headers: { 'content-type': mediaType },
+  })
 }
 
 function createJsonFetcher(client: OriginClient, signal: AbortSignal) {

@@ -107,6 +107,7 @@ class GuardedOriginClient implements OriginClient {
       headers: { ...this.#headers(request.hops), accept },
       trusted,
       login: request.login,
+      form: request.form,
       maxRedirects,
       maxBytes,
       outlineDepth: request.outlineDepth,

@@ -19,7 +19,7 @@ export interface OriginRules {
   readonly observer: UpstreamObserver
 }
 
-/** One GET with its redirects. */
+/** One request with its redirects. */
 export interface RedirectedRequest {
   readonly url: URL
   readonly dispatcher: Dispatcher
@@ -31,12 +31,14 @@ export interface RedirectedRequest {
   readonly trusted: boolean
   /** For the host of `url`, instead of its configured credentials. */
   readonly login: BasicLogin | undefined
+  /** URL-encoded fields, for a POST instead of a GET. */
+  readonly form?: string | undefined
   /** Limit for each request until its headers. */
   readonly headersTimeoutMs: number
 }
 
 /**
- * Sends a GET, follows redirects and returns the final response. The rules of the origin apply to every redirect, and
+ * Sends a request, follows redirects and returns the final response. The rules of the origin apply to every redirect, and
  * each host gets only its own credentials.
  * @throws MirrorError, or AttemptFailed where another attempt makes sense
  */
@@ -99,7 +101,7 @@ async function sendOnce(
   request: RedirectedRequest,
   authorization: string | undefined,
 ): Promise<OriginResponse> {
-  const { url, dispatcher, signal, headersTimeoutMs } = request
+  const { url, dispatcher, form, signal, headersTimeoutMs } = request
   rules.urlRules(url)
   rules.rateLimits.assertOpen(url)
   const started = performance.now()
@@ -108,8 +110,13 @@ async function sendOnce(
     const { statusCode, headers, body } = await dispatcher.request({
       origin: url.origin,
       path: url.pathname + url.search,
-      method: 'GET',
-      headers: { ...request.headers, ...(authorization !== undefined && { authorization }) },
+      method: form === undefined ? 'GET' : 'POST',
+      body: form ?? null,
+      headers: {
+        ...request.headers,
+        ...(form !== undefined && { 'content-type': 'application/x-www-form-urlencoded' }),
+        ...(authorization !== undefined && { authorization }),
+      },
       signal,
       headersTimeout: headersTimeoutMs,
       // readBody has its own limit, which does not count the time of a slow reader.

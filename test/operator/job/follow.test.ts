@@ -15,7 +15,7 @@ beforeEach(() => {
   api = new MockedAdminApi()
   client = new AdminClient({
     endpoint: parseEndpoint(api.url),
-    token: { token: TOKEN, source: 'the test' },
+    token: { getToken: async () => TOKEN, source: 'the test' },
     trust: { options: {}, trusted: '' },
     version: '0.0.0-test',
   })

@@ -1,23 +1,21 @@
 import type { IncomingMessage } from 'node:http'
-import type { TLSSocket } from 'node:tls'
 import { type Context, Hono } from 'hono'
-import { getCookie } from 'hono/cookie'
 import { html } from 'hono/html'
 import { MirrorError } from '../../../base/errors.ts'
 import type { AdminEnv } from '../../admin/admin-env.ts'
-import type { AuditLog } from '../../admin/audit-log.ts'
-import { auditChanges, clientOf } from '../../admin/audited.ts'
+import { auditChanges } from '../../admin/audited.ts'
 import type { Operations } from '../../admin/operations.ts'
-import { attributeTo, type Operators } from '../../admin/operators.ts'
+import { attributeTo, roleSettingOf } from '../../admin/operators.ts'
 import { limitBodies } from '../../admin/request-limits.ts'
 import { requestInvalid } from '../../admin/request-problems.ts'
-import { isSame, mayUseConsole, SESSION_MS, Sessions } from '../../admin/sessions.ts'
 import { accountForRoute, exchangeOf } from '../../http/exchange.ts'
 import { type HtmlPage, reportError, sendHtml } from '../../http/page-routes.ts'
-import type { AdminObserver } from '../../metrics/admin-metrics.ts'
+import { isSame } from '../../http/sessions.ts'
+import { parseNext, redirect } from '../../http/single-sign-on.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { errorNotice, heading } from '../elements.ts'
 import type { Action } from './action.ts'
+import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import {
   type ConsolePage,
   type ConsoleVisit,
@@ -33,7 +31,6 @@ import { overviewPage } from './overview-page.ts'
 import { usagePage } from './usage-page.ts'
 import { warmAction } from './warm-form.ts'
 
-const COOKIE = 'terramirror-console'
 const MAX_SIGN_IN_BYTES = 8_192
 const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePage>>> = {
   '': overviewPage,
@@ -45,40 +42,38 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
 }
 const ACTIONS: Readonly<Record<string, Action>> = { ...ITEM_ACTIONS, warm: warmAction, cancel: cancelJob }
 
-export interface ConsoleParts {
+export interface ConsoleParts extends ConsoleSignInParts {
   readonly operations: Operations
   readonly catalog: Catalog
-  readonly operators: Operators
-  /** Signs sessions; the same for all replicas of a fleet. Undefined for a single mirror. */
-  readonly sessionKey: string | undefined
-  readonly audit: AuditLog
-  readonly observer: AdminObserver
   readonly defaultOrigin: string
   readonly version: string
-  readonly now: () => number
 }
 
-type ConsoleEnv = AdminEnv & { Variables: { visit?: ConsoleVisit } }
+/** `next` is the page that a visitor without a session wants. */
+type ConsoleEnv = AdminEnv & { Variables: { visit?: ConsoleVisit; next?: string } }
 
-/** The operator console below `/console/`. Only the sign-in form is served without a session. */
+/** The operator console below `/console/`. Only signing in works without a session. */
 export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
-  const sessions = new Sessions({ ...parts, key: parts.sessionKey })
+  const signIn = new ConsoleSignIn<ConsoleEnv>(parts)
+  const hasSso = () => parts.browserLogin() !== undefined
   const app = new Hono<ConsoleEnv>({ strict: true })
   for (const path of ['/', '/console']) app.get(path, (context) => redirect(context, 'console/'))
   // Pages link to each other with relative URLs, which would break after a trailing slash.
   app.all('/console/:page/', (context) =>
     redirect(context, `../${context.req.param('page')}${new URL(context.req.url).search}`, 308),
   )
-  app.post('/console/sign-in', (context) => signIn(context, sessions, parts))
+  app.post('/console/sign-in', (context) => signInWithToken(context, signIn))
+  app.get('/console/sso', (context) => signIn.beginAtProvider(context))
+  app.get('/console/callback', (context) => signIn.finishAtProvider(context))
   app.use(async (context, next) => {
     const { incoming } = context.env
     const url = new URL(context.req.url)
-    const session = sessions.find(getCookie(context, COOKIE) ?? '')
+    const session = signIn.find(context)
     if (session === undefined) {
       exchangeOf(incoming).route = 'refused'
       // The target of a form is no page without the form's fields.
       const wanted = context.req.method === 'POST' ? '' : url.pathname.slice('/console/'.length) + url.search
-      return send(context, { ...renderConsoleSignIn(wanted), status: 401 })
+      return send(context, { ...renderConsoleSignIn({ next: wanted, hasSso: hasSso() }), status: 401 })
     }
     attributeTo(incoming, session.operator)
     exchangeOf(incoming).fields.operator = session.operator.name
@@ -91,9 +86,7 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
     app.get(`/console/${name}`, async (context) => show(context, await render(visitOf(context))))
   app.post('/console/sign-out', limit, async (context) => {
     await readForm(context)
-    sessions.end(getCookie(context, COOKIE) ?? '')
-    setSessionCookie(context, '', 0)
-    return redirect(context, './')
+    return signIn.end(context)
   })
   for (const [name, action] of Object.entries(ACTIONS)) addAction(app, name, action, { ...parts, limit })
   app.notFound(() => {
@@ -101,9 +94,11 @@ export function createConsoleApp(parts: ConsoleParts): Hono<ConsoleEnv> {
   })
   app.onError((error, context) => {
     const problem = reportError(context.env.incoming, error)
-    const { visit } = context.var
+    const { visit, next = '' } = context.var
     const main = html`${heading('The request failed')}${errorNotice(problem)}`
-    const page = visit ? renderConsolePage(visit, { title: 'Error', main }) : renderConsoleSignIn('', problem)
+    const page = visit
+      ? renderConsolePage(visit, { title: 'Error', main })
+      : renderConsoleSignIn({ next, hasSso: hasSso() }, problem)
     return send(context, { ...page, status: problem.status })
   })
   return app
@@ -120,7 +115,7 @@ function addAction(
   const writerOf = (context: Context<ConsoleEnv>): ConsoleVisit => {
     const visit = visitOf(context)
     if (mayChange(visit)) return visit
-    const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (admin.tokens)`
+    const message = `${visit.operator.name} has the role ${visit.operator.role}, and this needs the role write (${roleSettingOf(visit.operator)})`
     throw new MirrorError('ROLE_INSUFFICIENT', message, {})
   }
   if (preview !== undefined) {
@@ -140,39 +135,16 @@ function addAction(
   })
 }
 
-async function signIn(
-  context: Context<ConsoleEnv>,
-  sessions: Sessions,
-  { operators, audit, observer }: ConsoleParts,
-): Promise<Response> {
+async function signInWithToken(context: Context<ConsoleEnv>, signIn: ConsoleSignIn<ConsoleEnv>): Promise<Response> {
   const { incoming } = context.env
-  const { id: requestId, fields } = accountForRoute(context)
+  accountForRoute(context)
   assertSameOrigin(incoming)
   if (!(Number(incoming.headers['content-length']) <= MAX_SIGN_IN_BYTES))
     throw requestInvalid(['body: too large for a token'])
   const form = new URLSearchParams(await context.req.text())
-  const next = /^[a-z]+(?:\?[!-~]*)?$/.exec(form.get('next') ?? '')?.[0] ?? ''
-  const refuse = (error: MirrorError): Response => {
-    const problem = reportError(incoming, error)
-    return send(context, { ...renderConsoleSignIn(next, problem), status: problem.status })
-  }
-  const operator = operators.identify(form.get('token')?.trim() ?? '')
-  if ('refusal' in operator) {
-    observer.tokenRefused(operator.refusal)
-    void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
-    const message =
-      operator.refusal === 'expired'
-        ? 'this token has expired; ask for a new one'
-        : 'this is not an admin token of this mirror'
-    return refuse(new MirrorError('UNAUTHORIZED', message, {}))
-  }
-  fields.operator = operator.name
-  if (!mayUseConsole(operator)) {
-    const message = `${operator.name} has the role ${operator.role}, and the console needs the role read or write`
-    return refuse(new MirrorError('ROLE_INSUFFICIENT', message, {}))
-  }
-  setSessionCookie(context, sessions.start(operator), SESSION_MS)
-  return redirect(context, next.startsWith('sign') ? './' : `./${next}`)
+  const next = parseNext(form.get('next'))
+  context.set('next', next)
+  return signIn.withToken(context, form.get('token')?.trim() ?? '', next)
 }
 
 /** The fields of a form that this console has rendered for this session. @throws MirrorError `REQUEST_INVALID` */
@@ -191,16 +163,6 @@ function assertSameOrigin({ headers }: IncomingMessage): void {
   throw requestInvalid(['Origin: the form was not sent from this console'])
 }
 
-/** Without `Path`, the cookie belongs to the console's directory, under any prefix of a reverse proxy. */
-function setSessionCookie(context: Context<ConsoleEnv>, value: string, lifetimeMs: number): void {
-  const { socket, headers } = context.env.incoming
-  const isSecure = (socket as TLSSocket).encrypted || headers.origin?.startsWith('https:')
-  context.header(
-    'Set-Cookie',
-    `${COOKIE}=${value}; Max-Age=${lifetimeMs / 1_000}; HttpOnly; SameSite=Lax${isSecure ? '; Secure' : ''}`,
-  )
-}
-
 function visitOf(context: Context<ConsoleEnv>): ConsoleVisit {
   accountForRoute(context)
   const { visit } = context.var
@@ -216,9 +178,4 @@ function send(context: Context<ConsoleEnv>, page: HtmlPage): Response {
   // With `no-referrer`, browsers would send forms with `Origin: null`.
   const challenge = page.status === 401 ? { 'WWW-Authenticate': 'Bearer realm="Terramirror"' } : {}
   return sendHtml(context, page, { 'Referrer-Policy': 'same-origin', ...challenge })
-}
-
-function redirect(context: Context<ConsoleEnv>, location: string, status: 303 | 308 = 303): Response {
-  accountForRoute(context)
-  return context.body(null, status, { Location: location, 'Cache-Control': 'no-store' })
 }

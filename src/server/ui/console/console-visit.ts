@@ -1,12 +1,19 @@
 import { html } from 'hono/html'
 import type { Operations } from '../../admin/operations.ts'
-import type { ConsoleSession } from '../../admin/sessions.ts'
+import type { Operator } from '../../admin/operators.ts'
 import type { BrowseVisit, HtmlPage } from '../../http/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
 import { CONTENT_STYLE } from '../content-style.ts'
 import { breakable, type Content, errorNotice } from '../elements.ts'
 import { brand, navigation, renderFrame } from '../frame.ts'
+
+/** An operator who is signed in to the console. */
+export interface ConsoleSession {
+  readonly operator: Operator
+  /** Every form that changes something must send it. */
+  readonly csrfToken: string
+}
 
 /** Everything that a page of the console depends on. All pages are in one directory, so their links are plain names. */
 export interface ConsoleVisit extends Pick<BrowseVisit, 'url' | 'report'>, ConsoleSession {
@@ -48,13 +55,17 @@ ${postForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
 }
 
 /** `next` is the page to open afterwards. */
-export function renderConsoleSignIn(next: string, problem?: Parameters<typeof errorNotice>[0]): HtmlPage {
+export function renderConsoleSignIn(
+  { next, hasSso }: { next: string; hasSso: boolean },
+  problem?: Parameters<typeof errorNotice>[0],
+): HtmlPage {
   const main = html`<form class="confirm" method="post" action="sign-in">
 <h1>Sign in to the console</h1>
 ${problem && errorNotice(problem)}
+${hasSso && html`<p><a class="button primary" href="${consoleLink('sso', { next })}">Sign in with your company account</a></p>`}
 <input type="hidden" name="next" value="${next}"><input type="text" value="operator" autocomplete="username" hidden>
 <p class="field"><label for="token">Admin token</label><input type="password" id="token" name="token" required autocomplete="current-password"></p>
-<p><button class="primary">Sign in</button></p>
+<p><button${!hasSso && html` class="primary"`}>Sign in${hasSso && ' with the token'}</button></p>
 <p class="note">Use a token from <code>admin.tokens</code> or <code>admin.token</code>. If none is configured, the token is in the file <code>admin-token</code> in the mirror’s state directory.</p>
 </form>`
   return renderFrame({

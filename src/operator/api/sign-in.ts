@@ -1,0 +1,43 @@
+import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
+import { type Credentials, findCredentials, findGitHubCredentials } from '../../client/credentials.ts'
+import { LoginFile } from '../../client/login/stored-login.ts'
+import { parseBaseUrl } from '../../command-line/base-url.ts'
+import type { Endpoint } from './endpoint.ts'
+
+export interface SignInOptions {
+  /** The URL at which clients reach the mirror. */
+  readonly mirror?: string
+  readonly audience?: string
+}
+
+/** What this user or job has as a client of the mirror. */
+export interface SignIn {
+  readonly credentials: Credentials | undefined
+  /** The private CA that a login remembers, as PEM. */
+  readonly ca: readonly string[]
+}
+
+/**
+ * Finds the credentials that client commands would use, for an identity with an admin role. They go to an admin API only if it
+ * has their mirror's host name, or if `--mirror` says that it belongs to that mirror. Any other admin API gets at most a token
+ * of GitHub Actions with its own URL as the audience.
+ * @throws CommandError wrong use
+ */
+export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Promise<SignIn> {
+  const { env } = process
+  const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
+  const mirror = options.mirror === undefined ? findOwnMirror(endpoint) : parseBaseUrl(options.mirror, '--mirror')
+  if (mirror === undefined) {
+    const isRemote = !endpoint.isConfigured && !('socketPath' in endpoint.target)
+    return { credentials: isRemote ? findGitHubCredentials(options.audience ?? endpoint.name) : undefined, ca: [] }
+  }
+  const login = await new LoginFile(mirror).read()
+  const tokenFile = env.TERRAMIRROR_TOKEN_FILE || undefined
+  return { credentials: findCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
+}
+
+function findOwnMirror({ name, isConfigured }: Endpoint): URL | undefined {
+  const text = process.env.TERRAMIRROR_URL || readInstalledUrl() || ''
+  const isSameHost = !isConfigured && URL.parse(text)?.hostname === new URL(name).hostname
+  return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
+}

@@ -1,0 +1,142 @@
+import { decodeJwt } from 'jose'
+import { LRUCache } from 'lru-cache'
+import * as oidc from 'openid-client'
+import { Budget } from '../../base/concurrency/budget.ts'
+import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
+import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import type { OriginClient } from '../upstream/http-client.ts'
+import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
+import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
+import type { Identities } from './identities.ts'
+
+const FETCH_MS = 20_000
+const DISCOVERY_FRESH_MS = 600_000
+/** Anyone can make the mirror redeem a code. */
+const MAX_REDEMPTIONS = 20
+
+export interface BrowserLoginParts {
+  readonly login: LoginConfig
+  /** The mirror's own client at the provider. */
+  readonly client: { readonly id: string; readonly secret: string | undefined }
+  /** The identity that `login` names. */
+  readonly identity: IdentityConfig
+  /** All identities of its issuer, in order. */
+  readonly candidates: readonly IdentityConfig[]
+  readonly accessTokens: Identities
+  /** The same, with the client's ID in place of the identity's audience. */
+  readonly idTokens: Identities
+  readonly withClient: <T>(work: (client: OriginClient) => Promise<T>) => Promise<T>
+}
+
+/** The authorization code flow with PKCE, with the mirror as the client. It keeps no token of the provider. */
+export class OidcBrowserLogin implements BrowserLogin {
+  readonly accounts: readonly LoginAccount[]
+  readonly #parts: BrowserLoginParts
+  readonly #redemptions = new Budget({
+    name: `sign-ins (${MAX_REDEMPTIONS} at a time)`,
+    total: MAX_REDEMPTIONS,
+    maxWaitMs: 5_000,
+  })
+  readonly #discovered = new LRUCache<'', oidc.Configuration>({
+    max: 1,
+    ttl: DISCOVERY_FRESH_MS,
+    allowStaleOnFetchRejection: true,
+    fetchMethod: () => this.#discover(),
+  })
+
+  constructor(parts: BrowserLoginParts) {
+    this.#parts = parts
+    const rules = parts.candidates.map(({ issuer, audience, claims }) => [
+      issuer,
+      audience,
+      Object.entries(claims).sort(),
+    ])
+    // The first match wins, so a change to an earlier identity also decides whether a person still belongs to this one.
+    this.accounts = parts.candidates.map((identity, index) => ({
+      name: identity.name,
+      fingerprint: JSON.stringify(rules.slice(0, index + 1)),
+      identity,
+    }))
+  }
+
+  async begin(redirectUri: string): Promise<{ url: URL; pending: PendingSignIn }> {
+    const { scopes, parameters } = this.#parts.login
+    const [state, nonce, verifier] = [oidc.randomState(), oidc.randomNonce(), oidc.randomPKCECodeVerifier()]
+    const url = oidc.buildAuthorizationUrl(await this.#discovered.forceFetch(''), {
+      ...parameters,
+      scope: [...new Set(['openid', ...scopes])].filter((scope) => scope !== OFFLINE_SCOPE).join(' '),
+      redirect_uri: redirectUri,
+      state,
+      nonce,
+      code_challenge: await oidc.calculatePKCECodeChallenge(verifier),
+      code_challenge_method: 'S256',
+    })
+    return { url, pending: { state, nonce, verifier, redirectUri } }
+  }
+
+  async finish({ state, nonce, verifier, redirectUri }: PendingSignIn, query: string): Promise<SignedIn> {
+    const { login, identity, accessTokens, idTokens } = this.#parts
+    using _redemption = await this.#redemptions.acquire()
+    const { resource } = login.parameters
+    const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier }
+    const { access_token: accessToken, id_token: idToken = '' } = await oidc
+      .authorizationCodeGrant(
+        await this.#discovered.forceFetch(''),
+        new URL(query, redirectUri),
+        checks,
+        resource ? { resource } : {},
+      )
+      .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
+    // The same choice as that of "terramirror login", so that a person has the same claims in both.
+    const { iss, aud } = attempt(() => decodeJwt(accessToken)) ?? {}
+    const isOurs = iss === identity.issuer && [aud].flat().includes(identity.audience)
+    const verifying = isOurs ? accessTokens.verify(accessToken) : idTokens.verify(idToken)
+    const verified = await verifying.catch((error: unknown) => {
+      if (!isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
+      const { holder, reason } = error.fields
+      const message = `this mirror does not accept ${holder?.user ?? 'your account'}: ${reason}. Its operator can find the details under this request id`
+      throw new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
+    })
+    const account = this.accounts.find(({ name }) => name === verified?.identity.name)
+    if (verified === undefined || account === undefined)
+      throw explain(new Error('it issued no ID token'), identity.issuer)
+    return { account, holder: verified.holder }
+  }
+
+  async #discover(): Promise<oidc.Configuration> {
+    const { client, identity, withClient } = this.#parts
+    const signal = AbortSignal.timeout(FETCH_MS)
+    const metadata = await withClient((each) => fetchLoginEndpoints(identity.issuer, each, signal))
+    const server = { issuer: identity.issuer, ...metadata } as oidc.ServerMetadata
+    // Basic is the standard's default, but providers disagree on how to escape a secret in it.
+    const usesForm = server.token_endpoint_auth_methods_supported?.includes('client_secret_post')
+    const config = new oidc.Configuration(
+      server,
+      client.id,
+      {},
+      client.secret && usesForm ? oidc.ClientSecretPost(client.secret) : oidc.None(),
+    )
+    const login =
+      client.secret && !usesForm
+        ? { user: encodeURIComponent(client.id), password: encodeURIComponent(client.secret) }
+        : undefined
+    config[oidc.customFetch] = (url, { body }) =>
+      withClient((each) =>
+        postToIssuer({ url, form: String(body), login, signal: AbortSignal.timeout(FETCH_MS) }, each),
+      )
+    return config
+  }
+}
+
+function explain(error: Error, issuer: string): MirrorError {
+  if (isMirrorError(error.cause)) return error.cause
+  const isAnswer = error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError
+  const detail = error.cause instanceof Error ? error.cause.message : error.message
+  const reason = isAnswer ? `${error.error_description ?? 'it rejected the request'} (${error.error})` : detail
+  const remedy =
+    isAnswer && error.error.endsWith('_client')
+      ? "The mirror's operator must check auth.login.browser"
+      : "Try again, or ask the mirror's operator"
+  return new MirrorError('SIGN_IN_FAILED', `the sign-in at ${issuer} failed: ${reason.slice(0, 300)}. ${remedy}`, {})
+}

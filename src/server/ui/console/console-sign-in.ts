@@ -1,0 +1,135 @@
+import { randomBytes } from 'node:crypto'
+import type { IncomingMessage } from 'node:http'
+import type { TLSSocket } from 'node:tls'
+import type { Context } from 'hono'
+import { getCookie } from 'hono/cookie'
+import { MirrorError } from '../../../base/errors.ts'
+import { nameOf } from '../../../base/token-holder.ts'
+import type { BrowserLogin } from '../../access/gate.ts'
+import type { AuditLog } from '../../admin/audit-log.ts'
+import { clientOf } from '../../admin/audited.ts'
+import { type Operator, type Operators, operatorFor, type TokenOperator } from '../../admin/operators.ts'
+import { requestInvalid } from '../../admin/request-problems.ts'
+import { baseUrlOf } from '../../http/base-url.ts'
+import { accountForRoute, type HttpEnv } from '../../http/exchange.ts'
+import { SESSION_MS, Sessions } from '../../http/sessions.ts'
+import { beginSignIn, finishSignIn, redirect, setCookie } from '../../http/single-sign-on.ts'
+import type { AdminObserver } from '../../metrics/admin-metrics.ts'
+import type { ConsoleSession } from './console-visit.ts'
+
+const COOKIE = 'terramirror-console'
+
+export interface ConsoleSignInParts {
+  readonly operators: Operators
+  /** Undefined without `auth.login.browser`. */
+  readonly browserLogin: () => BrowserLogin | undefined
+  /** Signs sessions; the same for all replicas of a fleet. Undefined for a single mirror, whose sessions end with it. */
+  readonly sessionKey: string | undefined
+  readonly audit: AuditLog
+  readonly observer: AdminObserver
+  readonly now: () => number
+}
+
+/** Starts, finds and ends the sessions of operators, who sign in with an admin token or at the OIDC provider. */
+export class ConsoleSignIn<Env extends HttpEnv> {
+  readonly #parts: ConsoleSignInParts
+  readonly #sessions: Sessions
+
+  constructor(parts: ConsoleSignInParts) {
+    const key = parts.sessionKey ?? randomBytes(32)
+    this.#parts = parts
+    this.#sessions = new Sessions({ key: () => key, now: parts.now })
+  }
+
+  /** The role is that of the current configuration. */
+  find(context: Context<Env>): ConsoleSession | undefined {
+    const { operators, browserLogin } = this.#parts
+    const owners = [...operators.listValid().map(asOwner), ...(browserLogin()?.accounts ?? [])]
+    const session = this.#sessions.find(getCookie(context, COOKIE) ?? '', owners)
+    if (session === undefined) return undefined
+    const { owner, holder, csrfToken } = session
+    const operator = 'identity' in owner ? holder && operatorFor({ identity: owner.identity, holder }) : owner
+    return operator && mayUseConsole(operator) ? { operator, csrfToken } : undefined
+  }
+
+  /** @throws MirrorError `UNAUTHORIZED`, `ROLE_INSUFFICIENT` */
+  withToken(context: Context<Env>, token: string, next: string): Response {
+    const { operators, audit, observer } = this.#parts
+    const { incoming } = context.env as Env['Bindings']
+    const { id: requestId, fields } = accountForRoute(context)
+    const operator = operators.identify(token)
+    if ('refusal' in operator) {
+      observer.tokenRefused(operator.refusal)
+      void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
+      const message =
+        operator.refusal === 'expired'
+          ? 'this token has expired; ask for a new one'
+          : 'this is not an admin token of this mirror'
+      throw new MirrorError('UNAUTHORIZED', message, {})
+    }
+    fields.operator = operator.name
+    if (!mayUseConsole(operator)) throw roleInsufficient(`${operator.name} has the role ${operator.role}`)
+    setCookie(context, COOKIE, this.#sessions.start(asOwner(operator)), {
+      lifetimeMs: SESSION_MS,
+      isSecure: usesHttps(incoming),
+    })
+    return redirect(context, `./${next}`)
+  }
+
+  /** @throws as `beginSignIn` */
+  beginAtProvider(context: Context<Env>): Promise<Response> {
+    accountForRoute(context)
+    return beginSignIn(context, this.#login(), consoleUrlOf(context))
+  }
+
+  /** @throws MirrorError `ROLE_INSUFFICIENT`; as `finishSignIn` */
+  async finishAtProvider(context: Context<Env>): Promise<Response> {
+    const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())
+    const operator = operatorFor({ identity: account.identity, holder })
+    if (operator === undefined || !mayUseConsole(operator)) {
+      const role = operator ? `the role ${operator.role}` : 'no admin role'
+      throw roleInsufficient(`${nameOf(holder)} matches the identity ${account.name}, which has ${role}`)
+    }
+    setCookie(context, COOKIE, this.#sessions.start(account, holder), { lifetimeMs: SESSION_MS, isSecure })
+    return redirect(context, `./${next}`)
+  }
+
+  end(context: Context<Env>): Response {
+    this.#sessions.end(getCookie(context, COOKIE) ?? '')
+    setCookie(context, COOKIE, '', { lifetimeMs: 0, isSecure: usesHttps((context.env as Env['Bindings']).incoming) })
+    return redirect(context, './')
+  }
+
+  #login(): BrowserLogin {
+    const login = this.#parts.browserLogin()
+    if (login !== undefined) return login
+    throw requestInvalid(['this mirror has no single sign-on for browsers (auth.login.browser)'])
+  }
+}
+
+/**
+ * The console's directory as the browser knows it. Only the page with the link can tell the name, scheme and prefix of a
+ * reverse proxy or a forwarded port. A false one does no harm, because the provider accepts only registered URIs.
+ */
+function consoleUrlOf<Env extends HttpEnv>(context: Context<Env>): URL {
+  const { headers } = (context.env as Env['Bindings']).incoming
+  const page = headers['sec-fetch-site'] === 'same-origin' ? URL.parse('./', headers.referer) : null
+  return page?.pathname.endsWith('/console/') ? page : new URL('console/', baseUrlOf(context, undefined))
+}
+
+function asOwner(operator: TokenOperator): TokenOperator & { fingerprint: string } {
+  return { ...operator, fingerprint: operator.sha256 }
+}
+
+function mayUseConsole({ role }: Operator): boolean {
+  return role === 'read' || role === 'write'
+}
+
+function roleInsufficient(fact: string): MirrorError {
+  return new MirrorError('ROLE_INSUFFICIENT', `${fact}, and the console needs the role read or write`, {})
+}
+
+/** For the POST of a form. */
+function usesHttps({ socket, headers }: IncomingMessage): boolean {
+  return (socket as TLSSocket).encrypted || headers.origin?.startsWith('https:') === true
+}

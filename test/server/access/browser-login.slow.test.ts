@@ -1,0 +1,235 @@
+import { readFile, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Page } from 'playwright-core'
+import { Agent, fetch } from 'undici'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { type Glewlwyd, PASSWORD, RESOURCE, startGlewlwyd } from '../../fixtures/glewlwyd.ts'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { hasPrograms } from '../../prerequisites.ts'
+import { chromiumAvailable, launchBrowser, openPage } from '../ui/browser.ts'
+import { as, HOST, startTeamsOrigin, twoTeams } from './two-teams.ts'
+
+const SECRET = 'planted-secret.of_the~web+client'
+
+describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 120_000 }, () => {
+  const resources = new AsyncDisposableStack()
+  let provider: Glewlwyd
+  let origin: TestOrigin
+  let mirror: LocalMirror
+  /** Shares only the key of its links with the first. */
+  let second: LocalMirror
+  let dispatcher: Agent
+
+  function configOf({ teams = ['operators', 'red', 'blue'], login = {}, audience = 'terramirror' } = {}) {
+    const connection = {
+      issuer: provider.issuer,
+      audience,
+      address: provider.address,
+      caFile: join(mirror.folder, 'sso.pem'),
+    }
+    const identities = teams.map((group) => ({
+      ...connection,
+      name: `${group}-team`,
+      claims: { groups: group },
+      ...(group === 'operators' ? { admin: { role: 'write' } } : { policy: group }),
+    }))
+    const browser = { clientId: 'web', clientSecret: SECRET }
+    return twoTeams({
+      identities,
+      linkKey: 'planted-key-of-both-mirrors-0123456789',
+      login: { identity: 'blue-team', clientId: 'terramirror', scopes: ['openid'], browser, ...login },
+    })
+  }
+
+  async function reconfigure(options: Parameters<typeof configOf>[0]): Promise<void> {
+    onTestFinished(() => mirror.reload(configOf()))
+    await mirror.reload(configOf(options))
+  }
+
+  beforeAll(async () => {
+    provider = resources.use(await startGlewlwyd())
+    origin = resources.use(await startTeamsOrigin(['1.0.0']))
+    mirror = resources.use(await startMirror({ origin, config: twoTeams() }))
+    await writeFile(join(mirror.folder, 'sso.pem'), provider.caPem)
+    await mirror.reload(configOf())
+    second = resources.use(await startMirror({ origin, config: configOf() }))
+    const redirectUris = [`${mirror.url}callback`, `${mirror.adminUrl}console/callback`]
+    await provider.addClient({ id: 'web', secret: SECRET, redirectUris })
+    await provider.addClient({ id: 'terramirror', redirectUris })
+    for (const [name, group] of Object.entries({ rita: 'red', bob: 'blue', olga: 'operators', eve: 'guests' }))
+      await provider.addUser({ name, email: `${name}@acme.example`, groups: [group] })
+    for (const team of ['red', 'blue']) await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', as(team))
+    dispatcher = resources.adopt(
+      new Agent({ connect: { ca: [mirror.caPem, second.caPem, provider.caPem] } }),
+      (agent) => agent.destroy(),
+    )
+  }, 120_000)
+  afterAll(() => resources.disposeAsync())
+
+  /** One request of a browser. `cookie` is the last one that the response sets. */
+  async function open(url: string, cookie = '', method = 'GET') {
+    const response = await fetch(url, {
+      method,
+      headers: { cookie, accept: 'text/html' },
+      redirect: 'manual',
+      dispatcher,
+    })
+    const { status, headers } = response
+    const last = headers.getSetCookie().at(-1)?.split(';')[0] ?? ''
+    return { status, headers, text: await response.text(), location: headers.get('location') ?? '', cookie: last }
+  }
+
+  /** Goes to the provider and signs in there, but does not return yet. */
+  async function authorize(user: string, base = mirror.url, next = '') {
+    const { location, cookie } = await open(`${base}sso?${new URLSearchParams({ next })}`)
+    return { callback: await provider.authorize(location, user), cookie }
+  }
+
+  async function signIn(...visit: Parameters<typeof authorize>) {
+    const { callback, cookie } = await authorize(...visit)
+    return await open(callback, cookie)
+  }
+
+  async function signInOnPage(page: Page, user: string): Promise<void> {
+    await page.getByRole('link', { name: 'Sign in with your company account' }).click()
+    await page.locator('#username').fill(user)
+    await page.locator('#password').fill(PASSWORD)
+    await page.keyboard.press('Enter')
+    await page.getByRole('button', { name: 'Continue' }).click()
+  }
+
+  test.runIf(chromiumAvailable())(
+    "in a real browser, a person sees only their team's catalog, and only an operator reaches the console",
+    async () => {
+      await using browser = await launchBrowser()
+      await using person = await openPage(browser, `${mirror.url}browse/providers?q=widget`)
+      await signInOnPage(person.page, 'rita')
+      await person.page.getByText('Signed in as rita@acme.example').waitFor()
+      expect(person.page.url()).toBe(`${mirror.url}browse/providers?q=widget`)
+      const catalog = await person.page.locator('main').textContent()
+      expect([/red\/\s*widget/.test(`${catalog}`), /blue/.test(`${catalog}`)]).toEqual([true, false])
+      await person.page.goto(`${mirror.adminUrl}console/`)
+      await person.page.getByRole('link', { name: 'Sign in with your company account' }).click()
+      await person.page.getByRole('button', { name: 'Continue' }).click()
+      await person.page.getByText('rita@acme.example matches the identity red-team, which has no admin role').waitFor()
+      await person.page.goto(`${mirror.url}docs/`)
+      await person.page.getByRole('link', { name: 'Sign out' }).click()
+      await person.page.getByRole('heading', { name: 'Sign in to this mirror' }).waitFor()
+
+      await using operator = await openPage(browser, `${mirror.adminUrl}console/pin?q=${HOST}/red/widget+1.0.0`)
+      await signInOnPage(operator.page, 'olga')
+      await operator.page.getByText('Signed in as olga@acme.example, with write access').waitFor()
+      await operator.page.getByRole('button', { name: /^Pin/ }).click()
+      await operator.page.getByRole('heading', { name: /^Pinned/ }).waitFor()
+      const audit = await readFile(join(mirror.dataDir, 'state/journals/audit.ndjson'), 'utf8')
+      expect(audit).toContain('"who":"olga@acme.example","identity":"operators-team"')
+    },
+  )
+
+  test('a wrong state, the code of another browser and a reused code start no session', async () => {
+    const [own, other] = [await authorize('rita'), await authorize('bob')]
+    const forged = new URL(other.callback)
+    forged.searchParams.set('state', new URL(own.callback).searchParams.get('state') ?? '')
+    const attempts = [
+      await open(other.callback, own.cookie),
+      await open(own.callback),
+      await open(forged.href, own.cookie),
+    ]
+    expect((await open(own.callback, own.cookie)).cookie).toMatch(/^terramirror-session=./)
+    attempts.push(await open(own.callback, own.cookie))
+    for (const { status, text, cookie } of attempts) {
+      expect([status, text.includes('SIGN_IN_FAILED'), cookie.includes('session')]).toEqual([400, true, false])
+    }
+    expect(mirror.logText).not.toMatch(/planted|eyJ/)
+    expect(mirror.logText).not.toContain(new URL(own.callback).searchParams.get('code'))
+  })
+
+  test('a person who matches no identity is told so, and only the log has the claim', async () => {
+    const { status, text, cookie } = await signIn('eve')
+    expect([status, cookie.includes('session'), text.includes('groups')]).toEqual([401, false, false])
+    expect(text).toContain('does not accept eve@acme.example')
+    expect(mirror.logText).toContain('red-team requires groups')
+  })
+
+  test('a code or a token for another audience is rejected', async () => {
+    const { location, cookie } = await open(`${mirror.url}sso`)
+    const elsewhere = location.replace('client_id=web', 'client_id=terramirror')
+    expect((await open(await provider.authorize(elsewhere, 'rita'), cookie)).status).toBe(400)
+    // The ID token of the mirror's own client counts only at the end of a sign-in.
+    const request = { client_id: 'web', redirect_uri: `${mirror.url}callback` }
+    const query = new URLSearchParams({ ...request, response_type: 'code', scope: 'openid', nonce: 'n' })
+    const code =
+      new URL(await provider.authorize(`${provider.issuer}/auth?${query}`, 'rita')).searchParams.get('code') ?? ''
+    const body = new URLSearchParams({ ...request, grant_type: 'authorization_code', client_secret: SECRET, code })
+    const tokens = await (await fetch(`${provider.issuer}/token`, { method: 'POST', body, dispatcher })).json()
+    const headers = { authorization: `Bearer ${Object(tokens).id_token}` }
+    expect((await mirror.ask('/', { headers })).json().error).toContain('it was issued for another audience')
+  })
+
+  test.for([
+    'https://evil.example/',
+    '//evil.example/',
+    '/\\evil.example',
+    'docs/../../other-app',
+    'docs/%2e%2e/x',
+    'sign-out',
+  ])('the page %s is not opened after signing in', async (next) => {
+    expect((await signIn('rita', mirror.url, next)).location).toBe('./')
+  })
+
+  test('a session works on every mirror with the same key, only for reading, and never for the admin listener', async () => {
+    const { callback, cookie: pending } = await authorize('olga')
+    const { cookie } = await open(callback.replace(mirror.url, second.url), pending)
+    for (const { url } of [mirror, second]) expect((await open(`${url}browse/providers`, cookie)).status).toBe(200)
+    const renamed = cookie.replace('terramirror-session', 'terramirror-console')
+    expect((await open(`${mirror.adminUrl}console/`, `${cookie}; ${renamed}`)).status).toBe(401)
+    const { cookie: operator } = await signIn('olga', `${mirror.adminUrl}console/`)
+    expect((await open(`${mirror.adminUrl}console/`, operator)).status).toBe(200)
+    expect((await askAdmin(mirror, '/stats', { token: null, headers: { cookie: operator } })).status).toBe(401)
+  })
+
+  test('sessions end when their identity is removed, and when they are signed out; others go on', async () => {
+    const [red, blue, operator] = [
+      await signIn('rita'),
+      await signIn('bob'),
+      await signIn('olga', `${mirror.adminUrl}console/`),
+    ]
+    const statuses = async () => [
+      (await open(mirror.url, red.cookie)).status,
+      (await open(mirror.url, blue.cookie)).status,
+      (await open(`${mirror.adminUrl}console/`, operator.cookie)).status,
+    ]
+    await reconfigure({})
+    expect(await statuses()).toEqual([200, 200, 200])
+    await open(`${mirror.url}sign-out`, blue.cookie)
+    expect(await statuses()).toEqual([200, 401, 200])
+    await reconfigure({ teams: ['operators', 'blue'] })
+    expect(await statuses()).toEqual([401, 401, 200])
+    await reconfigure({ teams: ['blue'] })
+    expect(await statuses()).toEqual([401, 401, 401])
+  })
+
+  test("the command's public client and an access token for the mirror work too", async () => {
+    await reconfigure({ audience: RESOURCE, login: { browser: {}, parameters: { resource: RESOURCE } } })
+    expect((await open(`${mirror.url}browse/providers`, (await signIn('rita')).cookie)).status).toBe(200)
+  })
+
+  test('the password dialog opens only on request, and the secret is not published', async () => {
+    const challengeAt = async (path: string) => (await open(mirror.url + path)).headers.get('www-authenticate')
+    expect(await challengeAt('docs/')).not.toContain('Basic')
+    expect(await challengeAt('sign-in?token')).toContain('Basic')
+    expect((await mirror.ask('/docs/')).headers['www-authenticate']).toContain('Basic')
+    expect((await mirror.ask('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
+  })
+
+  test('a wrong secret names the setting, and a provider that is down leaves the sign-in page', async () => {
+    await reconfigure({ login: { browser: { clientId: 'web', clientSecret: 'planted-wrong' } } })
+    expect((await signIn('rita')).text).toContain('auth.login.browser')
+    const { callback, cookie } = await authorize('rita')
+    await provider.disposeAsync()
+    const { status, text } = await open(callback, cookie)
+    expect([status, text.includes('Sign in with your company account')]).toEqual([502, true])
+  })
+})

@@ -1,0 +1,141 @@
+import { once } from 'node:events'
+import { readFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { expect, onTestFinished, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
+import { AUDIENCE, ISSUER, IssuerKey } from '../access/issuer.ts'
+import { directoryWith, HOST, inHouse, moduleVersions, NETWORK, serve } from '../in-house/in-house-fixture.ts'
+
+const key = new IssuerKey()
+const RELEASE = { name: 'release', claims: { repository: 'acme/network', ref: 'refs/tags/*' } }
+const PUBLISHER = { ...RELEASE, admin: { role: 'publish', addresses: [`${HOST}/team/network/*`] } }
+const OPERATORS = { name: 'operators', claims: { groups: 'platform' }, admin: { role: 'write' } }
+const JOBS = { name: 'jobs', claims: { repository: 'acme/*' } }
+const ADA = { sub: '00u8f3kq2LmXw7', email: 'ada@acme.example', groups: ['platform'], repository: undefined }
+
+async function openMirror(identities: object[] = [PUBLISHER, OPERATORS, JOBS]) {
+  const keys = join(await directoryWith({ 'keys.json': JSON.stringify(key.keySet) }), 'keys.json')
+  const configOf = (entries: object[]) => ({
+    policies: { open: { modules: {} } },
+    auth: {
+      anonymous: 'open',
+      identities: entries.map((entry) => ({ issuer: ISSUER, audience: AUDIENCE, keys, ...entry })),
+    },
+  })
+  const directory = await directoryWith()
+  const mirror = await serve(directory, {}, configOf(identities))
+  onTestFinished(() => mirror[Symbol.asyncDispose]())
+  return {
+    mirror,
+    reload: (entries: object[]) => mirror.reload(inHouse(directory, {}, configOf(entries)).config ?? {}),
+    run: async (args: string[], env: Record<string, string>) => {
+      const connection = ['--server', mirror.adminUrl, '--ca-file', join(mirror.dataDir, 'trust/ca.pem')]
+      const { code, stdout, stderr } = await runCommand([...args, ...connection], env)
+      return `${code} ${stdout}${stderr}`
+    },
+    audit: async () => {
+      const text = await readFile(join(mirror.dataDir, 'state/journals/audit.ndjson'), 'utf8')
+      return text.split('\n').flatMap((line) => (line === '' ? [] : [JSON.parse(line)]))
+    },
+  }
+}
+
+/** The variables of a GitHub Actions job with `id-token: write`, and the audiences that it requested. */
+async function startJob(repository: string) {
+  const audiences: string[] = []
+  const server = createServer(({ url = '' }, response) => {
+    const aud = new URL(url, 'http://localhost').searchParams.get('audience') ?? ''
+    audiences.push(aud)
+    response.end(
+      JSON.stringify({ value: key.jwt({ aud, repository, sub: `repo:${repository}`, ref: 'refs/tags/v1' }) }),
+    )
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => server[Symbol.asyncDispose]())
+  const env = {
+    ACTIONS_ID_TOKEN_REQUEST_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}/token?api-version=2.0`,
+    ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'of-the-runner',
+  }
+  return { env, audiences }
+}
+
+test('a GitHub job publishes its module without a secret, and nothing else; a job of another repository cannot', async () => {
+  const { mirror, run, audit } = await openMirror()
+  const source = await directoryWith({ 'main.tf': '# network\n' })
+  const publish = async (repository: string, address: string, version: string) =>
+    await run(['publish', source, address, version, '--mirror', AUDIENCE], (await startJob(repository)).env)
+  expect(await publish('acme/network', NETWORK, '1.0.0')).toMatch(/^0 /)
+  expect(await publish('acme/network', `${HOST}/team/database/aws`, '1.0.0')).toMatch(
+    /^1 .*acme\/network may publish only/s,
+  )
+  expect(await publish('acme/shop', NETWORK, '2.0.0')).toMatch(
+    /^1 .*acme\/shop matches the identity jobs, which has no admin role/s,
+  )
+  expect(await publish('evil/network', NETWORK, '3.0.0')).toMatch(/^1 .*its claims match no identity/s)
+  expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
+  expect((await audit())[0]).toMatchObject({
+    who: 'acme/network',
+    identity: 'release',
+    subject: 'repo:acme/network',
+    action: 'publish',
+    target: `${NETWORK} 1.0.0`,
+    result: 'done',
+  })
+  const token = key.jwt({ repository: 'acme/network', ref: 'refs/tags/v1' })
+  for (const path of ['/stats', '//metrics']) expect((await askAdmin(mirror, path, { token })).status).toBe(403)
+})
+
+test('only a valid token of an identity with a role reaches the admin API, and a reload takes the role away', async () => {
+  const { mirror, reload } = await openMirror()
+  const statusWith = async (token: string) => (await askAdmin(mirror, '/stats', { token })).status
+  const token = key.jwt(ADA)
+  expect(await statusWith(token)).toBe(200)
+  const others = [
+    key.jwt(),
+    key.jwt({ ...ADA, aud: 'another-service' }),
+    key.jwt({ ...ADA, exp: 1 }),
+    key.jwt({ ...ADA, groups: ['platform-guests'] }),
+    new IssuerKey().jwt(ADA),
+  ]
+  for (const other of others) expect(await statusWith(other)).toBe(401)
+  await reload([{ ...OPERATORS, admin: undefined }])
+  expect(await statusWith(token)).toBe(401)
+  expect(mirror.logText).not.toContain(token)
+})
+
+test.for([
+  [{}, 'ada@acme.example'],
+  [{ email_verified: false, preferred_username: 'ada' }, 'ada'],
+  [{ email: undefined, upn: 'ada@corp.example' }, 'ada@corp.example'],
+  [{ email: '' }, '00u8f3kq2LmXw7'],
+] as const)('the audit log names a person with the claims %j as %s', async ([claims, who]) => {
+  const { mirror, audit } = await openMirror()
+  await askAdmin(mirror, '/refresh', {
+    method: 'POST',
+    body: { address: NETWORK },
+    token: key.jwt({ ...ADA, ...claims }),
+  })
+  expect(await audit()).toMatchObject([{ who, identity: 'operators', subject: ADA.sub }])
+})
+
+test("a client's credentials go only to the admin API of its own mirror", async () => {
+  const { mirror, run } = await openMirror()
+  const TERRAMIRROR_TOKEN = key.jwt(ADA)
+  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: mirror.url })).toMatch(/^0 /)
+  expect(await run(['stats'], { TERRAMIRROR_TOKEN, TERRAMIRROR_URL: AUDIENCE })).toMatch(/^1 no mirror found/)
+  expect(await run(['stats', '--mirror', AUDIENCE], { TERRAMIRROR_TOKEN })).toMatch(/^0 /)
+  const { env, audiences } = await startJob('acme/network')
+  expect(await run(['stats'], { ...env, TERRAMIRROR_URL: AUDIENCE })).toMatch(/^1 .*issued for another audience/s)
+  expect(audiences).toEqual([mirror.adminUrl])
+})
+
+test.for([
+  [[{ ...OPERATORS, claims: {} }], /every account at the issuer would get this role/],
+  [[{ ...RELEASE, admin: { role: 'publish' } }], /needs a list of addresses/],
+  [[{ name: 'staff' }, OPERATORS], /the identity staff matches first/],
+] as const)('a role that is unsafe or can never apply is a configuration error: %#', async ([identities, message]) => {
+  await expect(openMirror([...identities])).rejects.toThrow(message)
+})
