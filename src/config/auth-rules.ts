@@ -13,6 +13,7 @@ type Report = (path: KeyPath, message: string) => void
 
 const LITERAL = /^[^*]+$/
 const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
+const GOOGLE = 'https://accounts.google.com'
 
 /** Issuers that give anybody a token for any audience, each with the claims that can tie a token to one owner. */
 const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>> = {
@@ -30,7 +31,16 @@ const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>>
     project_id: LITERAL,
     namespace_path: LITERAL_OWNER,
     project_path: LITERAL_OWNER,
-    sub: /^project_path:[^*/]+\//,
+    groups_direct: LITERAL_OWNER,
+    sub: /^(?:project_path:[^*/]+\/|\d+$)/,
+  },
+  [GOOGLE]: {
+    hd: LITERAL,
+    sub: LITERAL,
+    // Not a whole domain: a private account can have an address of the company, and keep it after its owner has left.
+    email: /^[^*]+$|@[^*@]+\.iam\.gserviceaccount\.com$/,
+    'google.compute_engine.project_id': LITERAL,
+    'google.compute_engine.project_number': LITERAL,
   },
   'https://app.terraform.io': {
     terraform_organization_id: LITERAL,
@@ -74,7 +84,7 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
     if (names.has(identity.name)) report([...path, 'name'], 'a token or another identity has this name; rename one')
     names.add(identity.name)
     checkKeySource(identity, (key, message) => report([...path, key], message))
-    checkOwner(identity, (message) => report([...path, 'claims'], message))
+    if (!isTolerated(identity, auth)) checkOwner(identity, (message) => report([...path, 'claims'], message))
   }
 }
 
@@ -91,8 +101,28 @@ function checkKeySource(
   )
 }
 
+/** The identities that may match anyone, but that `checkAuth` accepts. */
+export function listOpenIdentities(auth: AuthConfig | undefined): { path: KeyPath; problem: string }[] {
+  const found: { path: KeyPath; problem: string }[] = []
+  for (const [index, identity] of auth?.identities.entries() ?? []) {
+    checkOwner(identity, (problem) => found.push({ path: ['auth', 'identities', index, 'claims'], problem }))
+  }
+  return found
+}
+
+/** Earlier releases accepted any claims for Google. A configuration that one of them could load must keep starting. */
+function isTolerated({ issuer }: IdentityConfig, { login }: AuthConfig): boolean {
+  return normalizeIssuer(issuer) === GOOGLE && login?.publicClientSecret === undefined
+}
+
+/** Google's tokens may name their issuer without the scheme. */
+function normalizeIssuer(issuer: string): string {
+  const name = issuer.toLowerCase().replace(/\/$/, '')
+  return `https://${name}` === GOOGLE ? GOOGLE : name
+}
+
 function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
-  const owners = PUBLIC_ISSUERS[issuer.toLowerCase().replace(/\/$/, '')]
+  const owners = PUBLIC_ISSUERS[normalizeIssuer(issuer)]
   if (owners === undefined || Object.entries(owners).some(([claim, form]) => form.test(claims[claim] ?? ''))) return
   const names = Object.keys(owners).join(', ')
   report(

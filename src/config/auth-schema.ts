@@ -51,9 +51,13 @@ function login() {
       example: 'staff',
     }),
     clientId: z.string({ error: 'expected the ID of a public client at the provider, in quotes' }).min(1).meta({
-      description:
-        'The client ID that you registered with your OIDC provider. It must be a public client, which has no secret.',
+      description: 'The client ID that you registered with your OIDC provider. It must be a public (native) client.',
       example: 'terramirror',
+    }),
+    publicClientSecret: z.string().min(1).exactOptional().meta({
+      description:
+        '**Not kept secret: anyone can read it at `/v1/login`.** Only for a provider such as Google, which gives desktop clients a "secret". Never use the secret of a confidential client.',
+      example: 'GOCSPX-of-a-desktop-client',
     }),
     scopes: z
       .array(z.string().min(1))

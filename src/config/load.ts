@@ -7,6 +7,7 @@ import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
 import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { isProxyUrl } from './address-kinds.ts'
+import { listOpenIdentities } from './auth-rules.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { interpolate, listShellVariables } from './interpolation.ts'
@@ -86,6 +87,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   for (const { path, problem } of [
     ...listEmptyPolicies(parsed.data.policies),
     ...listIdleRules(parsed.data, isServed),
+    ...listOpenIdentities(parsed.data.auth),
   ]) {
     options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${problem}`)
   }

@@ -7,9 +7,13 @@ import { SourceFolder } from '../fixtures/archive-fixture.ts'
 
 const sha256 = 'a'.repeat(64)
 const GITHUB = 'https://token.actions.githubusercontent.com'
+const GOOGLE = 'https://accounts.google.com'
 const PLAIN = { host: '0.0.0.0', tls: 'off' }
 const identity = (issuer: string, claims: object | null) => ({
   auth: { identities: [{ name: 'ci', issuer, audience: 'a', claims }] },
+})
+const atGoogle = (claims: object) => ({
+  auth: { ...identity(GOOGLE, claims).auth, login: { identity: 'ci', clientId: 'a', publicClientSecret: 'b' } },
 })
 
 async function load(settings: object, warnings: string[] = []) {
@@ -37,6 +41,9 @@ test.each([
   // Any repository can call a public reusable workflow.
   [identity(GITHUB, { job_workflow_ref: 'acme/**' }), /anyone/],
   [identity('https://gitlab.com', { namespace_path: 'acme**' }), /anyone/],
+  [identity('https://gitlab.com', { groups_direct: 'acme*' }), /anyone/],
+  [atGoogle({}), /anyone.*hd/],
+  [atGoogle({ email: '*@acme.example' }), /anyone/],
   [{ policy: null }, /policy: this setting has no value/],
   [{ policies: { a: { providers: null } } }, /policies.a.providers: this setting has no value/],
   [identity('https://a.example', null), /claims: this setting has no value/],
@@ -59,9 +66,21 @@ test.each([
   identity(GITHUB, { repository_owner_id: 1234567 }),
   identity(GITHUB, { repository: 'acme/*' }),
   identity('https://gitlab.com', { project_path: 'acme/**' }),
+  identity('https://gitlab.com', { groups_direct: 'acme/**' }),
+  atGoogle({ hd: 'acme.example' }),
+  atGoogle({ email: '*@acme.iam.gserviceaccount.com' }),
 ])('%j loads, and refuses anonymous callers', async (settings) => {
   expect((await load(settings)).auth?.anonymous).toBe('refuse')
 })
+
+test.each([GOOGLE, 'accounts.google.com'])(
+  'an open identity of %s, which older releases took, warns',
+  async (issuer) => {
+    const warnings: string[] = []
+    await load({ auth: { identities: [{ name: 'a', issuer, audience: 'a', keysUrl: GOOGLE }] } }, warnings)
+    expect(warnings).toEqual([expect.stringContaining('auth.identities[0].claims: anyone can get a token')])
+  },
+)
 
 test('a reload does not add auth to a plain listener whose TLS still waits for a restart', async () => {
   const [running, wanted] = [await load({ listen: PLAIN }), await load({ auth: {} })]

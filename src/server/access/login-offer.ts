@@ -23,8 +23,9 @@ export function createLoginOffer(
   { issuer, audience }: IdentityConfig,
   { fetchEndpoints, now, log }: LoginOfferParts,
 ): LoginOffer {
-  const { clientId, scopes, parameters, ports } = login
-  const settings = { issuer, audience, clientId, scopes, parameters, ports }
+  // Anyone can read these settings, so each is named.
+  const { clientId, publicClientSecret, scopes, parameters, ports } = login
+  const settings = { issuer, audience, clientId, publicClientSecret, scopes, parameters, ports }
   let endpoints: LoginEndpoints | undefined
   let fetching: Promise<unknown> | undefined
   let fetchedAt = 0

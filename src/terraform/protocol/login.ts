@@ -11,10 +11,12 @@ export const OFFLINE_SCOPE = 'offline_access'
 export const LoginSettings = z.object({
   issuer: z.url({ protocol: /^https$/ }),
   clientId: z.string(),
+  /** Google requires one from desktop clients, although they cannot keep it. */
+  publicClientSecret: z.string().optional(),
   /** The `aud` of the tokens that the mirror accepts. */
   audience: z.string(),
   scopes: z.array(z.string()),
-  /** Added to the authorization request. */
+  /** Added to the authorization request. Token requests repeat `resource`. */
   parameters: z.record(z.string(), z.string()),
   /** The first and the last port for the redirect to `http://localhost:PORT/login`. */
   ports: z.tuple([z.int().min(1024), z.int().max(65_535)]),
