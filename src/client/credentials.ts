@@ -5,6 +5,7 @@ import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
 import { keepRenewed } from './login/renewal.ts'
 import type { StoredLogin } from './login/stored-login.ts'
+import { keepValid, type Lease, RENEW_AGAIN_MS } from './token-renewal.ts'
 
 /** A GitHub token lasts five minutes. It is renewed long before, so that an outage of GitHub can be bridged. */
 const RENEW_AFTER_MS = 60_000
@@ -22,7 +23,7 @@ export interface CredentialOptions {
 export interface Credentials {
   /** Where the token comes from, for messages. */
   readonly source: string
-  /** @throws MirrorError `CONFIGURATION`, `CREDENTIALS_MISSING` or `TOKEN_EXPIRED`, never with a token in it */
+  /** @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails; never with a token in it */
   readonly getToken: () => Promise<string>
 }
 
@@ -60,39 +61,19 @@ function checkToken(token: string, source: string): string {
 }
 
 function fromGitHub(url: URL, requestToken: string, source: string): Credentials {
-  let current: { readonly token: Promise<string>; readonly renewAt: number } | undefined
-  const request = async (): Promise<string> => {
+  const renew = async (): Promise<Lease> => {
     const headers = { authorization: `Bearer ${requestToken}`, 'user-agent': 'Terramirror' }
     const { value } = await fetchJson(url, { headers, signal: AbortSignal.timeout(GITHUB_LIMIT_MS) })
-    return checkToken(String(value), source)
+    const token = checkToken(String(value ?? ''), source)
+    const { exp } = readJwtClaims(token)
+    const expiresAt = typeof exp === 'number' ? exp * 1000 : Number.POSITIVE_INFINITY
+    return { token, expiresAt, renewAt: Math.min(Date.now() + RENEW_AFTER_MS, (Date.now() + expiresAt) / 2) }
   }
-  return {
-    source,
-    getToken() {
-      if (current !== undefined && Date.now() < current.renewAt) return current.token
-      const previous = current?.token
-      const token = request().catch(async (error: Error) => {
-        const last = await previous?.catch(() => undefined)
-        if (last !== undefined) return last
-        throw new MirrorError(
-          'CREDENTIALS_MISSING',
-          `cannot get an OIDC token from GitHub Actions: ${error.message}`,
-          {},
-        )
-      })
-      const entry = { token, renewAt: Date.now() + RENEW_AFTER_MS }
-      current = entry
-      token.then(
-        (text) => (entry.renewAt = Math.min(entry.renewAt, findHalfLife(text))),
-        () => (entry.renewAt = 0),
-      )
-      return token
-    },
+  const giveUp = (error: Error, { token }: Lease): Lease => {
+    const later = Date.now() + RENEW_AGAIN_MS
+    // The mirror decides about an expired token: it may have leeway, or need no credentials.
+    if (token !== '') return { token, renewAt: later, expiresAt: later }
+    throw new MirrorError('CREDENTIALS_MISSING', `cannot get an OIDC token from GitHub Actions: ${error.message}`, {})
   }
-}
-
-/** When half of the remaining life of a JWT is over, in milliseconds since 1970. */
-function findHalfLife(jwt: string): number {
-  const { exp } = readJwtClaims(jwt)
-  return typeof exp === 'number' ? (Date.now() + exp * 1000) / 2 : Number.POSITIVE_INFINITY
+  return { source, getToken: keepValid({ token: '', renewAt: 0, expiresAt: 0 }, { renew, giveUp }) }
 }

@@ -2,6 +2,7 @@ import { isMirrorError, MirrorError } from '../base/errors.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
+import { note } from '../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
@@ -37,11 +38,20 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
   const credentials = findCredentials(url, options, login)
   if (credentials !== undefined) assertEncrypted(url)
   const ca = (await findPrivateCa(url, options)) ?? login?.ca
-  const mirror = await reachMirror({ url, ca, getToken: credentials?.getToken }, credentials?.source, (endpoint) =>
-    openConnection(new MirrorConnection(endpoint), false),
+  // A job may have the permission for a token only because of its cloud, so the mirror may do without.
+  const missing = await credentials?.getToken().then(
+    () => undefined,
+    (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
+  const { getToken, source } = missing ? {} : (credentials ?? {})
+  const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
+    openConnection(new MirrorConnection(endpoint), false),
+  ).catch((error: unknown) => {
+    throw (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500 && missing) || error
+  })
+  if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
   const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
-  return { ...mirror, hasPrivateCa, hasCredentials: credentials !== undefined }
+  return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined }
 }
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */

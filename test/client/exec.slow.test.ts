@@ -9,7 +9,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { findClients, findPrograms } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
-import type { TestMirror } from '../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
 import { moduleCalls } from '../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
@@ -246,12 +246,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(run.summary).toContain('does not know the token')
   })
 
-  test("requests a GitHub job's OIDC token for the mirror's URL", async () => {
+  test("requests a GitHub job's OIDC token for the mirror's URL, again after a 503, and needs none for an open mirror", async () => {
     await using laptop = await signedIn()
     const seen: string[] = []
+    const statuses = [503, 200]
     await using github = createServer(({ url, headers }, response) => {
       seen.push(`${headers.authorization} ${url}`)
-      response.end(JSON.stringify({ value: TOKEN }))
+      response.writeHead(statuses.shift() ?? 403).end(JSON.stringify({ value: TOKEN }))
     })
     await once(github.listen(0, '127.0.0.1'), 'listening')
     const env = {
@@ -260,7 +261,18 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'of-the-runner',
     }
     expect((await laptop.exec(['true'], { env })).code).toBe(0)
-    expect(seen).toEqual([`Bearer of-the-runner /token?api-version=2.0&audience=${encodeURIComponent(mirror.url)}`])
+    const expected = `Bearer of-the-runner /token?api-version=2.0&audience=${encodeURIComponent(mirror.url)}`
+    expect(seen).toEqual([expected, expected])
+    expect(await laptop.exec(['true'], { env })).toMatchObject({
+      code: 1,
+      summary: expect.stringMatching(/^cannot get an OIDC token from GitHub Actions: .* HTTP 403$/),
+    })
+    await using open = await startMirror({ origin: stage.origin })
+    await laptop.use(open)
+    expect(await laptop.exec(['true'], { env, flags: ['--quiet'] })).toMatchObject({
+      code: 0,
+      stderr: expect.stringMatching(/^.* HTTP 403\. Continuing without credentials.*\n$/),
+    })
   })
 
   test('passes on standard input and the exit code, and ends as a shell does for a missing command', async () => {

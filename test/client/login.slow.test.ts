@@ -1,9 +1,9 @@
-import type { ChildProcess } from 'node:child_process'
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { globSync } from 'node:fs'
-import { chmod, readFile, stat, writeFile } from 'node:fs/promises'
-import { delimiter, join } from 'node:path'
+import { readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:net'
+import { networkInterfaces } from 'node:os'
+import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { findClients } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
@@ -11,15 +11,17 @@ import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { hasPrograms } from '../prerequisites.ts'
+import { hasPrograms, prefers } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
-import { Laptop, requireProviders } from './laptop.ts'
-import { CLIENT_ID, RESOURCE, startProvider, type TestProvider } from './oidc-provider.ts'
+import { type Laptop, requireProviders } from './laptop.ts'
+import { CLIENT_ID, DESKTOP_CLIENT, RESOURCE, startProvider, type TestProvider } from './oidc-provider.ts'
+import { createLaptop, editLogin, loginFiles, signIn } from './signing-in.ts'
 
 const opened = new AsyncDisposableStack()
 let provider: TestProvider
 let mirror: LocalMirror
 let port: number
+const hasIpv6 = Object.values(networkInterfaces()).some((each) => each?.some(({ address }) => address === '::1'))
 
 function configure({ identity = {}, login = {}, auth = {} } = {}): Promise<void> {
   const { issuer, address } = provider
@@ -36,44 +38,10 @@ function configure({ identity = {}, login = {}, auth = {} } = {}): Promise<void>
   })
 }
 
-/** It trusts the provider but not the mirror. Its browser only notes that it was started. */
-async function createLaptop(): Promise<Laptop> {
-  const laptop = await Laptop.create()
-  await laptop.write({
-    'sso.pem': provider.caPem,
-    'ca.pem': mirror.caPem,
-    'bin/xdg-open': '#!/bin/sh\necho "$1" > "$HOME/opened"\n',
-  })
-  await chmod(join(laptop.home, 'bin/xdg-open'), 0o755)
-  laptop.env.PATH = join(laptop.home, 'bin') + delimiter + laptop.env.PATH
-  laptop.env.NODE_EXTRA_CA_CERTS = join(laptop.home, 'sso.pem')
-  return laptop
-}
-
-/** Visits the page of the provider that a command prints. */
-async function signIn(child: ChildProcess, visit = provider.visit): Promise<{ code: number; output: string }> {
-  let output = ''
-  let visiting: Promise<unknown> | undefined
-  const read = (chunk: Buffer): void => {
-    output += chunk
-    const [url] = new RegExp(`${provider.issuer}/(?:auth|device)\\S*(?=\\s)`).exec(output) ?? []
-    if (url !== undefined) visiting ??= visit(url).catch((error) => child.kill() && Promise.reject(error))
-  }
-  for (const stream of [child.stdout, child.stderr]) stream?.on('data', read)
-  const [code] = await once(child, 'close')
-  await visiting
-  return { code, output }
-}
-
 const logIn = (laptop: Laptop, flags = ['--ca-file', 'ca.pem']) =>
-  signIn(laptop.start([...PROGRAM, 'login', mirror.url, ...flags]))
+  signIn(laptop.start([...PROGRAM, 'login', mirror.url, ...flags]), provider)
 const use = (laptop: Laptop) => laptop.exec(['true'], { flags: ['--mirror', mirror.url] })
-const loginFiles = (laptop: Laptop) => globSync(join(laptop.home, '.config/terramirror/logins/*/login.json'))
-
-async function editLogin(laptop: Laptop, changes: object): Promise<void> {
-  const [file = ''] = loginFiles(laptop)
-  await writeFile(file, JSON.stringify({ ...JSON.parse(await readFile(file, 'utf8')), ...changes }))
-}
+const expire = (laptop: Laptop, more = {}) => editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0, ...more })
 
 beforeAll(async () => {
   port = await freePort()
@@ -84,14 +52,14 @@ beforeAll(async () => {
   await writeFile(join(mirror.folder, 'sso.pem'), provider.caPem)
 })
 beforeEach(async () => {
-  Object.assign(provider.state, { user: 'alice', isDown: false, renewals: 0, revocations: 0 })
+  Object.assign(provider.state, { user: 'alice', failures: [], renewals: 0, revocations: 0 })
   await configure()
 })
 afterAll(() => opened.disposeAsync())
 
 describe('login', () => {
   test('is all that other commands need, until logout revokes it', async () => {
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     const { code, output } = await logIn(laptop, ['--ca-fingerprint', new X509Certificate(mirror.caPem).fingerprint256])
     expect(code, output).toBe(0)
     expect(output).toContain('as alice')
@@ -115,7 +83,7 @@ describe('login', () => {
 
   test('works with a code on another device', async () => {
     await configure({ login: { parameters: {} } })
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     const { code, output } = await logIn(laptop, ['--ca-file', 'ca.pem', '--no-browser'])
     expect(code, output).toBe(0)
     expect(output).toMatch(/enter the code [A-Z-]{9}/)
@@ -123,38 +91,100 @@ describe('login', () => {
   })
 
   test('is renewed once by many commands, so that a rotated refresh token is never reused', async () => {
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
     for (const renewals of [1, 2]) {
-      await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
+      await expire(laptop)
       const runs = await Promise.all(Array.from({ length: renewals === 1 ? 5 : 1 }, () => use(laptop)))
       expect(runs.filter(({ code }) => code !== 0)).toEqual([])
       expect(provider.state.renewals).toBe(renewals)
     }
   })
 
-  test('outlasts an outage of the provider until the token expires, and then says what to do', async () => {
-    await using laptop = await createLaptop()
+  test('outlasts a hiccup of the provider, and says what to do if it cannot be renewed', async () => {
+    await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
-    provider.state.isDown = true
+    provider.state.failures = [503]
     await editLogin(laptop, { renewAt: 0 })
     expect(await use(laptop)).toMatchObject({ code: 0 })
-    await editLogin(laptop, { expiresAt: 0 })
+    provider.state.failures = [503, 429]
+    await expire(laptop)
+    expect(await use(laptop)).toMatchObject({ code: 0 })
+    expect(provider.state.renewals).toBe(1)
+    provider.state.failures = [403, 503]
+    await expire(laptop)
     const { code, stderr } = await use(laptop)
     expect(code).toBe(1)
-    expect(stderr).toMatch(/your login has expired.*HTTP 503.*Run: terramirror login https:/s)
+    expect(stderr).toMatch(/your login has expired.*HTTP 403.*Run: terramirror login https:/s)
     expect((await laptop.terramirror(['logout', mirror.url])).stderr).toContain('not revoked')
     expect(loginFiles(laptop)).toEqual([])
   })
 
   test('ignores a redirect that is not its own', async () => {
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     const child = laptop.start([...PROGRAM, 'login', mirror.url, '--ca-file', 'ca.pem'])
-    const { code, output } = await signIn(child, async (url) => {
-      expect((await fetch(`http://127.0.0.1:${port}/login?code=x&state=y`)).status).toBe(404)
+    const visit = async (url: string) => {
+      for (const host of hasIpv6 ? ['127.0.0.1', '[::1]'] : ['127.0.0.1']) {
+        expect((await fetch(`http://${host}:${port}/login?code=x&state=y`)).status).toBe(404)
+      }
       return await provider.visit(url)
-    })
+    }
+    const { code, output } = await signIn(child, { ...provider, visit })
     expect(code, output).toBe(0)
+  })
+
+  test.runIf(prefers('IPv6', hasIpv6))('does not use a port that another program has for IPv6', async () => {
+    await using laptop = await createLaptop(provider, mirror)
+    await using other = createServer().listen(port, '::1')
+    await once(other, 'listening')
+    expect(await logIn(laptop)).toEqual({ code: 1, output: expect.stringContaining('are in use') })
+  })
+
+  test('works with a desktop client that has a secret and no device flow, as at Google', async () => {
+    const { id: clientId, secret: publicClientSecret } = DESKTOP_CLIENT
+    await configure({ identity: { audience: clientId }, login: { clientId, publicClientSecret } })
+    await using laptop = await createLaptop(provider, mirror)
+    const { code, output } = await logIn(laptop, ['--ca-file', 'ca.pem', '--no-browser'])
+    expect(code, output).toBe(0)
+    expect(output).toContain(`ssh -L ${port}:`)
+    await expire(laptop)
+    expect(await use(laptop)).toMatchObject({ code: 0 })
+    expect(await laptop.terramirror(['logout'])).toMatchObject({ code: 0, stderr: '' })
+    expect(provider.state).toMatchObject({ renewals: 1, revocations: 1 })
+  })
+
+  test('makes its mirror the default until logout, and never falls back to another', async () => {
+    await using laptop = await createLaptop(provider, mirror)
+    await logIn(laptop)
+    const { host } = new URL(mirror.url)
+    const nested = await laptop.exec([...PROGRAM, 'install', 'tofu@1.0.0', '--dir', '.'])
+    expect(nested.stderr).toContain(`${host} does not serve tofu`)
+    expect((await laptop.terramirror(['client-config'])).stdout).toContain(mirror.baseUrl)
+    expect((await laptop.terramirror(['client-config', '--set', 'listen.port=1'])).stdout).toContain('localhost:1/')
+    const named = await laptop.exec(['true'], { env: { TERRAMIRROR_URL: 'https://localhost:1/' } })
+    expect(named.stderr).toMatch(/^terramirror: cannot use the mirror https:\/\/localhost:1\/.*\n$/)
+    expect((await laptop.terramirror(['logout', 'other.example.test'])).stdout).toContain('not logged in')
+
+    await expire(laptop, { refreshToken: 'revoked' })
+    const { code, stderr } = await laptop.exec(['true'])
+    expect(code).toBe(1)
+    expect(stderr).toMatch(/login has expired.*default because you logged in.*--local/s)
+    expect(await laptop.builtIn()).toBeUndefined()
+    expect(await laptop.exec(['true'], { flags: ['--local'] })).toMatchObject({ code: 0 })
+    expect(await laptop.builtIn()).toBeDefined()
+
+    await rm(loginFiles(laptop)[0] ?? '')
+    expect((await laptop.terramirror(['logout'])).stdout).toBe(`Logged out of ${mirror.url}.\n`)
+    expect(await laptop.exec(['true'])).toMatchObject({ code: 0 })
+  })
+
+  test('of an older release is renewed, and does not become the default', async () => {
+    await using laptop = await createLaptop(provider, mirror)
+    await logIn(laptop)
+    await rm(join(laptop.home, '.config/terramirror/logins/default'))
+    await expire(laptop, { kind: undefined, scopes: undefined, parameters: undefined })
+    expect(await use(laptop)).toMatchObject({ code: 0 })
+    expect((await laptop.terramirror(['logout'])).stderr).toContain("name the mirror's URL")
   })
 
   test.each([
@@ -166,7 +196,7 @@ describe('login', () => {
   ])('stores nothing if %s', async (_, user, settings, reason) => {
     provider.state.user = user
     await configure(settings)
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     expect(await logIn(laptop)).toEqual({ code: 1, output: expect.stringContaining(reason) })
     expect(loginFiles(laptop)).toEqual([])
   })
@@ -176,14 +206,26 @@ describe('with access tokens that are JWTs', () => {
   beforeEach(() => configure({ identity: { audience: RESOURCE }, login: { parameters: { resource: RESOURCE } } }))
 
   test('login uses the access token, and says when it cannot be renewed', async () => {
-    await using laptop = await createLaptop()
+    await using laptop = await createLaptop(provider, mirror)
     expect(await logIn(laptop)).toEqual({ code: 0, output: expect.stringContaining('issued no refresh token') })
+  })
+
+  test('a renewal names the resource again', async () => {
+    const parameters = { resource: RESOURCE, prompt: 'consent' }
+    await configure({ identity: { audience: RESOURCE }, login: { parameters } })
+    await using laptop = await createLaptop(provider, mirror)
+    await logIn(laptop, ['--ca-file', 'ca.pem', '--no-browser'])
+    await expire(laptop)
+    expect(await use(laptop)).toMatchObject({ code: 0 })
   })
 
   test.runIf(hasPrograms('terraform')).each(findClients())(
     'the login of $name is enough for init',
     async ({ program }) => {
-      await using laptop = await createLaptop()
+      // These clients do not repeat `resource` in the token request. Without `openid`, the provider does not need it there.
+      const login = { scopes: ['mirror'], parameters: { resource: RESOURCE } }
+      await configure({ identity: { audience: RESOURCE }, login })
+      await using laptop = await createLaptop(provider, mirror)
       await laptop.write({
         '.terraform.d/exists': '',
         'all.pem': `${mirror.caPem}\n${provider.caPem}`,
@@ -192,14 +234,14 @@ describe('with access tokens that are JWTs', () => {
       laptop.env.SSL_CERT_FILE = join(laptop.home, 'all.pem')
       const child = laptop.start([program, 'login', '-no-color', new URL(mirror.url).host])
       child.stdin?.end('yes\n')
-      expect(await signIn(child)).toEqual({ code: 0, output: expect.stringContaining('Success!') })
+      expect(await signIn(child, provider)).toEqual({ code: 0, output: expect.stringContaining('Success!') })
       const cwd = await laptop.project({ 'main.tf': requireProviders({ widget: '1.0.0' }) })
-      expect(await signIn(laptop.start([program, 'init'], { cwd }))).toMatchObject({ code: 0 })
+      expect(await signIn(laptop.start([program, 'init'], { cwd }), provider)).toMatchObject({ code: 0 })
     },
   )
 })
 
 test('service discovery names the other services while the provider is down', async () => {
-  provider.state.isDown = true
+  provider.state.failures = Array(100).fill(503)
   expect(Object.keys((await mirror.ask('/.well-known/terraform.json')).json())).toEqual(['modules.v1', 'providers.v1'])
 })

@@ -10,16 +10,21 @@ export const CLIENT_ID = 'terramirror'
 /** Access tokens for this resource are JWTs. All others are opaque. */
 export const RESOURCE = 'https://mirror.example.test/'
 
+export const DESKTOP_CLIENT = { id: 'desktop', secret: 'known-to-everyone' }
+
 export type TestProvider = Awaited<ReturnType<typeof startProvider>>
 
-/** A real OIDC provider that signs in `state.user` without asking. It rotates refresh tokens, and ends a login if one is reused. */
+/**
+ * A real OIDC provider that signs in `state.user` without asking. It rotates refresh tokens, and ends a login if one is reused.
+ * The next requests get the statuses in `state.failures`.
+ */
 export async function startProvider(redirectPort: number) {
   const authority = await createTestAuthority()
   const server = createServer(await authority.issue(['localhost'])).listen(0, '127.0.0.1')
   await once(server, 'listening')
   const address = `127.0.0.1:${(server.address() as AddressInfo).port}`
   const issuer = `https://${address.replace('127.0.0.1', 'localhost')}`
-  const state = { user: 'alice' as string | undefined, isDown: false, renewals: 0, revocations: 0 }
+  const state = { user: 'alice' as string | undefined, failures: [] as number[], renewals: 0, revocations: 0 }
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 2048 })
   const provider = new Provider(issuer, {
     jwks: { keys: [privateKey.export({ format: 'jwk' })] },
@@ -31,6 +36,14 @@ export async function startProvider(redirectPort: number) {
         redirect_uris: [`http://localhost:${redirectPort}/login`],
         grant_types: ['authorization_code', 'refresh_token', 'urn:ietf:params:oauth:grant-type:device_code'],
       },
+      {
+        client_id: DESKTOP_CLIENT.id,
+        client_secret: DESKTOP_CLIENT.secret,
+        application_type: 'native',
+        token_endpoint_auth_method: 'client_secret_post',
+        redirect_uris: [`http://localhost:${redirectPort}/login`],
+        grant_types: ['authorization_code', 'refresh_token'],
+      },
     ],
     findAccount: (_: unknown, sub: string) => ({ accountId: sub, claims: () => ({ sub }) }),
     features: {
@@ -38,8 +51,7 @@ export async function startProvider(redirectPort: number) {
       deviceFlow: { enabled: true },
       revocation: { enabled: true },
       resourceIndicators: {
-        useGrantedResource: () => true,
-        getResourceServerInfo: () => ({ scope: '', accessTokenFormat: 'jwt' }),
+        getResourceServerInfo: () => ({ scope: 'mirror', accessTokenFormat: 'jwt' }),
       },
     },
   })
@@ -47,12 +59,15 @@ export async function startProvider(redirectPort: number) {
   provider.on('refresh_token.destroyed', () => state.revocations++)
   const handle = provider.callback()
   server.on('request', async (request, response) => {
-    if (state.isDown) return void response.writeHead(503).end()
+    const failure = state.failures.shift()
+    if (failure !== undefined) return void response.writeHead(failure).end()
     if (!request.url?.startsWith('/interaction/')) return await handle(request, response)
     const accountId = state.user
     if (accountId === undefined)
       return await provider.interactionFinished(request, response, { error: 'access_denied' })
-    const grant = new provider.Grant({ accountId, clientId: CLIENT_ID })
+    const { params } = await provider.interactionDetails(request, response)
+    const grant = new provider.Grant({ accountId, clientId: params.client_id })
+    grant.addResourceScope(RESOURCE, 'mirror')
     grant.addOIDCScope('openid offline_access')
     await provider.interactionFinished(request, response, {
       login: { accountId },

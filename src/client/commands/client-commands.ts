@@ -19,7 +19,7 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'login',
-    description: "sign in to a mirror with your company's OIDC provider",
+    description: "sign in to a mirror with your company's OIDC provider, and make it the default",
     load: async () => (await import('./login.ts')).defineLogin,
   },
   {
@@ -29,7 +29,7 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'local',
-    description: 'show or stop the built-in mirror that exec uses without --mirror',
+    description: "show or stop the built-in mirror that exec uses without a team's mirror",
     load: async () => (await import('./local.ts')).defineLocal,
   },
 ]

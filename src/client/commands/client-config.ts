@@ -3,6 +3,7 @@ import { isLoopback } from '../../base/net/loopback.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
+import { listConfigFiles } from '../../config/config-file.ts'
 import type { Config } from '../../config/schema.ts'
 import {
   CA_PLACEHOLDER,
@@ -27,9 +28,11 @@ import {
 } from '../../terraform/protocol/job-client-configuration.ts'
 import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
+import { readLoginUrl } from '../login/default-mirror.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
 import { openMirror } from '../open-mirror.ts'
 import { addTrustOptions } from './connection-options.ts'
+import { explainDefault } from './mirror-options.ts'
 
 const EXAMPLES = `
 Protocols (choose one):
@@ -71,6 +74,7 @@ interface MirrorFacts {
   readonly programs?: readonly string[] | undefined
   readonly hasOwnAuthority: boolean
   readonly needsCredentials: boolean
+  readonly wasQueried?: true
   readonly identities: readonly { readonly audience: string }[]
 }
 
@@ -112,10 +116,10 @@ export function addClientConfig(program: Command): void {
       ).conflicts('token'),
     )
     .addOption(
-      new Option('--mirror <url>', 'read the served registries from this running mirror').conflicts([
-        'config',
-        'baseUrl',
-      ]),
+      new Option(
+        '--mirror <url>',
+        'read the served registries from this running mirror; default without a configuration: that of "login"',
+      ).conflicts(['config', 'baseUrl']),
     )
   addTrustOptions(command)
     .addHelpText('after', EXAMPLES)
@@ -126,7 +130,7 @@ export function addClientConfig(program: Command): void {
 
 async function printConfiguration(options: Options): Promise<void> {
   checkCombination(options)
-  const mirror = await (options.mirror === undefined ? readFacts(options) : fetchFacts(options.mirror, options))
+  const mirror = await findFacts(options)
   if (options.programs) return printInstallerConfiguration(mirror)
   const { protocol, hostname, username } = new URL(mirror.baseUrl)
   const hasCredentials = (options.token ?? options.jwt) !== undefined
@@ -144,7 +148,7 @@ async function printConfiguration(options: Options): Promise<void> {
     process.stderr.write(`Replace ${TOKEN_PLACEHOLDER} with a token from the operator of the mirror.\n`)
   } else if (mirror.needsCredentials && !hasCredentials && username === '') {
     process.stderr.write(
-      `This mirror ${options.mirror ? 'was queried with' : 'requires'} credentials; add --token, or --jwt for a job.\n`,
+      `This mirror ${mirror.wasQueried ? 'was queried with' : 'requires'} credentials; add --token, or --jwt for a job.\n`,
     )
   }
 }
@@ -155,6 +159,15 @@ function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needs
   process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
   const needs = [needsCredentials && 'a token', hasOwnAuthority && "the mirror's CA"].filter(Boolean).join(' and ')
   if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/programs.md#other-installers\n`)
+}
+
+/** A configuration comes before a login, because an operator who has both means the configuration. */
+function findFacts(options: Options): Promise<MirrorFacts> {
+  const { mirror, config, baseUrl, set } = options
+  if (mirror !== undefined) return fetchFacts(mirror, options)
+  const isConfigured = (config ?? baseUrl ?? set[0] ?? listConfigFiles(process.cwd())[0]) !== undefined
+  const login = isConfigured || process.env.TERRAMIRROR_URL ? undefined : readLoginUrl()
+  return login ? explainDefault(fetchFacts(login, options), '--mirror or --config names another.') : readFacts(options)
 }
 
 async function readFacts(options: Options): Promise<MirrorFacts> {
@@ -185,7 +198,14 @@ async function fetchFacts(text: string, options: Options): Promise<MirrorFacts> 
   }
   using mirror = await openMirror({ url: new URL(baseUrl), caFile, caFingerprint, ...credentials })
   const { profile, hasPrivateCa = false, hasCredentials = false } = mirror
-  return { ...profile, baseUrl, hasOwnAuthority: hasPrivateCa, needsCredentials: hasCredentials, identities: [] }
+  return {
+    ...profile,
+    baseUrl,
+    hasOwnAuthority: hasPrivateCa,
+    needsCredentials: hasCredentials,
+    wasQueried: true,
+    identities: [],
+  }
 }
 
 function checkCombination({ protocol, direct, git, job, token, jwt }: Options): void {

@@ -1,22 +1,24 @@
 import type { Command } from 'commander'
-import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
+import { attempt } from '../../base/errors.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { note, print } from '../../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { findDefaultUrl } from '../login/default-mirror.ts'
 import { logIn, logOut } from '../login/login.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
 import { addTrustOptions } from './connection-options.ts'
 
 const URL_HELP =
-  "the mirror's base URL or host name; default: TERRAMIRROR_URL, or the mirror that installed this command"
+  "the mirror's base URL or host name; default: TERRAMIRROR_URL, your last login, or the mirror that installed this command"
 
 const HELP = `
 Examples:
   terramirror login https://mirror.example.com/
   terramirror login mirror.example.com:8443 --ca-file ca.pem --no-browser
 
-"exec", "lock" and "client-config --mirror" then use this login and this CA, and renew the token.
+Until "logout", this mirror is the default of "exec", "lock", "install" and "client-config". They use this login and
+this CA, and renew the token.
 `
 
 export function defineLogin(command: Command): void {
@@ -28,11 +30,13 @@ export function defineLogin(command: Command): void {
       const url = readUrl(text)
       const { user, file, refreshToken, expiresAt } = await logIn(url, { ...options, tell: note })
       await print(`Logged in to ${url} as ${user}. The login is stored in ${file}.\n`)
-      await print(`Next: terramirror exec --mirror ${url} -- terraform init\n`)
+      await print('This mirror is now your default. Next: terramirror exec -- terraform init\n')
       if (refreshToken === undefined) {
         note(`The provider issued no refresh token, so this login ends at ${new Date(expiresAt).toLocaleString()}.`)
       }
-      for (const name of ['TERRAMIRROR_TOKEN_FILE', TOKEN_VARIABLE]) {
+      const variables = ['TERRAMIRROR_TOKEN_FILE', TOKEN_VARIABLE]
+      if (attempt(() => readUrl().href) !== url.href) variables.push('TERRAMIRROR_URL')
+      for (const name of variables) {
         if (process.env[name]) note(`${name} is set, and takes precedence over this login.`)
       }
     })
@@ -46,7 +50,7 @@ export function defineLogout(command: Command): void {
 }
 
 /** Also takes a host name, as `terraform login` does. */
-function readUrl(text = process.env.TERRAMIRROR_URL || readInstalledUrl()): URL {
+function readUrl(text = process.env.TERRAMIRROR_URL || findDefaultUrl()): URL {
   if (!text) throw wrongUse("name the mirror's URL, such as https://mirror.example.com/, or set TERRAMIRROR_URL")
   const url = parseBaseUrl(text.includes('://') ? text : `https://${text}`, 'URL')
   if (url.username + url.password !== '') throw wrongUse('URL: leave out the user and password')

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
-import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
 import { Session } from '../exec/session.ts'
+import { findDefaultUrl, readLoginUrl } from '../login/default-mirror.ts'
 import { type OpenMirror, openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
 
@@ -20,7 +20,11 @@ export function addMirrorOptions(command: Command): Command {
   const add = (flags: string, description: string, variable: string): void => {
     addVariableOption(command, flags, description, variable)
   }
-  add('--mirror <url>', `a team's mirror; default: ${readInstalledUrl() ?? 'the built-in one'}`, 'TERRAMIRROR_URL')
+  add(
+    '--mirror <url>',
+    `a team's mirror; default: ${findDefaultUrl() ?? 'that of "login", else the built-in one'}`,
+    'TERRAMIRROR_URL',
+  )
   command.option('--local', "use the built-in mirror instead of a team's")
   addTrustOptions(command)
   add('--token-file <file>', 'a file with the token, instead of TERRAMIRROR_TOKEN', 'TERRAMIRROR_TOKEN_FILE')
@@ -34,11 +38,12 @@ export function addMirrorOptions(command: Command): Command {
 
 /**
  * Opens the mirror that the options name. Below an `exec`, that is the mirror of the `exec`, unless a flag names another.
- * `name` is for messages.
+ * Without any of these, it is the default mirror, and only without that the built-in one. `name` is for messages.
  * @throws CommandError wrong use; MirrorError as `openMirror`
  */
 export async function openMirrorFor(command: Command): Promise<OpenMirror & { readonly name: string }> {
-  const { mirror = readInstalledUrl(), local, ...options } = command.opts<MirrorFlags>()
+  const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
+  const mirror = named ?? findDefaultUrl()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
   const session = local || isFlag ? undefined : await Session.find()
   if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }
@@ -47,5 +52,16 @@ export async function openMirrorFor(command: Command): Promise<OpenMirror & { re
     return { ...opened, name: 'the built-in mirror' }
   }
   const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
-  return { ...(await openMirror({ ...options, url })), name: url.host }
+  const opening = openMirror({ ...options, url })
+  const opened = await (named ? opening : explainDefault(opening, '--local uses the built-in mirror instead.'))
+  return { ...opened, name: url.host }
+}
+
+/** If `work` with the default mirror fails, adds to the message where that default came from, and `remedy`. */
+export function explainDefault<T>(work: Promise<T>, remedy: string): Promise<T> {
+  return work.catch((error: Error) => {
+    const reason = readLoginUrl() ? 'you logged in to it, until "terramirror logout"' : 'it installed this command'
+    error.message += `\nThis mirror is the default because ${reason}. ${remedy}`
+    throw error
+  })
 }

@@ -7,9 +7,10 @@ import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
 import { assertEncrypted, reachMirror } from '../open-mirror.ts'
-import { OidcProvider } from './oidc-provider.ts'
+import { readLoginUrl, writeLoginUrl } from './default-mirror.ts'
+import { type Grant, OidcProvider } from './oidc-provider.ts'
 import { listenForRedirect } from './redirect-listener.ts'
-import { LoginFile, type Tokens } from './stored-login.ts'
+import { LoginFile, type StoredLogin, type Token } from './stored-login.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ['open'],
@@ -25,48 +26,93 @@ export interface LoginOptions extends TrustOptions {
 }
 
 /** A login that the mirror has accepted. */
-export interface Login extends Tokens {
+export interface Login extends StoredLogin {
   readonly user: string
   readonly file: string
 }
 
 /**
- * Signs in at the OIDC provider that a mirror names. The login is stored only if the mirror accepts its token.
+ * Signs in at the OIDC provider that a mirror names. Only if the mirror accepts a token is the login stored, and
+ * the mirror becomes the default.
  * @throws CommandError or MirrorError, with what to do about it
  */
 export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   assertEncrypted(url)
   const file = new LoginFile(url)
   const ca = (await findPrivateCa(url, options)) ?? (await file.read())?.ca
-  const settings = await reachMirror({ url, ca }, undefined, fetchSettings)
-  const client = { issuer: settings.issuer, clientId: settings.clientId, audience: settings.audience, ca }
-  const tokens = await signIn(await OidcProvider.discover(client), settings, options)
-  const { email, preferred_username, sub } = readJwtClaims(tokens.token)
-  const user = String(email ?? preferred_username ?? sub)
-  await reachMirror({ url, ca, getToken: async () => tokens.token }, `the login of ${user}`, async (endpoint) => {
-    using connection = new MirrorConnection(endpoint)
-    // A mirror that also serves anonymous callers ignores a token that matches no identity.
-    if ((await connection.fetchProfile()).identity !== undefined) return
-    throw new CommandError(`${url} does not accept ${user}; its operator can find the reason in the log`)
-  })
+  const { ports, ...settings } = await reachMirror({ url, ca }, undefined, fetchSettings)
+  const { tokens, refreshToken } = await signIn(await OidcProvider.discover({ ...settings, ca }), ports, options)
+  const token = await findAccepted(tokens, { url, ca }, settings)
+  const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
-  await file.write({ ...client, ...tokens })
-  return { ...tokens, user, file: file.path }
+  await file.write(login)
+  await writeLoginUrl(url)
+  return { ...login, user: nameUser(token), file: file.path }
 }
 
-/** Deletes a login and revokes its refresh token. Returns false if there was no login. @throws as `LoginFile` */
+/**
+ * Deletes a login, ends its mirror being the default, and revokes its refresh token. Returns false if there was no login.
+ * @throws as `LoginFile`
+ */
 export async function logOut(url: URL, warn: (text: string) => void): Promise<boolean> {
   const file = new LoginFile(url)
-  if ((await file.read()) === undefined) return false
+  const isDefault = readLoginUrl() === url.href
+  if (!isDefault && (await file.read()) === undefined) return false
   await using _lock = await file.lock()
   const login = await file.read()
   await file.remove()
+  if (isDefault) await writeLoginUrl(undefined)
   try {
     if (login?.refreshToken !== undefined) await (await OidcProvider.discover(login)).revoke(login.refreshToken)
   } catch (error) {
     warn(`the refresh token was deleted here, but not revoked at ${(error as Error).message}`)
   }
   return true
+}
+
+/** Tries each token at the mirror, because a provider may put a claim such as `groups` into only one of them. */
+async function findAccepted(
+  tokens: readonly Token[],
+  mirror: MirrorEndpoint,
+  { issuer, audience }: Pick<LoginSettings, 'issuer' | 'audience'>,
+): Promise<Token> {
+  // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
+  const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
+  let failure: Error | undefined
+  for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
+    try {
+      await assertAccepted(token, mirror)
+      return token
+    } catch (error) {
+      if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
+      failure ??= new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
+    }
+  }
+  const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
+  throw failure ?? new CommandError(message)
+}
+
+async function assertAccepted(token: Token, mirror: MirrorEndpoint): Promise<void> {
+  const user = nameUser(token)
+  await reachMirror({ ...mirror, getToken: async () => token.token }, `the login of ${user}`, async (endpoint) => {
+    using connection = new MirrorConnection(endpoint)
+    // A mirror that also serves anonymous callers ignores a token that matches no identity.
+    if ((await connection.fetchProfile()).identity !== undefined) return
+    throw new CommandError(`${mirror.url} does not accept ${user}; its operator can find the reason in the log`)
+  })
+}
+
+/** A further line for the message, if the token itself shows what is wrong. */
+function explainRejection({ token }: Token, issuer: string): string {
+  const { iss, hasgroups, _claim_names: omitted } = readJwtClaims(token)
+  if (iss !== issuer) return `\nThe token's issuer is ${iss}, but the identity has ${issuer}. They must be identical.`
+  if (!hasgroups && !Object(omitted).groups) return ''
+  return "\nYou are in too many groups for the provider to list them. The mirror's operator can use app roles instead."
+}
+
+function nameUser({ token }: Token): string {
+  const { email, preferred_username, sub } = readJwtClaims(token)
+  return String(email ?? preferred_username ?? sub)
 }
 
 async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
@@ -84,22 +130,22 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
 
 async function signIn(
   provider: OidcProvider,
-  settings: LoginSettings,
+  ports: LoginSettings['ports'],
   { browser, tell }: LoginOptions,
-): Promise<Tokens> {
-  if (!browser && provider.hasDeviceFlow) {
-    return await provider.signInWithCode(settings, (url, code) =>
-      tell(`To sign in, open this page on any device and enter the code ${code}:\n${url}`),
-    )
+): Promise<Grant> {
+  const device = browser ? undefined : await provider.startDeviceFlow().catch((error: Error) => tell(error.message))
+  if (device) {
+    tell(`To sign in, open this page on any device and enter the code ${device.code}:\n${device.url}`)
+    return await device.finish()
   }
-  using redirect = await listenForRedirect(settings.ports)
-  return await provider.signInWithBrowser(settings, redirect, (url) => {
+  using redirect = await listenForRedirect(ports)
+  return await provider.signInWithBrowser(redirect, (url) => {
     if (browser) {
       tell(`Sign in with your browser. If it does not open, go to:\n${url}`)
       openBrowser(url, () => tell('No browser could be started. On a remote machine, use --no-browser.'))
     } else {
       const { port } = new URL(redirect.uri)
-      tell(`The provider has no device flow. Forward the port (ssh -L ${port}:127.0.0.1:${port}), and go to:\n${url}`)
+      tell(`To sign in without a code, forward the port (ssh -L ${port}:127.0.0.1:${port}), and go to:\n${url}`)
     }
   })
 }

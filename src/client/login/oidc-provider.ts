@@ -1,18 +1,43 @@
 import { Readable } from 'node:stream'
 import * as oidc from 'openid-client'
 import { isMirrorError } from '../../base/errors.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { type LoginSettings, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
+import { retryTransient } from '../token-renewal.ts'
 import type { Redirect } from './redirect-listener.ts'
-import type { StoredLogin, Tokens } from './stored-login.ts'
+import type { StoredLogin, Token } from './stored-login.ts'
 
 const REQUEST_LIMIT_SECONDS = 15
 
-type Client = Pick<StoredLogin, 'issuer' | 'clientId' | 'audience' | 'ca'>
-type Request = Pick<LoginSettings, 'scopes' | 'parameters'>
+/** What to do about the errors of providers. */
+const REMEDIES: readonly (readonly [RegExp, string])[] = [
+  [/client_secret is missing/, 'set auth.login.publicClientSecret'],
+  [/_client\)$/, 'register auth.login.clientId there as a public client that may use this flow'],
+  [/Offline tokens not allowed/, 'remove offline_access from auth.login.scopes'],
+  [/\(invalid_scope\)$/, 'change auth.login.scopes'],
+]
+
+type Client = Omit<StoredLogin, keyof Token | 'refreshToken'>
+
+/** What a provider has issued. */
+export interface Grant {
+  /** The JWTs for the mirror's audience, the access token first. Many access tokens are opaque, or for another API. */
+  readonly tokens: readonly Token[]
+  readonly refreshToken: string | undefined
+}
+
+/** A device flow that has begun. */
+export interface DeviceFlow {
+  /** Where the user enters the code. */
+  readonly url: string
+  readonly code: string
+  /** Waits for the user, until the code expires. */
+  finish(): Promise<Grant>
+}
 
 /** The company's OIDC provider, as a public client uses it. All methods throw CommandError, without tokens. */
 export class OidcProvider {
@@ -27,71 +52,100 @@ export class OidcProvider {
   /** Trusts the public CAs, the system's CAs and the mirror's private CA. */
   static async discover(client: Client): Promise<OidcProvider> {
     const options = { timeout: REQUEST_LIMIT_SECONDS, [oidc.customFetch]: createFetch(client.ca ?? []) }
-    const discovering = oidc.discovery(new URL(client.issuer), client.clientId, undefined, oidc.None(), options)
+    const { issuer, clientId, publicClientSecret: secret } = client
+    const authentication = secret === undefined ? oidc.None() : oidc.ClientSecretPost(secret)
+    const discovering = oidc.discovery(new URL(issuer), clientId, undefined, authentication, options)
     return new OidcProvider(client, await explained(client, discovering))
   }
 
-  get hasDeviceFlow(): boolean {
-    return this.#config.serverMetadata().device_authorization_endpoint !== undefined
-  }
-
-  /** The authorization code flow with PKCE. `visit` sends the user to a URL. */
-  async signInWithBrowser(request: Request, redirect: Redirect, visit: (url: URL) => void): Promise<Tokens> {
-    const signIn = async (): Promise<oidc.TokenEndpointResponse> => {
-      const checks = { pkceCodeVerifier: oidc.randomPKCECodeVerifier(), expectedState: oidc.randomState() }
+  /** The authorization code flow with PKCE. `visit` sends the user to a URL, and may be called twice. */
+  async signInWithBrowser(redirect: Redirect, visit: (url: URL) => void): Promise<Grant> {
+    const signIn = async (nonce?: string): Promise<oidc.TokenEndpointResponse> => {
+      const checks = {
+        pkceCodeVerifier: oidc.randomPKCECodeVerifier(),
+        expectedState: oidc.randomState(),
+        ...(nonce && { expectedNonce: nonce }),
+      }
       const url = oidc.buildAuthorizationUrl(this.#config, {
-        ...this.#parametersOf(request),
+        ...this.#client.parameters,
+        ...this.#scope,
+        ...(await createChallenge(checks.pkceCodeVerifier)),
+        ...(nonce && { nonce }),
         redirect_uri: redirect.uri,
         state: checks.expectedState,
-        code_challenge: await oidc.calculatePKCECodeChallenge(checks.pkceCodeVerifier),
-        code_challenge_method: 'S256',
       })
       visit(url)
-      return await oidc.authorizationCodeGrant(this.#config, await redirect.receive(checks.expectedState), checks)
+      const received = await redirect.receive(checks.expectedState)
+      return await oidc.authorizationCodeGrant(this.#config, received, checks, this.#resource)
     }
-    return this.#selectTokens(await explained(this.#client, signIn()))
+    // PKCE makes a nonce unnecessary, and a provider that does not return it would fail the check. Glewlwyd requires one.
+    const signingIn = signIn().catch((error: unknown) => {
+      const needsNonce = error instanceof oidc.AuthorizationResponseError && /nonce/i.test(`${error.error_description}`)
+      return needsNonce ? signIn(oidc.randomNonce()) : Promise.reject(error)
+    })
+    return await this.#readGrant(signingIn)
   }
 
-  /** The device flow. `show` tells the user where to enter which code. Ends when the code expires. */
-  async signInWithCode(request: Request, show: (url: string, code: string) => void): Promise<Tokens> {
-    const signIn = async (): Promise<oidc.TokenEndpointResponse> => {
-      const device = await oidc.initiateDeviceAuthorization(this.#config, this.#parametersOf(request))
-      show(device.verification_uri_complete ?? device.verification_uri, device.user_code)
-      return await oidc.pollDeviceAuthorizationGrant(this.#config, device)
-    }
-    return this.#selectTokens(await explained(this.#client, signIn()))
+  /** Also throws if the provider has no device flow, or none for this client. */
+  async startDeviceFlow(): Promise<DeviceFlow> {
+    const metadata = this.#config.serverMetadata()
+    if (!metadata.device_authorization_endpoint) throw new CommandError(`${this.#client.issuer} has no device flow`)
+    // RFC 8628 has no PKCE, but Keycloak requires it here from a client that must use it in the browser.
+    const verifier = metadata.supportsPKCE() ? oidc.randomPKCECodeVerifier() : undefined
+    const request = { ...this.#client.parameters, ...this.#scope, ...(verifier && (await createChallenge(verifier))) }
+    const device = await explained(this.#client, oidc.initiateDeviceAuthorization(this.#config, request))
+    const proof = { ...this.#resource, ...(verifier && { code_verifier: verifier }) }
+    const poll = () => oidc.pollDeviceAuthorizationGrant(this.#config, device, proof)
+    const url = device.verification_uri_complete ?? device.verification_uri
+    return { url, code: device.user_code, finish: () => this.#readGrant(retryTransient(poll)) }
   }
 
-  async refresh(refreshToken: string): Promise<Tokens> {
-    const response = await explained(this.#client, oidc.refreshTokenGrant(this.#config, refreshToken))
-    return { refreshToken, ...this.#selectTokens(response) }
+  /** Entra ID needs the scopes again. Other providers reject them if they did not grant all of them. */
+  refresh(refreshToken: string): Promise<Grant> {
+    const request = (scope = {}) => oidc.refreshTokenGrant(this.#config, refreshToken, { ...this.#resource, ...scope })
+    const refreshing = request(this.#scope).catch((error: unknown) => {
+      const isScope = error instanceof oidc.ResponseBodyError && /^invalid_(?:scope|request)$/.test(error.error)
+      return isScope && this.#scope.scope ? request() : Promise.reject(error)
+    })
+    return this.#readGrant(refreshing)
   }
 
+  /** Does nothing at a provider without a revocation endpoint, such as Entra ID or Dex. */
   async revoke(refreshToken: string): Promise<void> {
+    if (!this.#config.serverMetadata().revocation_endpoint) return
     const hint = { token_type_hint: 'refresh_token' }
     await explained(this.#client, oidc.tokenRevocation(this.#config, refreshToken, hint))
   }
 
-  #parametersOf({ scopes, parameters }: Request): Record<string, string> {
+  get #scope(): Record<string, string> {
     // Some providers issue refresh tokens without this scope, and reject scopes that they do not know.
     const isUnknown = this.#config.serverMetadata().scopes_supported?.includes(OFFLINE_SCOPE) === false
-    return { ...parameters, scope: scopes.filter((scope) => !(isUnknown && scope === OFFLINE_SCOPE)).join(' ') }
+    const scope = this.#client.scopes?.filter((each) => !(isUnknown && each === OFFLINE_SCOPE)).join(' ')
+    return scope ? { scope } : {}
   }
 
-  /** Many providers issue opaque access tokens, or ones for their own API. The ID token serves then. */
-  #selectTokens({ access_token, id_token = '', refresh_token }: oidc.TokenEndpointResponse): Tokens {
-    const { issuer, audience } = this.#client
-    const now = Date.now()
-    for (const token of [access_token, id_token]) {
-      const { aud, exp, iat } = readJwtClaims(token)
-      if (typeof exp !== 'number' || ![aud].flat().includes(audience)) continue
-      const lifeMs = exp * 1000 - (typeof iat === 'number' ? iat * 1000 : now)
-      const tokens = { token, renewAt: now + lifeMs / 2, expiresAt: now + lifeMs }
-      return refresh_token === undefined ? tokens : { ...tokens, refreshToken: refresh_token }
-    }
-    const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
-    throw new CommandError(message)
+  /** RFC 8707: each token request names the API again. */
+  get #resource(): Record<string, string> {
+    const resource = this.#client.parameters?.resource
+    return resource ? { resource } : {}
   }
+
+  async #readGrant(request: Promise<oidc.TokenEndpointResponse>): Promise<Grant> {
+    const response = await explained(this.#client, request)
+    const now = Date.now()
+    const tokens = (['access_token', 'id_token'] as const).flatMap((kind) => {
+      const token = response[kind] ?? ''
+      const { aud, exp, iat } = readJwtClaims(token)
+      if (typeof exp !== 'number' || ![aud].flat().includes(this.#client.audience)) return []
+      const lifeMs = exp * 1000 - (typeof iat === 'number' ? iat * 1000 : now)
+      return { token, kind, renewAt: now + lifeMs / 2, expiresAt: now + lifeMs }
+    })
+    return { tokens, refreshToken: response.refresh_token }
+  }
+}
+
+async function createChallenge(verifier: string): Promise<Record<string, string>> {
+  return { code_challenge: await oidc.calculatePKCECodeChallenge(verifier), code_challenge_method: 'S256' }
 }
 
 /** The global `fetch` uses neither the proxy variables nor the system's CAs. */
@@ -107,24 +161,28 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
     }
     const { status, headers: received, body: bytes } = await fetchWhole(new URL(target), request, ca)
     const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
+    // Google's device flow is older than RFC 8628, and has another name for this.
+    const json = parseJsonObject(bytes)
+    if (json?.verification_url) return Response.json({ verification_uri: json.verification_url, ...json }, init)
     return new Response(bytes.length === 0 ? null : new Uint8Array(bytes), init)
   }
 }
 
 function explained<T>({ issuer }: Client, work: Promise<T>): Promise<T> {
   return work.catch((error: Error) => {
-    throw new CommandError(`${issuer}: ${describeFailure(error)}`)
+    throw new CommandError(`${issuer}: ${describeFailure(error)}`, { cause: error })
   })
 }
 
 function describeFailure(error: Error): string {
   if (error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError) {
-    const hint = /_client$/.test(error.error)
-      ? '. Register auth.login.clientId there as a public client, without a secret'
-      : ''
-    return `${error.error_description ?? 'the request was rejected'} (${error.error})${hint}`
+    const reason = `${error.error_description ?? 'the request was rejected'} (${error.error})`
+    const [, remedy] = REMEDIES.find(([pattern]) => pattern.test(reason)) ?? []
+    return remedy === undefined ? reason : `${reason}. The mirror's operator can ${remedy}`
   }
   const { cause } = error
+  const { attribute, body } = Object(cause)
+  if (attribute === 'issuer') return `it calls itself ${body.issuer}. The identity's issuer must be exactly that`
   if (cause instanceof Response) return `${error.message} (HTTP ${cause.status})`
   if (!isMirrorError(cause)) return cause instanceof Error ? cause.message : error.message
   return cause.is('UPSTREAM_TLS') ? `${cause.message}. Set NODE_EXTRA_CA_CERTS to the file of its CA` : cause.message

@@ -9,21 +9,24 @@ import { LoginSettings } from '../../terraform/protocol/login.ts'
 import { lockDirectory } from '../directory-lock.ts'
 import { findConfigDirectory } from '../user-directories.ts'
 
-/** Longer than a renewal, which makes two requests to the provider. */
-const LOCK_LIMIT_MS = 45_000
+/** Longer than a renewal, which makes up to three requests to the provider. */
+const LOCK_LIMIT_MS = 60_000
 
 /** Times are milliseconds since 1970 on this machine's clock, which may differ from the provider's. */
-const Tokens = z.object({
+const Token = z.object({
   token: z.string(),
   renewAt: z.number(),
   expiresAt: z.number(),
-  refreshToken: z.string().optional(),
+  /** Which of the provider's tokens this is. Older releases did not store it, and took the first with the audience. */
+  kind: z.enum(['access_token', 'id_token']).optional(),
 })
-export type Tokens = z.infer<typeof Tokens>
+export type Token = z.infer<typeof Token>
 
 const StoredLogin = z.object({
-  ...LoginSettings.pick({ issuer: true, clientId: true, audience: true }).shape,
-  ...Tokens.shape,
+  // Older releases stored no scopes and parameters.
+  ...LoginSettings.omit({ ports: true }).partial({ scopes: true, parameters: true }).shape,
+  ...Token.shape,
+  refreshToken: z.string().optional(),
   /** The mirror's private CA certificates, as PEM. */
   ca: z.array(z.string()).optional(),
 })

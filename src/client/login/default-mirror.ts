@@ -1,0 +1,31 @@
+import { readFileSync } from 'node:fs'
+import { rm } from 'node:fs/promises'
+import { join } from 'node:path'
+import { attempt } from '../../base/errors.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
+import { withStorageErrors } from '../../base/files/storage-error.ts'
+import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
+import { findConfigDirectory } from '../user-directories.ts'
+
+/** The base URL of the mirror to use if no flag or variable names one. Undefined for the built-in mirror. */
+export function findDefaultUrl(): string | undefined {
+  return readLoginUrl() ?? readInstalledUrl()
+}
+
+/** The base URL of the mirror of the last login, until its logout. */
+export function readLoginUrl(): string | undefined {
+  return attempt(() => new URL(readFileSync(findFile(), 'utf8')).href)
+}
+
+/** Sets or removes what `readLoginUrl` returns. @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */
+export function writeLoginUrl(url: URL | undefined): Promise<void> {
+  const file = findFile()
+  return withStorageErrors('write', file, () =>
+    url === undefined ? rm(file, { force: true }) : writeAtomically(file, `${url}\n`, { mode: 0o600 }),
+  )
+}
+
+/** Not part of `login.json`, from which a renewal by an older release drops all keys that it does not know. */
+function findFile(): string {
+  return join(findConfigDirectory(), 'logins', 'default')
+}

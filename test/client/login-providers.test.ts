@@ -1,0 +1,159 @@
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { writeFile } from 'node:fs/promises'
+import { createServer } from 'node:https'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { logIn, logOut } from '../../src/client/login/login.ts'
+import { keepRenewed } from '../../src/client/login/renewal.ts'
+import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
+import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
+import { startOrigin } from '../fixtures/origin/origin.ts'
+import { sharedAuthority } from '../fixtures/tls-fixture.ts'
+
+/* Habits of providers that cannot run here, from their documentation and from public bug reports. */
+
+type Form = Record<string, string>
+/** Members that replace those of the usual response of an endpoint. With `error`, the status is 400. */
+type Habit = (form: Form) => object | Promise<object>
+
+const V1_ISSUER = 'https://sts.example.test/tenant/'
+const opened = new AsyncDisposableStack()
+const keys = await generateKeyPair('ES256')
+let habits: Partial<Record<'discovery' | 'device' | 'token', Habit>>
+let mirror: LocalMirror
+let issuer: string
+
+const sign = (claims = {}) =>
+  new SignJWT({ iss: issuer, aud: 'cli', sub: 'alice', groups: ['staff'], ...claims })
+    .setProtectedHeader({ alg: 'ES256' })
+    .setIssuedAt()
+    .setExpirationTime('1h')
+    .sign(keys.privateKey)
+
+async function respond(path: string | undefined, form: Form): Promise<object> {
+  if (path === '/token') {
+    const tokens = { token_type: 'Bearer', access_token: 'opaque', id_token: await sign(), refresh_token: 'first' }
+    return { ...tokens, ...(await habits.token?.(form)) }
+  }
+  if (path === '/device') {
+    const device = { device_code: 'd', user_code: 'U', verification_uri: issuer, expires_in: 60, interval: 0.001 }
+    return { ...device, ...(await habits.device?.(form)) }
+  }
+  const endpoints = { token_endpoint: `${issuer}/token`, device_authorization_endpoint: `${issuer}/device` }
+  return { issuer, id_token_signing_alg_values_supported: ['ES256'], ...endpoints, ...(await habits.discovery?.(form)) }
+}
+
+function configure(...identities: object[]): Promise<void> {
+  const staff = { name: 'staff', issuer, audience: 'cli', claims: { groups: 'staff' }, keys: 'keys.json' }
+  const login = { identity: 'staff', clientId: 'cli' }
+  return mirror.reload({ auth: { identities: identities.map((each) => ({ ...staff, ...each })), login } })
+}
+
+const signIn = (tell = (_: string) => {}) =>
+  logIn(new URL(mirror.url), { browser: false, caFile: join(mirror.folder, 'all.pem'), tell })
+
+async function renew(login: StoredLogin): Promise<string> {
+  const expired = { ...login, renewAt: 0, expiresAt: 0 }
+  await new LoginFile(new URL(mirror.url)).write(expired)
+  return await keepRenewed(new URL(mirror.url), expired)()
+}
+
+beforeAll(async () => {
+  const authority = await sharedAuthority()
+  const server = createServer(await authority.issue(['localhost']), async (request, response) => {
+    const body = await respond(request.url, Object.fromEntries(new URLSearchParams(await text(request))))
+    response.writeHead('error' in body ? 400 : 200, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+  })
+  await once(opened.use(server).listen(0, '127.0.0.1'), 'listening')
+  issuer = `https://localhost:${(server.address() as AddressInfo).port}`
+  mirror = opened.use(await startMirror({ origin: opened.use(await startOrigin()) }))
+  await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify({ keys: [await exportJWK(keys.publicKey)] }))
+  await writeFile(join(mirror.folder, 'all.pem'), `${authority.caPem}\n${mirror.caPem}`)
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.folder, 'user'))
+  opened.defer(() => void vi.unstubAllEnvs())
+})
+beforeEach(() => {
+  habits = {}
+  return configure({})
+})
+afterAll(() => opened.disposeAsync())
+
+test('the device flow has PKCE, which Keycloak can require', async () => {
+  const forms: Form[] = []
+  const record = (form: Form) => ({ count: forms.push(form) })
+  habits = { discovery: () => ({ code_challenge_methods_supported: ['S256'] }), device: record, token: record }
+  await signIn()
+  const code_challenge = hash('sha256', forms[1]?.code_verifier ?? '', 'base64url')
+  expect(forms[0]).toMatchObject({ code_challenge, code_challenge_method: 'S256' })
+})
+
+test("the device flow takes Google's name for its URL", async () => {
+  habits.device = () => ({ verification_uri: undefined, verification_url: 'https://enter.example.test/' })
+  const tell = vi.fn()
+  await signIn(tell)
+  expect(tell).toHaveBeenCalledExactlyOnceWith(expect.stringContaining('https://enter.example.test/'))
+})
+
+test.each<[string, Habit]>([
+  [
+    'needs the scopes, as Entra ID does',
+    ({ scope }) => (scope?.includes('openid') ? {} : { error: 'invalid_request' }),
+  ],
+  ['did not grant all scopes', ({ scope }) => (scope ? { error: 'invalid_scope' } : {})],
+])('a login is renewed at a provider that %s', async (_, habit) => {
+  const login = await signIn()
+  habits.token = habit
+  expect(await renew(login)).not.toBe(login.token)
+})
+
+test('a renewal without an ID token keeps the rotated refresh token', async () => {
+  const login = await signIn()
+  habits.token = () => ({ id_token: undefined, refresh_token: 'second' })
+  await expect(renew(login)).rejects.toThrow('without an ID token')
+  expect(await new LoginFile(new URL(mirror.url)).read()).toMatchObject({ refreshToken: 'second' })
+})
+
+test.each([
+  ["names another issuer, as Entra ID's do", { iss: V1_ISSUER }],
+  ['lacks the groups', { groups: undefined }],
+])('the ID token is used, also after a renewal, if the access token %s', async (_, claims) => {
+  const access_token = await sign(claims)
+  habits.token = () => ({ access_token })
+  const login = await signIn()
+  expect([login.token, await renew(login)]).not.toContain(access_token)
+})
+
+test('an access token of another issuer is used if only its identity matches', async () => {
+  await configure({ claims: { groups: 'none' } }, { name: 'v1', issuer: V1_ISSUER })
+  const access_token = await sign({ iss: V1_ISSUER })
+  habits.token = () => ({ access_token })
+  const login = await signIn()
+  expect([login.token, await renew(login), await renew({ ...login, kind: undefined })]).toEqual(
+    Array(3).fill(access_token),
+  )
+})
+
+test('a rejection names the issuer of the token if the identity differs by a slash', async () => {
+  await configure({ issuer: `${issuer}/` })
+  await expect(signIn()).rejects.toThrow(`issuer is ${issuer}, but the identity has ${issuer}/.`)
+})
+
+test.each<[string, Habit]>([
+  ['too many groups', async () => ({ id_token: await sign({ groups: undefined, _claim_names: { groups: 'src1' } }) })],
+  ['publicClientSecret', () => ({ error: 'invalid_request', error_description: 'client_secret is missing.' })],
+  ['remove offline_access', () => ({ error: 'not_allowed', error_description: 'Offline tokens not allowed for the…' })],
+])('a failed login mentions "%s" where that helps', async (remedy, habit) => {
+  habits.token = habit
+  await expect(signIn()).rejects.toThrow(remedy)
+})
+
+test('logout does not warn at a provider without a revocation endpoint', async () => {
+  await signIn()
+  const warn = vi.fn()
+  expect(await logOut(new URL(mirror.url), warn)).toBe(true)
+  expect(warn).not.toHaveBeenCalled()
+})
