@@ -128,8 +128,8 @@ export function listOpenIdentities(auth: AuthConfig | undefined): { path: KeyPat
 }
 
 /** Earlier releases accepted any claims for Google. A configuration that one of them could load must keep starting. */
-function isTolerated({ issuer }: IdentityConfig, { login }: AuthConfig): boolean {
-  return normalizeIssuer(issuer) === GOOGLE && login?.publicClientSecret === undefined
+function isTolerated({ issuer, admin }: IdentityConfig, { login }: AuthConfig): boolean {
+  return normalizeIssuer(issuer) === GOOGLE && (admin ?? login?.publicClientSecret ?? login?.browser) === undefined
 }
 
 /** Google's tokens may name their issuer without the scheme. */

@@ -30,7 +30,7 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
   function configure(audience: string, claims: object, parameters = {}): Promise<void> {
     const { issuer, address } = provider
     const connection = { address, caFile: 'sso.pem', allowPrivateAddresses: true }
-    const identities = [{ name: 'staff', issuer, audience, claims, ...connection }]
+    const identities = [{ name: 'staff', issuer, audience, claims, admin: { role: 'read' }, ...connection }]
     const login = { identity: 'staff', clientId: 'terramirror', ports: [port, port], parameters }
     return mirror.reload({ auth: { identities, login } })
   }
@@ -44,7 +44,7 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
     return signIn(child, { issuer: provider.issuer, visit })
   }
 
-  test.each([[[]], [['--no-browser']]])('with the flags %j gets an access token, and renews it', async (flags) => {
+  test.each([[[]], [['--no-browser']]])('with the flags %j gets an access token, and renews it for any command', async (flags) => {
     await configure(RESOURCE, { email: '*@example.test' }, { resource: RESOURCE })
     await using laptop = await createLaptop(provider, mirror)
     const { code, output } = await logIn(laptop, 'alice', flags)
@@ -52,6 +52,8 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
     expect(output.includes('enter the code')).toBe(flags.length > 0)
     await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
     expect(await laptop.exec(['true'])).toMatchObject({ code: 0 })
+    await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
+    expect(await laptop.terramirror(['stats', '--server', mirror.adminUrl])).toMatchObject({ code: 0 })
     expect(await laptop.terramirror(['logout'])).toMatchObject({ code: 0, stderr: '' })
   })
 

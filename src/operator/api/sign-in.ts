@@ -1,5 +1,5 @@
-import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
 import { type Credentials, findCredentials, findGitHubCredentials } from '../../client/credentials.ts'
+import { findDefaultUrl } from '../../client/login/default-mirror.ts'
 import { LoginFile } from '../../client/login/stored-login.ts'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import type { Endpoint } from './endpoint.ts'
@@ -37,7 +37,7 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
 }
 
 function findOwnMirror({ name, isConfigured }: Endpoint): URL | undefined {
-  const text = process.env.TERRAMIRROR_URL || readInstalledUrl() || ''
+  const text = process.env.TERRAMIRROR_URL || findDefaultUrl() || ''
   const isSameHost = !isConfigured && URL.parse(text)?.hostname === new URL(name).hostname
   return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
 }

@@ -88,16 +88,18 @@ export class OidcBrowserLogin implements BrowserLogin {
         resource ? { resource } : {},
       )
       .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
-    // The same choice as that of "terramirror login", so that a person has the same claims in both.
+    // A claim may be in only one of the tokens. The order is that of "terramirror login", so a person has one identity in both.
     const { iss, aud } = attempt(() => decodeJwt(accessToken)) ?? {}
     const isOurs = iss === identity.issuer && [aud].flat().includes(identity.audience)
-    const verifying = isOurs ? accessTokens.verify(accessToken) : idTokens.verify(idToken)
-    const verified = await verifying.catch((error: unknown) => {
-      if (!isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
-      const { holder, reason } = error.fields
-      const message = `this mirror does not accept ${holder?.user ?? 'your account'}: ${reason}. Its operator can find the details under this request id`
-      throw new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
-    })
+    const byAccessToken = isOurs ? await accessTokens.verify(accessToken).catch(() => undefined) : undefined
+    const verified =
+      byAccessToken ??
+      (await idTokens.verify(idToken).catch((error: unknown) => {
+        if (!isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
+        const { holder, reason } = error.fields
+        const message = `this mirror does not accept ${holder?.user ?? 'your account'}: ${reason}. Its operator can find the details under this request id`
+        throw new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
+      }))
     const account = this.accounts.find(({ name }) => name === verified?.identity.name)
     if (verified === undefined || account === undefined)
       throw explain(new Error('it issued no ID token'), identity.issuer)

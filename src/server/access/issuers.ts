@@ -79,7 +79,8 @@ export class Issuers {
       )
       return undefined
     }
-    const client = { id: login.browser.clientId ?? login.clientId, secret: login.browser.clientSecret }
+    const { clientId: id = login.clientId, clientSecret } = login.browser
+    const client = { id, secret: clientSecret ?? (id === login.clientId ? login.publicClientSecret : undefined) }
     const { OidcBrowserLogin } = await import('./browser-login.ts')
     return new OidcBrowserLogin({
       login,

@@ -7,7 +7,9 @@ import { askAdmin } from '../../fixtures/admin-client.ts'
 import { type Glewlwyd, PASSWORD, RESOURCE, startGlewlwyd } from '../../fixtures/glewlwyd.ts'
 import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { useEngine } from '../fleet/fleet.suite.ts'
 import { chromiumAvailable, launchBrowser, openPage } from '../ui/browser.ts'
 import { as, HOST, startTeamsOrigin, twoTeams } from './two-teams.ts'
 
@@ -20,7 +22,8 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
   let mirror: LocalMirror
   /** Shares only the key of its links with the first. */
   let second: LocalMirror
-  let dispatcher: Agent
+  const dispatcher = resources.adopt(new Agent({ connect: { rejectUnauthorized: false } }), (agent) => agent.destroy())
+  const openFleet = useEngine('memory')
 
   function configOf({ teams = ['operators', 'red', 'blue'], login = {}, audience = 'terramirror' } = {}) {
     const connection = {
@@ -61,10 +64,6 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     for (const [name, group] of Object.entries({ rita: 'red', bob: 'blue', olga: 'operators', eve: 'guests' }))
       await provider.addUser({ name, email: `${name}@acme.example`, groups: [group] })
     for (const team of ['red', 'blue']) await mirror.archive(`${team}/widget`, '1.0.0', 'linux_amd64', as(team))
-    dispatcher = resources.adopt(
-      new Agent({ connect: { ca: [mirror.caPem, second.caPem, provider.caPem] } }),
-      (agent) => agent.destroy(),
-    )
   }, 120_000)
   afterAll(() => resources.disposeAsync())
 
@@ -179,7 +178,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect((await signIn('rita', mirror.url, next)).location).toBe('./')
   })
 
-  test('a session works on every mirror with the same key, only for reading, and never for the admin listener', async () => {
+  test('a session works on every mirror with the same key, and never for the admin listener', async () => {
     const { callback, cookie: pending } = await authorize('olga')
     const { cookie } = await open(callback.replace(mirror.url, second.url), pending)
     for (const { url } of [mirror, second]) expect((await open(`${url}browse/providers`, cookie)).status).toBe(200)
@@ -188,6 +187,23 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     const { cookie: operator } = await signIn('olga', `${mirror.adminUrl}console/`)
     expect((await open(`${mirror.adminUrl}console/`, operator)).status).toBe(200)
     expect((await askAdmin(mirror, '/stats', { token: null, headers: { cookie: operator } })).status).toBe(401)
+  })
+
+  test('in a fleet, another replica finishes a sign-in, and all accept the session', async () => {
+    await using fleet = await openFleet()
+    const { auth, policies } = configOf({ login: { browser: { clientId: 'fleet' } } })
+    const config = { auth: { ...auth, linkKey: undefined }, policies, admin: { listen: { port: 0 } } }
+    const [a, b] = [await fleet.start({ config }), await fleet.start({ config })]
+    const bases = [
+      [a.url, b.url],
+      [`${a.adminUrl}console/`, `${b.adminUrl}console/`],
+    ] as const
+    await provider.addClient({ id: 'fleet', redirectUris: bases.map(([base]) => `${base}callback`) })
+    for (const [first, other] of bases) {
+      const { callback, cookie: pending } = await authorize('olga', first)
+      const { cookie } = await open(callback.replace(first, other), pending)
+      for (const base of [first, other]) expect((await open(base, cookie)).text).toContain('olga@acme.example')
+    }
   })
 
   test('sessions end when their identity is removed, and when they are signed out; others go on', async () => {
@@ -221,6 +237,8 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(await challengeAt('docs/')).not.toContain('Basic')
     expect(await challengeAt('sign-in?token')).toContain('Basic')
     expect((await mirror.ask('/docs/')).headers['www-authenticate']).toContain('Basic')
+    const { stdout } = await runCommand(['config', '--config', join(mirror.folder, 'config.yaml')])
+    expect([stdout.includes('clientSecret'), stdout.includes('planted')]).toEqual([true, false])
     expect((await mirror.ask('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
   })
 
