@@ -56,7 +56,7 @@ function login() {
     }),
     publicClientSecret: z.string().min(1).exactOptional().meta({
       description:
-        '**Not kept secret: anyone can read it at `/v1/login`.** Only for a provider such as Google, which gives desktop clients a "secret". Never use the secret of a confidential client.',
+        'Public, not secret: anyone can read it at `/v1/login`. Only for a provider such as Google, which gives desktop clients a "secret". Never use the secret of a confidential client.',
       example: 'GOCSPX-of-a-desktop-client',
     }),
     scopes: z
