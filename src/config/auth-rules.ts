@@ -77,6 +77,12 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
       'expected the name of an entry of auth.identities whose issuer is an https URL',
     )
   }
+  if (login?.publicClientSecret !== undefined && login.publicClientSecret === login.browser?.clientSecret) {
+    report(
+      ['auth', 'login', 'browser', 'clientSecret'],
+      'the same as publicClientSecret, which anyone can read; remove one',
+    )
+  }
   const names = new Set(Object.keys(auth.tokens))
   for (const [index, identity] of auth.identities.entries()) {
     const path = ['auth', 'identities', index]
@@ -96,6 +102,11 @@ function checkRole(
 ): void {
   if (admin === undefined) return
   if (Object.keys(claims).length === 0) report('every account at the issuer would get this role; add "claims"')
+  if (claims.groups_direct && !(claims.auth_time ?? claims.project_id ?? claims.project_path)) {
+    report(
+      'any GitLab CI job that a member starts, in any project, would get this role; add auth_time: "*" to "claims"',
+    )
+  }
   const wider = earlier.find(
     (other) =>
       other.issuer === issuer &&
