@@ -65,7 +65,7 @@ const LOGGED: Readonly<Record<string, string>> = {
   'origin-html':
     'WARN … [UPSTREAM_INVALID] https://registry.acme.example/v1/providers/acme/origin-html/versions is not a valid provider registry response: expected JSON, found a web page (text/html)',
   'private-address':
-    'WARN … [UPSTREAM_REFUSED] Refused to connect to https://…/widget.zip: … is not a public address, and the origin does not set allowPrivateAddresses',
+    'WARN … [UPSTREAM_REFUSED] Refused to connect to https://…/widget.zip: … is not a public address, and allowPrivateAddresses is not set',
   'bad-signature':
     'WARN … [SIGNATURE_INVALID] the signature of SHA256SUMS from …_SHA256SUMS.sig is not valid: no readable key has id …',
   'checksum-mismatch': 'WARN … [CHECKSUM_MISMATCH] … has SHA-256 …, but … is published; rejected',

@@ -145,7 +145,7 @@ async function signIn(
       openBrowser(url, () => tell('No browser could be started. On a remote machine, use --no-browser.'))
     } else {
       const { port } = new URL(redirect.uri)
-      tell(`To sign in without a code, forward the port (ssh -L ${port}:127.0.0.1:${port}), and go to:\n${url}`)
+      tell(`To sign in without a code, forward the port (ssh -L ${port}:127.0.0.1:${port} HOST), and go to:\n${url}`)
     }
   })
 }

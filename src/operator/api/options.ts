@@ -3,6 +3,7 @@ import { type Command, Option } from 'commander'
 import { isMirrorError } from '../../base/errors.ts'
 import { createAgent, selectProxy, sendHttp } from '../../base/net/http-transport.ts'
 import { ensureMainLocalMirror } from '../../client/built-in-mirror/local-mirror.ts'
+import { wrongUse } from '../../command-line/command-error.ts'
 import { addConfigOptions, type ConfigOptions, loadConfigFor } from '../../command-line/config-options.ts'
 import { note, withWaitNotice } from '../../command-line/terminal/output.ts'
 import { ADMIN_TOKEN_VARIABLE } from '../../config/load.ts'
@@ -44,7 +45,7 @@ export function addAdminOptions(command: Command, examples: readonly string[]): 
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
     .option('--token <token>', `the token itself; prefer --token-file or ${ADMIN_TOKEN_VARIABLE}`)
-    .option('--mirror <url>', 'the mirror whose login to use, if the admin API has another host name')
+    .option('--mirror <url>', 'with --server: the mirror whose login to use, if the admin API has another host name')
     .option('--audience <text>', "for the OIDC token of a GitHub Actions job; default: the mirror's URL, else --server")
     .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')
     .option('--json', 'print the result as JSON', false)
@@ -67,6 +68,9 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
       trust: { options: { ca: [mirror.ca] }, trusted: 'the CA of the built-in mirror' },
       version: versionOf(command),
     })
+  }
+  if (options.mirror !== undefined && server === undefined) {
+    throw wrongUse('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
   }
   const given = server === undefined ? undefined : parseEndpoint(server)
   const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const

@@ -54,7 +54,7 @@ async function readToken(file: string, { source, isOurs }: { source: string; isO
 function explain(errno: string, file: string): string {
   const others = `${ADMIN_TOKEN_VARIABLE} or --token-file FILE`
   if (errno === 'ENOENT') {
-    return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others}`
+    return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others} or a login`
   }
   if (errno === 'EACCES')
     return `no token: permission denied for ${file}; run this as the user of the mirror, or give ${others}`

@@ -33,7 +33,10 @@ interface Account extends SignedOwner {
   readonly inPath?: boolean
 }
 
-/** The gate of a mirror with `auth`. A link counts before a token in the path, that before a header, and that before a cookie. */
+/**
+ * The gate of a mirror with `auth`. A link counts before a token in the path, and that before a header. A session counts
+ * before a header too, because a browser keeps sending a password that was once entered.
+ */
 export class AuthGate implements Gate {
   readonly anonymous: Caller | undefined
   readonly #parts: AuthGateParts
@@ -59,9 +62,9 @@ export class AuthGate implements Gate {
   identify({ token, pathToken, link, session }: Credentials): Caller | Promise<Caller> {
     if (link !== undefined) return this.#byLink(link)
     if (pathToken !== undefined) return this.#byPath(pathToken)
-    if (token !== undefined) return this.#byHeader(token)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
+    if (token !== undefined) return this.#byHeader(token)
     if (this.anonymous !== undefined) return this.anonymous
     const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
     throw new MirrorError('CREDENTIALS_MISSING', message, {})

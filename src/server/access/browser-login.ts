@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache'
 import * as oidc from 'openid-client'
 import { Budget } from '../../base/concurrency/budget.ts'
 import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { nameOf } from '../../base/token-holder.ts'
 import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
 import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
@@ -41,7 +42,6 @@ export class OidcBrowserLogin implements BrowserLogin {
   readonly #discovered = new LRUCache<'', oidc.Configuration>({
     max: 1,
     ttl: DISCOVERY_FRESH_MS,
-    allowStaleOnFetchRejection: true,
     fetchMethod: () => this.#discover(),
   })
 
@@ -97,7 +97,7 @@ export class OidcBrowserLogin implements BrowserLogin {
       (await idTokens.verify(idToken).catch((error: unknown) => {
         if (!isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
         const { holder, reason } = error.fields
-        const message = `this mirror does not accept ${holder?.user ?? 'your account'}: ${reason}. Its operator can find the details under this request id`
+        const message = `this mirror does not accept ${holder ? `the account ${nameOf(holder)}` : 'your account'}: ${reason}. Its operator can find the details under this request id`
         throw new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
       }))
     const account = this.accounts.find(({ name }) => name === verified?.identity.name)

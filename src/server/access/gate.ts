@@ -69,6 +69,8 @@ export interface LoginOffer {
 export interface IdentityMatch {
   readonly identity: IdentityConfig
   readonly holder: TokenHolder
+  /** Why the earlier identities do not match. Only for operators. */
+  readonly mismatches?: readonly string[]
 }
 
 /** An identity as the owner of sessions. */

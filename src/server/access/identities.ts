@@ -3,7 +3,7 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { findHolder, findUnmatched } from './claims.ts'
+import { findClaim, findHolder, findUnmatched } from './claims.ts'
 import type { IdentityMatch } from './gate.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
@@ -68,12 +68,11 @@ export class Identities {
       if (claim === undefined && isExpired) break
       if (claim === undefined) {
         const validUntil = Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS)
-        return { identity: config, holder: findHolder(payload), validUntil }
+        return { identity: config, holder: findHolder(payload), mismatches, validUntil }
       }
       isValid = true
-      mismatches.push(
-        `${config.name} requires ${claim} to match "${pattern}", but it does not match for ${holder?.subject}`,
-      )
+      const fault = findClaim(payload, claim) === undefined ? 'the claim is missing' : 'it does not match'
+      mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but ${fault} for ${holder?.subject}`)
     }
     if (isExpired) {
       const message =
@@ -82,7 +81,7 @@ export class Identities {
     }
     const cause = new Error(mismatches.join('; ') || `no identity has the issuer ${redactUrl(issuer).slice(0, 200)}`)
     if (isValid) reason = 'its claims match no identity'
-    const message = `the JWT was rejected: ${reason}; the operator can check it with "terramirror doctor"`
+    const message = `the JWT was rejected: ${reason}; the operator can find the details in the mirror's log`
     throw new MirrorError('TOKEN_REFUSED', message, { reason, ...(holder && { holder }) }, cause)
   }
 

@@ -37,7 +37,11 @@ export function createAdminRequestListener(
       if ('name' in caller && caller.name) fields.operator = caller.name
       if (!('refusal' in caller)) return findHostileTarget(incoming.url ?? '')
       observer.tokenRefused(caller.refusal)
-      void audit.recordUnauthorized({ client: clientOf(incoming), requestId })
+      void audit.recordUnauthorized({
+        client: clientOf(incoming),
+        requestId,
+        ...('error' in caller && caller.name && { who: caller.name }),
+      })
       return unauthorized(incoming.url ?? '', caller)
     },
   })

@@ -2,7 +2,7 @@ import type { Journal } from '../store/journal.ts'
 
 /** One line: what someone did or tried to do. */
 export interface AuditEntry {
-  /** The name of the operator; null for requests without a valid token. */
+  /** The name of the operator; null if the request has no token with a known holder. */
   readonly who: string | null
   /** With `subject`, if `who` is the person or project in a JWT. */
   readonly identity?: string
@@ -69,7 +69,7 @@ export class AuditLog {
   }
 
   /** Records requests that were rejected for lack of a token, at most one line a minute. Never fails. */
-  async recordUnauthorized(entry: Pick<AuditEntry, 'client' | 'requestId'>): Promise<void> {
+  async recordUnauthorized(entry: Pick<AuditEntry, 'client' | 'requestId'> & { who?: string }): Promise<void> {
     const state = this.#unauthorized
     state.attempts += 1
     const sinceMs = this.#now() - state.notedAt

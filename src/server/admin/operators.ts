@@ -98,10 +98,13 @@ export class Operators {
     try {
       const verified = await this.#verifyJwt(token)
       if (verified === undefined) return { refusal: 'wrong' }
-      const { identity, holder } = verified
+      const { identity, holder, mismatches = [] } = verified
+      const cause = mismatches.length === 0 ? undefined : new Error(mismatches.join('; '))
       const name = nameOf(holder)
-      const message = `${name} matches the identity ${identity.name}, which has no admin role`
-      return operatorFor(verified) ?? { refusal: 'wrong', name, error: new MirrorError('UNAUTHORIZED', message, {}) }
+      const message = `${name} matches the identity ${identity.name}, which has no admin role${cause ? "; the mirror's log says why no earlier identity matches" : ''}`
+      return (
+        operatorFor(verified) ?? { refusal: 'wrong', name, error: new MirrorError('UNAUTHORIZED', message, {}, cause) }
+      )
     } catch (error) {
       if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED'))
         return { refusal: 'wrong', error: error as Error }

@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http'
 import { type Context, Hono } from 'hono'
 import { accepts } from 'hono/accepts'
 import type { ContentfulStatusCode } from 'hono/utils/http-status'
+import { nameOf } from '../../base/token-holder.ts'
 import type { BrowserLogin } from '../access/gate.ts'
 import type { View } from '../mirror/view.ts'
 import { baseUrlOf } from './base-url.ts'
@@ -9,7 +10,7 @@ import { viewOf } from './caller.ts'
 import { type ErrorDocument, errorDocument, errorResponse } from './error-response.ts'
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
-import { parseNext } from './single-sign-on.ts'
+import { nextQueryOf } from './single-sign-on.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPath {
@@ -31,9 +32,10 @@ export interface PageVisit {
 export interface Visitor {
   /** The name of the token or identity. Undefined for anonymous visitors. */
   readonly caller: string | undefined
-  /** The person's own name, if the OIDC provider has told it. */
+  /** Set for a person who signed in at the OIDC provider. */
   readonly user?: string | undefined
-  readonly canSignOut?: boolean | undefined
+  /** Makes a link to `sign-in` return to this page. */
+  readonly nextQuery?: string
 }
 
 /** A visit of the catalog or the manual. */
@@ -59,7 +61,7 @@ export interface Pages {
   /** `path` is that of a Markdown file, or `docs/` for the table of contents. Undefined if there is no such page. */
   manual(path: string, visit: BrowseVisit): Promise<HtmlPage | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
-  signIn(denial: ErrorDocument, links?: { readonly sso: string; readonly token: string }): HtmlPage
+  signIn(denial: ErrorDocument, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
 }
 
 export interface PageParts {
@@ -135,16 +137,17 @@ export async function sendError(context: Context<HttpEnv>, parts: PageParts, err
   context.env.outgoing.statusMessage = reasonPhrase
   const isSignIn = status === 401 || ['/sso', '/callback'].includes(exchange.route)
   if (!isSignIn || !isBrowser(context)) return new Response(body, { status, headers })
-  const { pathname, search } = new URL(context.req.url)
-  const base = baseUrlOf(context, parts.publicUrl)
-  const next = parseNext(pathname.slice(1) + search)
+  const home = baseUrlOf(context, parts.publicUrl).href
+  const next = nextQueryOf(context)
   const links = parts.browserLogin() && {
-    sso: `${base}sso${next && `?${new URLSearchParams({ next })}`}`,
-    token: `${base}sign-in?token`,
+    home,
+    sso: `${home}sso${next}`,
+    token: `${home}sign-in${next}${next ? '&' : '?'}token`,
   }
   const page = (await parts.pages()).signIn(errorDocument(error, exchange.id), links)
   // The challenge for Basic opens the password dialog, which would cover the page.
-  const challenge = links && search !== '?token' ? 'Bearer realm="Terramirror"' : headers['WWW-Authenticate']
+  const challenge =
+    links && context.req.query('token') === undefined ? 'Bearer realm="Terramirror"' : headers['WWW-Authenticate']
   return sendHtml(
     context,
     { ...page, status },
@@ -194,7 +197,11 @@ export function reportError(incoming: IncomingMessage, error: unknown): ReturnTy
 
 function visitOf(context: Context<HttpEnv>, { publicUrl }: PageParts): PageVisit {
   const { auth, fields, caller } = exchangeOf(context.env.incoming)
-  const visitor = { caller: fields.caller, user: fields.user, canSignOut: caller?.hasSession }
+  const visitor = {
+    caller: fields.caller,
+    user: caller?.hasSession ? nameOf(fields) : undefined,
+    nextQuery: nextQueryOf(context),
+  }
   return { baseUrl: baseUrlOf(context, publicUrl), view: viewOf(context), auth: auth && visitor }
 }
 

@@ -6,7 +6,7 @@ import { SESSION_COOKIE } from './credentials.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
 import { type PageParts, sendPage } from './page-routes.ts'
 import { SESSION_MS, type Sessions } from './sessions.ts'
-import { beginSignIn, finishSignIn, redirect, setCookie } from './single-sign-on.ts'
+import { beginSignIn, finishSignIn, parseNext, redirect, setCookie } from './single-sign-on.ts'
 
 export interface SignInRouteParts extends PageParts {
   readonly sessions: Sessions
@@ -20,7 +20,8 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HttpEnv> {
   routes.get('/sign-in', (context) => {
     const { auth, fields } = accountForRoute(context)
     if (auth === undefined) return context.notFound()
-    if (fields.caller !== undefined) return sendPage(context, parts)
+    const next = parseNext(context.req.query('next'))
+    if (fields.caller !== undefined) return next ? redirect(context, `./${next}`) : sendPage(context, parts)
     throw new MirrorError('CREDENTIALS_MISSING', 'sign in with any user name, and your token as the password', {})
   })
   routes.get('/sso', (context) => {

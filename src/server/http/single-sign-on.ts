@@ -63,6 +63,13 @@ export async function finishSignIn<Env extends HttpEnv>(
   return { ...signedIn, next: parseNext(pending.next), isSecure }
 }
 
+/** A query with the page to open after signing in: this request's `next`, or else its own page. Empty if there is none. */
+export function nextQueryOf({ req }: Pick<Context, 'req'>): string {
+  const { pathname, search } = new URL(req.url)
+  const next = parseNext(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
+  return next && `?${new URLSearchParams({ next })}`
+}
+
 /** The page to open after signing in. Empty, for the first page, if the text could lead anywhere else. */
 export function parseNext(text: string | null | undefined): string {
   return text && text.length <= MAX_NEXT_LENGTH && NEXT.test(text) ? text : ''

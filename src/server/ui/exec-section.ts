@@ -4,8 +4,13 @@ import { TOKEN_PLACEHOLDER } from '../../terraform/protocol/client-configuration
 import { CLIENTS, type ClientSetup } from './client-section.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
+interface ExecSetup extends ClientSetup {
+  /** The visitor can use `terramirror login` instead of a token. */
+  readonly withLogin?: boolean
+}
+
 /** How to use the mirror with `terramirror exec`, which needs no configuration file. */
-export function execSection(setup: ClientSetup, servesInstaller = false): Markup {
+export function execSection(setup: ExecSetup, servesInstaller = false): Markup {
   return html`<section aria-labelledby="exec">
 <h2 id="exec">Run one command</h2>
 <div class="content">
@@ -14,7 +19,7 @@ ${servesInstaller ? installFromHere(setup) : useInstalledCommand(setup)}
 </section>`
 }
 
-function installFromHere({ baseUrl, withToken, authorityPem }: ClientSetup): Markup {
+function installFromHere({ baseUrl, withToken, withLogin, authorityPem }: ExecSetup): Markup {
   const [script, archive] = ['install.sh', 'install/terramirror.tgz'].map((path) => quote(baseUrl.href + path))
   const install = `curl -fsS ${authorityPem ? '--cacert ca.pem ' : ''}${script} | sh\n`
   const token = withToken ? `export TERRAMIRROR_TOKEN='${TOKEN_PLACEHOLDER}'\n` : ''
@@ -27,22 +32,22 @@ function installFromHere({ baseUrl, withToken, authorityPem }: ClientSetup): Mar
     ...(authorityPem ? [`    ca-fingerprint: ${fingerprintOf(authorityPem)}`] : []),
   ]
   return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> command sends providers, modules and git sources here, with no configuration file.${authorityPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
-${clientBlocks('on Linux or macOS', install + token)}
+${clientBlocks('on Linux or macOS', install + (withLogin ? 'terramirror login\n' : token))}
 ${codeBlock({ caption: 'Install on Windows', code: npm })}
 ${codeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
 <p class="note">macOS and Windows need Node.js 24. These lines run code from this mirror; <a href="${baseUrl.href}docs/install.md">Install</a> shows how to pin a checksum.</p>`
 }
 
-function useInstalledCommand({ baseUrl, withToken, authorityPem }: ClientSetup): Markup {
+function useInstalledCommand({ baseUrl, withToken, withLogin, authorityPem }: ExecSetup): Markup {
   const variables = Object.entries({
     URL: baseUrl.href,
     CA_FINGERPRINT: authorityPem && fingerprintOf(authorityPem),
-    TOKEN: withToken && TOKEN_PLACEHOLDER,
+    TOKEN: withToken && !withLogin && TOKEN_PLACEHOLDER,
   })
     .flatMap(([name, value]) => (value ? `export TERRAMIRROR_${name}='${value.replaceAll("'", '%27')}'\n` : []))
     .join('')
   return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror. You do not need to write a file or install a CA.${authorityPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
-${clientBlocks('with exec', variables)}`
+${clientBlocks('with exec', variables + (withLogin ? 'terramirror login\n' : ''))}`
 }
 
 function clientBlocks(caption: string, preparation: string): Markup[] {

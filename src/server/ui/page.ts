@@ -75,7 +75,7 @@ function sections(subject: PageSubject, { baseUrl, auth }: PageVisit): Markup {
     return html`${nothingServedSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
   const jobs = { baseUrl: baseUrl.href, origins, identities, hasOwnAuthority: authorityPem !== undefined }
   const setup = { baseUrl, withToken, authorityPem }
-  return html`${execSection(setup, subject.servesInstaller)}
+  return html`${execSection({ ...setup, withLogin: auth?.user !== undefined }, subject.servesInstaller)}
 ${clientSection(baseUrl, origins, { withToken })}
 ${gitSection(setup, subject.gitHosts ?? {})}
 ${programsSection(baseUrl, subject.programs ?? [])}

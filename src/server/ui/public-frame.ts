@@ -32,8 +32,8 @@ export function publicHeader(site: Site, current: string): Markup {
   }
   const visitor =
     auth?.caller === undefined
-      ? html`<a href="${root}sign-in">Sign in</a>`
-      : html`Signed in as <strong>${auth.user ?? auth.caller}</strong>${auth.canSignOut && html` · <a href="${root}sign-out">Sign out</a>`}`
+      ? html`<a href="${root}sign-in${auth?.nextQuery}">Sign in</a>`
+      : html`Signed in as <strong>${auth.user ?? auth.caller}</strong>${auth.user && html` · <a href="${root}sign-out">Sign out</a>`}`
   return html`${brand(root)}${navigation(links, current)}<div class="end">${stateLine(site, usage())}${auth && html`<p>${visitor}</p>`}</div>`
 }
 
@@ -66,8 +66,8 @@ export function renderSignIn(...[denial, links]: Parameters<Pages['signIn']>): H
 ${codeBlock({ caption: 'For operators', code: 'terramirror token NAME\n' })}`
   const main = html`<div class="confirm">
 <h1>Sign in to this mirror</h1>
+${denial.code === 'CREDENTIALS_MISSING' ? html`<p>Only the people and jobs that this mirror knows can use it.</p>` : errorNotice(denial)}
 ${steps}
-${denial.code !== 'CREDENTIALS_MISSING' && errorNotice(denial)}
 </div>`
-  return renderFrame({ title: 'Sign in · Terramirror', header: brand(''), main })
+  return renderFrame({ title: 'Sign in · Terramirror', header: brand(links?.home ?? ''), main })
 }

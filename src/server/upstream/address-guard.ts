@@ -43,7 +43,7 @@ export function findRefusal(host: string, address: string, allowPrivate: boolean
   if (addressClass === 'public' || (addressClass === 'private' && allowPrivate)) return undefined
   const subject = host === address ? address : `${host} resolves to ${address}, which`
   if (addressClass === 'forbidden') return new AddressRefused(`${subject} is never allowed as the address of an origin`)
-  return new AddressRefused(`${subject} is not a public address, and the origin does not set allowPrivateAddresses`)
+  return new AddressRefused(`${subject} is not a public address, and allowPrivateAddresses is not set`)
 }
 
 function classify(address: ipaddr.IPv4 | ipaddr.IPv6): AddressClass {

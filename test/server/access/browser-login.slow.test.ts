@@ -148,7 +148,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
   test('a person who matches no identity is told so, and only the log has the claim', async () => {
     const { status, text, cookie } = await signIn('eve')
     expect([status, cookie.includes('session'), text.includes('groups')]).toEqual([401, false, false])
-    expect(text).toContain('does not accept eve@acme.example')
+    expect(text).toContain('does not accept the account eve@acme.example')
     expect(mirror.logText).toContain('red-team requires groups')
   })
 
@@ -232,6 +232,19 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect((await open(`${mirror.url}browse/providers`, (await signIn('rita')).cookie)).status).toBe(200)
   })
 
+  test('every way to sign in returns to the page, and the setup page then needs no token', async () => {
+    await mirror.reload({ ...configOf(), auth: { ...configOf().auth, anonymous: 'public' } })
+    onTestFinished(() => mirror.reload(configOf()))
+    const next = 'next=browse%2Fmodules%3Fq%3Dnet'
+    expect((await open(`${mirror.url}browse/modules?q=net`)).text).toContain(`sign-in?${next}"`)
+    const { text } = await open(`${mirror.url}sign-in?${next}`)
+    for (const link of [`sso?${next}"`, `sign-in?${next}&amp;token"`]) expect(text).toContain(link)
+    expect((await mirror.ask(`/sign-in?${next}&token`, as('red'))).headers.location).toBe('./browse/modules?q=net')
+    const { cookie } = await signIn('rita')
+    const setup = (await mirror.ask('/', as('blue', { headers: { cookie } }))).body.toString()
+    expect(setup).toMatch(/rita@acme\.example.*terramirror login\s+terramirror exec/s)
+  })
+
   test('the password dialog opens only on request, and the secret is not published', async () => {
     const challengeAt = async (path: string) => (await open(mirror.url + path)).headers.get('www-authenticate')
     expect(await challengeAt('docs/')).not.toContain('Basic')
@@ -249,5 +262,8 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     await provider.disposeAsync()
     const { status, text } = await open(callback, cookie)
     expect([status, text.includes('Sign in with your company account')]).toEqual([502, true])
+    await reconfigure({})
+    for (const base of [mirror.url, `${mirror.adminUrl}console/`])
+      expect((await open(`${base}sso`)).text).toContain('UPSTREAM_UNREACHABLE')
   })
 })

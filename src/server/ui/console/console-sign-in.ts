@@ -88,7 +88,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
     const operator = operatorFor({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
       const role = operator ? `the role ${operator.role}` : 'no admin role'
-      throw roleInsufficient(`${nameOf(holder)} matches the identity ${account.name}, which has ${role}`)
+      throw roleInsufficient(`the account ${nameOf(holder)} matches the identity ${account.name}, which has ${role}`)
     }
     setCookie(context, COOKIE, this.#sessions.start(account, holder), { lifetimeMs: SESSION_MS, isSecure })
     return redirect(context, `./${next}`)
@@ -126,7 +126,11 @@ function mayUseConsole({ role }: Operator): boolean {
 }
 
 function roleInsufficient(fact: string): MirrorError {
-  return new MirrorError('ROLE_INSUFFICIENT', `${fact}, and the console needs the role read or write`, {})
+  return new MirrorError(
+    'ROLE_INSUFFICIENT',
+    `${fact}, and the console needs the role read or write; ask an operator of this mirror for it`,
+    {},
+  )
 }
 
 /** For the POST of a form. */
