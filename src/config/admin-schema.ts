@@ -48,10 +48,7 @@ export function publishPattern() {
 /** The role of everyone who matches an identity. */
 export function adminRole() {
   return z
-    .strictObject(
-      { role: choice(OPERATOR_ROLES), addresses: z.array(publishPattern()).exactOptional() },
-      { error: 'expected { role: ROLE }' },
-    )
+    .strictObject({ role: choice(OPERATOR_ROLES), addresses: z.array(publishPattern()).exactOptional() })
     .refine(hasRightAddresses, { error: WRONG_ADDRESSES })
 }
 

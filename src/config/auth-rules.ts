@@ -1,4 +1,5 @@
 import { isLoopback } from '../base/net/loopback.ts'
+import { matchesGlob } from '../terraform/protocol/glob.ts'
 import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
 import type { KeyPath } from './schema-path.ts'
 
@@ -101,7 +102,9 @@ function checkRole(
   report: (message: string) => void,
 ): void {
   if (admin === undefined) return
-  if (Object.keys(claims).length === 0) report('every account at the issuer would get this role; add "claims"')
+  if (Object.values(claims).every((pattern) => /^\*+$/.test(pattern))) {
+    report('every account at the issuer would get this role; require a claim such as a group')
+  }
   if (claims.groups_direct && !(claims.auth_time ?? claims.project_id ?? claims.project_path)) {
     report(
       'any GitLab CI job that a member starts, in any project, would get this role; add auth_time: "*" to "claims"',
@@ -111,9 +114,14 @@ function checkRole(
     (other) =>
       other.issuer === issuer &&
       other.audience === audience &&
-      Object.entries(other.claims).every(([name, pattern]) => claims[name] === pattern),
+      Object.entries(other.claims).every(([name, pattern]) => covers(pattern, claims[name])),
   )
   if (wider) report(`no token gets this role, because the identity ${wider.name} matches first; move this one above it`)
+}
+
+/** True if a claim that matches `narrow` certainly matches `wide`. */
+function covers(wide: string, narrow: string | undefined): boolean {
+  return wide === narrow || (narrow !== undefined && !narrow.includes('**') && matchesGlob(wide, narrow))
 }
 
 /** Only discovery needs the issuer to be a URL. */

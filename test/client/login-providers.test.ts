@@ -12,6 +12,7 @@ import { keepRenewed } from '../../src/client/login/renewal.ts'
 import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
+import { runCommand } from '../fixtures/run-command.ts'
 import { sharedAuthority } from '../fixtures/tls-fixture.ts'
 
 /* Habits of providers that cannot run here, from their documentation and from public bug reports. */
@@ -125,6 +126,24 @@ test.each([
   habits.token = () => ({ access_token })
   const login = await signIn()
   expect([login.token, await renew(login)]).not.toContain(access_token)
+})
+
+test('a role that only the ID token earns is not lost to an access token, and stays with its own mirror', async () => {
+  await configure({ name: 'operators', admin: { role: 'read' } }, { claims: {} })
+  const access_token = await sign({ groups: undefined })
+  habits.token = () => ({ access_token })
+  const login = await signIn()
+  const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.folder, 'user') }
+  const stats = async (...flags: string[]) => {
+    const { code } = await runCommand(['stats', '--server', mirror.adminUrl, ...flags], env)
+    vi.stubEnv('TERRAMIRROR_CONFIG_DIR', env.TERRAMIRROR_CONFIG_DIR)
+    return code
+  }
+  expect(await stats()).toBe(0)
+  const neighbor = new LoginFile(new URL('https://localhost:1/'))
+  await using _lock = await neighbor.lock()
+  await neighbor.write(login)
+  expect([await stats(), await stats('--mirror', mirror.url)]).toEqual([1, 0])
 })
 
 test('an access token of another issuer is used if only its identity matches', async () => {

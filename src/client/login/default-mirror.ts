@@ -14,7 +14,8 @@ export function findDefaultUrl(): string | undefined {
 
 /** The base URL of the mirror of the last login, until its logout. */
 export function readLoginUrl(): string | undefined {
-  return attempt(() => new URL(readFileSync(findFile(), 'utf8')).href)
+  const url = attempt(() => new URL(readFileSync(findFile(), 'utf8')).href)
+  return url && /^https?:\/\/[^@]+$/.test(url) ? url : undefined
 }
 
 /** Sets or removes what `readLoginUrl` returns. @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */

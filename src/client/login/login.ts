@@ -70,7 +70,7 @@ export async function logOut(url: URL, warn: (text: string) => void): Promise<bo
   return true
 }
 
-/** Tries each token at the mirror, because a provider may put a claim such as `groups` into only one of them. */
+/** The token that matches the mirror's earliest identity. A provider may put a claim such as `groups` into only one of them. */
 async function findAccepted(
   tokens: readonly Token[],
   mirror: MirrorEndpoint,
@@ -79,27 +79,36 @@ async function findAccepted(
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
+  let best: { token: Token; rank: number } | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
-      await assertAccepted(token, mirror)
-      return token
+      const rank = await fetchRank(token, mirror)
+      if (rank === 0) return token
+      if (best === undefined || rank < best.rank) best = { token, rank }
     } catch (error) {
       if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
       failure ??= new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
     }
   }
+  if (best !== undefined) return best.token
   const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
   throw failure ?? new CommandError(message)
 }
 
-async function assertAccepted(token: Token, mirror: MirrorEndpoint): Promise<void> {
+/** @throws if the mirror does not accept the token */
+async function fetchRank(token: Token, mirror: MirrorEndpoint): Promise<number> {
   const user = nameUser(token)
-  await reachMirror({ ...mirror, getToken: async () => token.token }, `the login of ${user}`, async (endpoint) => {
-    using connection = new MirrorConnection(endpoint)
-    // A mirror that also serves anonymous callers ignores a token that matches no identity.
-    if ((await connection.fetchProfile()).identity !== undefined) return
-    throw new CommandError(`${mirror.url} does not accept ${user}; its operator can find the reason in the log`)
-  })
+  return await reachMirror(
+    { ...mirror, getToken: async () => token.token },
+    `the login of ${user}`,
+    async (endpoint) => {
+      using connection = new MirrorConnection(endpoint)
+      // A mirror that also serves anonymous callers ignores a token that matches no identity.
+      const { identity, identityRank = 0 } = await connection.fetchProfile()
+      if (identity !== undefined) return identityRank
+      throw new CommandError(`${mirror.url} does not accept ${user}; its operator can find the reason in the log`)
+    },
+  )
 }
 
 /** A further line for the message, if the token itself shows what is wrong. */

@@ -4,7 +4,7 @@ import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { retryTransient } from '../token-renewal.ts'
@@ -54,7 +54,13 @@ export class OidcProvider {
     const options = { timeout: REQUEST_LIMIT_SECONDS, [oidc.customFetch]: createFetch(client.ca ?? []) }
     const { issuer, clientId, publicClientSecret: secret } = client
     const authentication = secret === undefined ? oidc.None() : oidc.ClientSecretPost(secret)
-    const discovering = oidc.discovery(new URL(issuer), clientId, undefined, authentication, options)
+    const discovering = oidc.discovery(
+      new URL(issuer),
+      clientId,
+      { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS },
+      authentication,
+      options,
+    )
     return new OidcProvider(client, await explained(client, discovering))
   }
 

@@ -1,4 +1,5 @@
 import { hash } from 'node:crypto'
+import { globSync } from 'node:fs'
 import { readFile, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { z } from 'zod'
@@ -38,9 +39,15 @@ export class LoginFile {
   readonly #directory: string
 
   constructor(mirror: URL) {
-    const name = `${mirror.host.replaceAll(/[^\w.-]/g, '_')}-${hash('sha256', mirror.origin + mirror.pathname).slice(0, 8)}`
+    const name = `${toFileName(mirror.host)}-${hash('sha256', mirror.origin + mirror.pathname).slice(0, 8)}`
     this.#directory = join(findConfigDirectory(), 'logins', name)
     this.path = join(this.#directory, 'login.json')
+  }
+
+  /** How many mirrors with this host name have a login. */
+  static countAt(hostname: string): number {
+    return globSync(`${toFileName(hostname)}{,_*}-????????/login.json`, { cwd: join(findConfigDirectory(), 'logins') })
+      .length
   }
 
   /** Undefined if there is no login, or if the file is damaged or unreadable, as the home of a container's user may be. */
@@ -64,4 +71,8 @@ export class LoginFile {
   remove(): Promise<void> {
     return withStorageErrors('remove', this.path, () => rm(this.path, { force: true }))
   }
+}
+
+function toFileName(host: string): string {
+  return host.replaceAll(/[^\w.-]/g, '_')
 }

@@ -37,7 +37,9 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
 }
 
 function findOwnMirror({ name, isConfigured }: Endpoint): URL | undefined {
-  const text = process.env.TERRAMIRROR_URL || findDefaultUrl() || ''
-  const isSameHost = !isConfigured && URL.parse(text)?.hostname === new URL(name).hostname
+  const { hostname } = new URL(name)
+  // With logins to several mirrors on one host, the last one may not be the one that is meant.
+  const text = process.env.TERRAMIRROR_URL || (LoginFile.countAt(hostname) > 1 ? '' : findDefaultUrl()) || ''
+  const isSameHost = !isConfigured && URL.parse(text)?.hostname === hostname
   return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
 }

@@ -8,7 +8,7 @@ import type { Endpoint } from './endpoint.ts'
 import type { SignInOptions } from './sign-in.ts'
 
 const SIGN_IN =
-  'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name. On GitHub Actions, give the job the permission "id-token: write".'
+  'If your identity has an admin role, run "terramirror login URL", and add --mirror URL if the admin API has another host name or shares it with another mirror. On GitHub Actions, give the job the permission "id-token: write".'
 
 export interface TokenOptions extends SignInOptions {
   readonly token?: string
@@ -54,7 +54,7 @@ async function readToken(file: string, { source, isOurs }: { source: string; isO
 function explain(errno: string, file: string): string {
   const others = `${ADMIN_TOKEN_VARIABLE} or --token-file FILE`
   if (errno === 'ENOENT') {
-    return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others} or a login`
+    return `no mirror found: ${file} does not exist. Start the mirror, or pass --config FILE, --local, or --server URL with ${others} or a login (--mirror URL)`
   }
   if (errno === 'EACCES')
     return `no token: permission denied for ${file}; run this as the user of the mirror, or give ${others}`

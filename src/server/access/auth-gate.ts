@@ -111,7 +111,8 @@ export class AuthGate implements Gate {
     const caller = this.#accounts.get(name)?.caller
     if (caller === undefined) throw new Error(`there is no identity ${name}`)
     const view = { ...caller.view, id: `${caller.view.id} ${JSON.stringify(holder)}` }
-    return { ...caller, fields: { ...caller.fields, issuer, ...holder }, view }
+    const identityRank = this.#parts.auth.identities.findIndex((each) => each.name === name)
+    return { ...caller, fields: { ...caller.fields, issuer, ...holder }, view, identityRank }
   }
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */

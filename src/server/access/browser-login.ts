@@ -5,7 +5,7 @@ import { Budget } from '../../base/concurrency/budget.ts'
 import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
-import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
@@ -88,35 +88,35 @@ export class OidcBrowserLogin implements BrowserLogin {
         resource ? { resource } : {},
       )
       .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
-    // A claim may be in only one of the tokens. The order is that of "terramirror login", so a person has one identity in both.
     const { iss, aud } = attempt(() => decodeJwt(accessToken)) ?? {}
     const isOurs = iss === identity.issuer && [aud].flat().includes(identity.audience)
-    const byAccessToken = isOurs ? await accessTokens.verify(accessToken).catch(() => undefined) : undefined
-    const verified =
-      byAccessToken ??
-      (await idTokens.verify(idToken).catch((error: unknown) => {
-        if (!isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
-        const { holder, reason } = error.fields
-        const message = `this mirror does not accept ${holder ? `the account ${nameOf(holder)}` : 'your account'}: ${reason}. Its operator can find the details under this request id`
-        throw new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
-      }))
-    const account = this.accounts.find(({ name }) => name === verified?.identity.name)
-    if (verified === undefined || account === undefined)
-      throw explain(new Error('it issued no ID token'), identity.issuer)
-    return { account, holder: verified.holder }
+    const results = await Promise.allSettled([
+      idTokens.verify(idToken),
+      isOurs ? accessTokens.verify(accessToken) : undefined,
+    ])
+    // A claim may be in only one of the tokens, so the first identity that either one matches counts.
+    const matches = results.flatMap((result) => (result.status === 'fulfilled' && result.value) || [])
+    for (const account of this.accounts) {
+      const match = matches.find(({ identity }) => identity.name === account.name)
+      if (match !== undefined) return { account, holder: match.holder }
+    }
+    throw explain(
+      results[0].status === 'rejected' ? results[0].reason : new Error('it issued no ID token'),
+      identity.issuer,
+    )
   }
 
   async #discover(): Promise<oidc.Configuration> {
     const { client, identity, withClient } = this.#parts
     const signal = AbortSignal.timeout(FETCH_MS)
     const metadata = await withClient((each) => fetchLoginEndpoints(identity.issuer, each, signal))
-    const server = { issuer: identity.issuer, ...metadata } as oidc.ServerMetadata
+    const server: oidc.ServerMetadata = { ...metadata, issuer: identity.issuer }
     // Basic is the standard's default, but providers disagree on how to escape a secret in it.
     const usesForm = server.token_endpoint_auth_methods_supported?.includes('client_secret_post')
     const config = new oidc.Configuration(
       server,
       client.id,
-      {},
+      { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS },
       client.secret && usesForm ? oidc.ClientSecretPost(client.secret) : oidc.None(),
     )
     const login =
@@ -132,7 +132,13 @@ export class OidcBrowserLogin implements BrowserLogin {
 }
 
 function explain(error: Error, issuer: string): MirrorError {
-  if (isMirrorError(error.cause)) return error.cause
+  if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
+    const { holder = {}, reason } = error.fields
+    const message = `this mirror does not accept the account ${nameOf(holder)}: ${reason}. Its operator can find the details under this request id`
+    return new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
+  }
+  const known = [error, error.cause].find((each) => isMirrorError(each))
+  if (known !== undefined) return known
   const isAnswer = error instanceof oidc.ResponseBodyError || error instanceof oidc.AuthorizationResponseError
   const detail = error.cause instanceof Error ? error.cause.message : error.message
   const reason = isAnswer ? `${error.error_description ?? 'it rejected the request'} (${error.error})` : detail

@@ -35,17 +35,24 @@ const MAX_NAME_LENGTH = 300
 
 /** Whom a token was issued to. */
 export function findHolder(claims: unknown): TokenHolder {
-  const findText = (names: readonly string[]): string | undefined =>
-    names
-      .map((name) => findClaim(claims, name))
-      .find((value): value is string => typeof value === 'string' && value !== '')
-      ?.slice(0, MAX_NAME_LENGTH)
+  const findText = (names: readonly string[]): string =>
+    toName(
+      names
+        .map((name) => findClaim(claims, name))
+        .find((value): value is string => typeof value === 'string' && value !== ''),
+    )
   // Where people enter their own address, an unverified one may be that of a colleague.
   const isUnverified = String(findClaim(claims, 'email_verified')) === 'false'
   const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !isUnverified))
   const project = findText(PROJECT_CLAIMS)
-  const subject = String(findClaim(claims, 'sub') ?? '').slice(0, MAX_NAME_LENGTH)
+  const subject = toName(findClaim(claims, 'sub'))
   return { subject, ...(project && { project }), ...(user && { user }) }
+}
+
+function toName(claim: unknown): string {
+  return String(claim ?? '')
+    .slice(0, MAX_NAME_LENGTH)
+    .replaceAll(/[\p{Cc}\p{Bidi_Control}]/gu, '?')
 }
 
 /** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */

@@ -36,6 +36,8 @@ export interface Caller {
   readonly fields: Readonly<Record<string, string>>
   /** No other caller has a view with the same id, not even the same caller after a reload. */
   readonly view: View
+  /** The place of the caller's identity among all, from 0. */
+  readonly identityRank?: number
   /** True for a browser that signed in at the OIDC provider. */
   readonly hasSession?: boolean
   /** Signs a link to the files of `scope`. Undefined for anonymous callers, who need none. */

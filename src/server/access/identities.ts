@@ -3,14 +3,13 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
+import { CLOCK_SKEW_SECONDS } from '../../terraform/protocol/login.ts'
 import { findClaim, findHolder, findUnmatched } from './claims.ts'
 import type { IdentityMatch } from './gate.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
 /** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
-/** How far the clock of an issuer may be ahead. */
-const CLOCK_SKEW_MS = 60_000
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
 
@@ -95,7 +94,7 @@ export class Identities {
         // jose has one tolerance for both ends of the validity, but `leeway` extends only the expiry.
         clockTolerance: Number.MAX_SAFE_INTEGER,
       })
-      const isEarly = (payload.nbf ?? 0) * 1_000 > this.#now() + CLOCK_SKEW_MS
+      const isEarly = ((payload.nbf ?? 0) - CLOCK_SKEW_SECONDS) * 1_000 > this.#now()
       return isEarly ? { payload, problem: 'it is not valid yet' } : { payload }
     } catch (error) {
       if (isMirrorError(error)) throw error

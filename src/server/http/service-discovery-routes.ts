@@ -58,8 +58,8 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono
   })
   routes.get(`/${CLIENT_PROFILE_PATH}`, (context) => {
     accountForRoute(context)
-    const { issuer, caller } = exchangeOf(context.env.incoming).caller?.fields ?? {}
-    const value = { ...parts.profileOf(viewOf(context)), identity: issuer && caller }
+    const { fields, identityRank } = exchangeOf(context.env.incoming).caller ?? {}
+    const value = { ...parts.profileOf(viewOf(context)), identity: fields?.issuer && fields.caller, identityRank }
     return sendDocument(context, { value, outcome: 'hit' })
   })
   routes.get(`/${DIRECT_DOWNLOAD_PATH}`, async (context) => {

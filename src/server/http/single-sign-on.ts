@@ -8,16 +8,16 @@ import { accountForRoute, type HttpEnv } from './exchange.ts'
 
 /** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in at once. */
 const PENDING_COOKIE = 'terramirror-sso-'
-const PENDING_MS = 30 * 60_000
+const PENDING_MS = 15 * 60_000
 /** A relative URL that stays in the current directory: it has no scheme, no leading slash and no dot segment. */
 const NEXT = /^(?!sign-|sso|callback)(?!.*(?:\.|%2e){2}(?:[/?]|$))[a-z][\w./%+~-]*(?:\?[!-~]*)?$/i
-const MAX_NEXT_LENGTH = 1_500
+const MAX_NEXT_LENGTH = 500
 
 const Pending = z.object({
   state: z.string(),
   nonce: z.string(),
   verifier: z.string(),
-  redirectUri: z.url(),
+  redirectUri: z.url({ protocol: /^https?$/ }),
   next: z.string(),
 })
 

@@ -20,6 +20,8 @@ const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
 export const ClientProfile = z.object({
   /** The name of the identity that the caller's JWT matches. */
   identity: z.string().optional(),
+  /** The place of that identity among all, from 0. Of two tokens, the one with the lower rank is the better one. */
+  identityRank: z.number().optional(),
   /** Registry hosts as `host[:port]`, and patterns such as `*.corp.example`. */
   origins: z.array(host),
   /** The names of programs, such as `terraform`. Missing if there are none. */

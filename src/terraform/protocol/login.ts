@@ -7,6 +7,9 @@ export const LOGIN_PATH = 'v1/login'
 /** The scope that requests a refresh token. */
 export const OFFLINE_SCOPE = 'offline_access'
 
+/** How far the clock of an issuer may be off. */
+export const CLOCK_SKEW_SECONDS = 60
+
 /** What a public client needs to get a token for the mirror from an OIDC provider. None of it is secret. */
 export const LoginSettings = z.object({
   issuer: z.url({ protocol: /^https$/ }),

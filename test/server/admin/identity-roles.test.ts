@@ -133,13 +133,14 @@ test("a client's credentials go only to the admin API of its own mirror", async 
 })
 
 test.for([
-  [[{ ...OPERATORS, claims: {} }], /every account at the issuer would get this role/],
+  [[{ ...OPERATORS, claims: { sub: '*' } }], /every account at the issuer would get this role/],
   [[{ ...RELEASE, admin: { role: 'publish' } }], /needs a list of addresses/],
   [[{ ...OPERATORS, claims: { groups_direct: 'acme/platform' } }], /any GitLab CI job/],
   [
     [{ ...OPERATORS, issuer: 'https://accounts.google.com', claims: { email: '*@acme.example' } }],
     /anyone can get a token/,
   ],
+  [[JOBS, PUBLISHER], /the identity jobs matches first/],
   [[{ name: 'staff' }, OPERATORS], /the identity staff matches first/],
 ] as const)('a role that is unsafe or can never apply is a configuration error: %#', async ([identities, message]) => {
   await expect(openMirror([...identities])).rejects.toThrow(message)

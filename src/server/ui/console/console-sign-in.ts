@@ -103,7 +103,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
   #login(): BrowserLogin {
     const login = this.#parts.browserLogin()
     if (login !== undefined) return login
-    throw requestInvalid(['this mirror has no single sign-on for browsers (auth.login.browser)'])
+    throw requestInvalid(['single sign-on needs auth.login.browser, and a mirror that is not sealed'])
   }
 }
 
