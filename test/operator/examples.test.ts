@@ -30,6 +30,7 @@ const COMMANDS = [
   'explain',
   'policy',
   'usage',
+  'wanted',
   'jobs',
   'stats',
   'origins',

@@ -60,6 +60,7 @@ export function defineExec(command: Command): void {
         const { name } = mirror
         const { ending, traffic } = await execute(words, mirror, { name, origins, prepare, linkMode, warn: note })
         const hasFailed = ending !== 0
+        for (const explanation of traffic.listExplanations()) note(explanation)
         if (hasFailed || !quiet) note(traffic.summarize({ hasFailed }))
         if (record !== undefined) await writeRecord(record, formatRecord(traffic.listUsed(), hasFailed), 'w')
         return ending

@@ -91,6 +91,8 @@ export async function execute(
   else ending = await runner.run(command, { ...env, ...variables })
 
   for (const report of await session.readReports()) traffic.addReport(report)
+  if (ending !== 0 && !runner.interrupted.aborted && traffic.listNeeds().length > 0)
+    await (await import('./explain-failure.ts')).explainFailure(traffic, forwarder, runner.interrupted)
   if (isBuiltIn && traffic.downloads > 0) {
     // Unpacked providers get the space that the built-in mirror leaves.
     await new ProviderStore(findCacheDirectory()).trim(findCacheLimit()).catch((error: Error) => warn(error.message))

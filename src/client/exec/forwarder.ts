@@ -6,9 +6,10 @@ import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
 import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
-import { readBody } from '../http-request.ts'
+import { type HttpRequest, readBody } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
+import type { MirrorResponse } from '../resumed-response.ts'
 import { SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
 import { findRepository, type Traffic } from './traffic.ts'
@@ -27,6 +28,8 @@ export interface Forwarder extends Disposable {
   readonly url: string
   /** A request needs this as its first path segment, or in `SECRET_HEADER`. */
   readonly secret: string
+  /** Sends a request of our own the way that it would send the client's. As `MirrorConnection.request`. */
+  request(path: string, request: HttpRequest): Promise<MirrorResponse>
 }
 
 /** Starts the forwarder, which adds the CA and the token that the command does not have. */
@@ -44,7 +47,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic }).catch((error: Error) => {
       // The client left, or has a part of the body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
-      traffic.reject(error.message, 502)
+      traffic.reject(path, { message: error.message, status: 502 })
       sendError(outgoing, 502, error.message)
     })
   })
@@ -52,6 +55,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
     secret,
+    request: (path, request) => fallback.request(path, request),
     [Symbol.dispose]() {
       server.close().closeAllConnections()
       fallback[Symbol.dispose]()
@@ -111,7 +115,10 @@ async function forward(
     traffic.bypass(detour.name, `the mirror failed with ${code}`)
     return void outgoing.writeHead(detour.status, detour.headers).end(detour.body)
   }
-  if (method !== 'HEAD') traffic.reject(describeRejection(text) ?? `HTTP ${status} ${statusMessage}`, status)
+  if (isOfClient && status === 404) traffic.miss(path)
+  const message = describeRejection(text) ?? `HTTP ${status} ${statusMessage}`
+  if (method !== 'HEAD')
+    traffic.reject(path, { message, status, requestId: response.headers['x-request-id']?.toString() })
   // After a 401, git would ask for a password that cannot help.
   outgoing.writeHead(status === 401 ? 403 : status, statusMessage, pick(response.headers, RESPONSE_HEADERS)).end(text)
 }

@@ -15,7 +15,7 @@ import { discoverServices } from './service-discovery.ts'
 
 /** Starts the token of the registry that `exec` gives Terragrunt, which must never reach an origin. */
 export const OWN_TOKEN_PREFIX = 'terramirror-exec:'
-const REGISTRY = /^v1\/(?:providers|modules)\/([^/]+)\//
+const REGISTRY = /^v1\/(?:providers|modules|client\/explain)\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+)\/((?:[^/]+\/){2}[^/]+)\/([^/]+)\/download$/
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+)\/([^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/(\w+)_(\w+)\//
 /** The mirror lacks a means, such as credentials or space. It has no objection to the item. */

@@ -13,10 +13,30 @@ import { OWN_USER_AGENT } from '../mirror-connection.ts'
 
 const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/([^/]+)\//
 const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download$/
+const PROVIDER_DOWNLOAD = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download\/(\w+)\/(\w+)$/
 const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
 const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
 /** Keeps the summary to one readable line. */
 const MAX_NAMED = 3
+
+/** What a client that failed needed of one provider, module or repository. */
+export interface Need {
+  /** The full address, or `git::https://HOST/PATH`. */
+  readonly address: string
+  /** A version, a constraint or a tag. Empty for any release. */
+  readonly version: string
+  readonly platform?: string
+  /** The hashes in the lock file, if they may all be for other platforms. */
+  readonly hashes?: readonly string[]
+  /** Where the version is required, as `FILE:LINE`. */
+  readonly places?: readonly string[]
+}
+
+interface Rejection {
+  readonly message: string
+  readonly status: number
+  readonly requestId?: string | undefined
+}
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
 export interface ClientReport {
@@ -32,6 +52,8 @@ export interface ClientReport {
   readonly withLfs?: readonly string[]
   /** What cannot be redirected, each with its reason. */
   readonly bypassed?: readonly string[]
+  /** Only if `init` failed. */
+  readonly needs?: readonly Need[]
 }
 
 /** What one command got from the mirror, and what it did not get. */
@@ -46,8 +68,13 @@ export class Traffic {
   readonly #prepared = new Set<string>()
   readonly #skipped = new Set<string>()
   readonly #bypassed = new Set<string>()
-  /** HTTP status by message. */
-  readonly #rejections = new Map<string, number>()
+  /** By message. `name` is the item, as in `#requested`. */
+  readonly #rejections = new Map<string, Rejection & { readonly name: string | undefined }>()
+  readonly #needs: Need[] = []
+  /** The versions that clients requested, and that the mirror did not find. */
+  readonly #misses: Need[] = []
+  /** The name of the item, by text. */
+  readonly #explanations = new Map<string, string>()
 
   /** `mirror` is its name in the summary. `seesClient`: the command is a client, so it cannot bypass the mirror unnoticed. */
   constructor(mirror: string, { seesClient = false } = {}) {
@@ -57,9 +84,8 @@ export class Traffic {
 
   /** Notes a request of a client or of git that has reached the forwarder. */
   expect(path: string): void {
-    const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
-    const item = provider ?? module ?? findItem(path)
-    if (item !== undefined) this.#requested.add(nameOf(item))
+    const name = findName(path)
+    if (name !== undefined) this.#requested.add(name)
   }
 
   observe(path: string, { headers }: HttpRequest, response: IncomingMessage): void {
@@ -72,8 +98,20 @@ export class Traffic {
     if ((headers?.['user-agent'] ?? OWN_USER_AGENT) !== OWN_USER_AGENT) this.#used.add(item)
   }
 
-  reject(message: string, status: number): void {
-    this.#rejections.set(message, status)
+  reject(path: string, rejection: Rejection): void {
+    this.#rejections.set(rejection.message, { ...rejection, name: findName(path) })
+  }
+
+  /** Notes a client's request that got a 404. Terragrunt requests the version of a module without any list, and without `init`. */
+  miss(path: string): void {
+    const [, address, version = '', ...platform] = MODULE_LOCATION.exec(path) ?? PROVIDER_DOWNLOAD.exec(path) ?? []
+    if (address)
+      this.#misses.push({ address: decodePath(address), version: decodePath(version), platform: platform.join('_') })
+  }
+
+  /** Adds a cause of the failure. It replaces the 404s for that address in the summary. */
+  explain(address: string, text: string): void {
+    this.#explanations.set(text, nameOf(address))
   }
 
   bypass(name: string, reason?: string): void {
@@ -92,7 +130,9 @@ export class Traffic {
     added = [],
     withLfs = [],
     bypassed = [],
+    needs = [],
   }: ClientReport): void {
+    this.#needs.push(...needs)
     for (const text of bypassed) this.bypass(text)
     for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
     for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
@@ -114,14 +154,34 @@ export class Traffic {
     return [...this.#used].sort()
   }
 
+  /**
+   * What may have made the command fail, each once. A client that failed for another reason, such as its backend or a syntax error, has
+   * not requested its providers, or has not got as far as their archives.
+   */
+  listNeeds(): Need[] {
+    const reported = this.#needs
+      .filter(({ address }) => this.#requested.has(nameOf(address)))
+      .map((need) =>
+        this.#used.has(`${need.address} ${need.version} ${need.platform}`) ? need : { ...need, hashes: [] },
+      )
+    const keyOf = ({ address, version, platform = '', hashes = [] }: Need) =>
+      `${nameOf(address)} ${version} ${platform} ${hashes}`
+    return [...new Map([...this.#misses, ...reported].map((need) => [keyOf(need), need])).values()]
+  }
+
+  listExplanations(): string[] {
+    return [...this.#explanations.keys()]
+  }
+
   /** One line. A 404 is mentioned only if the command failed, because clients may find the item elsewhere. */
   summarize({ hasFailed }: { hasFailed: boolean }): string {
     const { downloads } = this
     const counts = [pluralize(this.#served.size - downloads, 'cache hit'), pluralize(downloads, 'download')]
     if (this.#prepared.size > 0) counts.push(`${pluralize(this.#prepared.size, 'provider')} prepared`)
-    const rejections = [...this.#rejections].flatMap(([message, status]) =>
-      hasFailed || status !== 404 ? [message] : [],
-    )
+    const explained = new Set<string | undefined>(this.#explanations.values())
+    const rejections = [...this.#rejections.values()]
+      .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
+      .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
     const isUnused = this.#requested.size + this.#served.size === 0
     return [
       isUnused
@@ -142,6 +202,12 @@ export function findRepository(path: string): RepositoryAddress | undefined {
   return host === undefined ? undefined : findRepositoryAddress(host, decodePath(name))
 }
 
+function findName(path: string): string | undefined {
+  const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
+  const item = provider ?? module ?? findItem(path)
+  return item && nameOf(item)
+}
+
 function findItem(path: string): string | undefined {
   const repository = findRepository(path)
   if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
@@ -160,7 +226,7 @@ function findProgramItem(path: string): string | undefined {
 
 /** The address in a line for `warm --from-file`. */
 function nameOf(item: string): string {
-  return decodePath(item.replace(/^module (?:git::https:\/\/)?| .*/g, '')).toLowerCase()
+  return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?| .*/g, '')).toLowerCase()
 }
 
 function list(label: string, texts: readonly string[]): string[] {

@@ -20,17 +20,22 @@ export interface DeclaredProviders {
 
 /** The providers that a root module and its local modules need. Files that cannot be read are left to the client to report. */
 export async function readDeclaredProviders({ directory, client }: InitCommand): Promise<DeclaredProviders> {
-  const tree = new SourceTree({
-    list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(kindOfFile),
-    read: (path) => attempt(() => readText(join(directory, path))),
-  })
   const reading = startReading({ client, defaultOrigin: DEFAULT_REGISTRIES[client] })
-  await readRootModule({ tree, path: '' }, reading)
+  await readRootModule({ tree: openSourceTree(directory), path: '' }, reading)
   const { providers, calls, problems } = reading.needs
   return {
     addresses: providers.map(({ source }) => source),
     mayBeMore: calls.length > 0 || problems.some(({ kind }) => kind === 'unknown'),
   }
+}
+
+/** The configuration files in and around a directory. `env` has the variables that the client got. */
+export function openSourceTree(directory: string, env: NodeJS.ProcessEnv = {}): SourceTree {
+  return new SourceTree({
+    list: async (path) => (await readdir(join(directory, path)).catch(() => undefined))?.filter(kindOfFile),
+    read: (path) => attempt(() => readText(join(directory, path))),
+    environment: new Map(Object.entries(env).flatMap(([name, value]) => (value === undefined ? [] : [[name, value]]))),
+  })
 }
 
 /** Undefined unless it is a regular file of the size of a configuration. @throws plain system errors */

@@ -14,10 +14,12 @@ import { listInstalledProviders } from './installed-providers.ts'
 import { openLockFile } from './lock-entries.ts'
 
 const ModuleManifest = z.object({
-  Modules: z.array(z.object({ Key: z.string(), Source: z.string(), Version: z.string().optional() })),
+  Modules: z.array(
+    z.object({ Key: z.string(), Source: z.string(), Dir: z.string().optional(), Version: z.string().optional() }),
+  ),
 })
 /** Only a registry module has a version. */
-type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
+export type InstalledModule = z.infer<typeof ModuleManifest>['Modules'][number]
 
 /**
  * What a successful `init` relies on and the mirror serves, as lines for `warm --from-file`. The client requests nothing

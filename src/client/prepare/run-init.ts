@@ -65,7 +65,10 @@ export async function runInit(
     (item) => item.endsWith(PLATFORM) && offer?.expected.map(nameOf).includes(item) === false,
   )
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
+  const hasFailed = ending !== 0 && typeof ending === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([
+    hasFailed &&
+      reportNeeds(init, parts).catch((error: Error) => warn(`cannot tell what init needed: ${error.message}`)),
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
@@ -76,6 +79,11 @@ export async function runInit(
     }),
   ])
   return ending
+}
+
+async function reportNeeds(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
+  const { readInitNeeds } = await import('./init-needs.ts')
+  await session.addReport({ needs: await readInitNeeds(init, env, runner.interrupted) })
 }
 
 /** The client may reinstall a version that it can choose and that was not prepared. */

@@ -73,6 +73,11 @@ export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
     load: async () => (await import('./usage.ts')).defineUsage,
   },
   {
+    name: 'wanted',
+    description: 'list what callers needed and the mirror lacks, for "warm --from-file"',
+    load: async () => (await import('./wanted.ts')).defineWanted,
+  },
+  {
     name: 'jobs',
     description: 'list, show, watch and cancel background jobs',
     load: async () => (await import('./jobs.ts')).defineJobs,

@@ -25,6 +25,7 @@ import { createStockRoutes } from './stock-routes.ts'
 import { createTransferRoutes } from './transfer-routes.ts'
 import { createUnpublishRoutes } from './unpublish-routes.ts'
 import { createUsageRoutes } from './usage-routes.ts'
+import { createWantedRoutes } from './wanted-routes.ts'
 
 const PUBLISH = `${ADMIN_BASE}/publish`
 
@@ -53,6 +54,7 @@ export function createAdminApp(parts: AdminAppParts): OpenAPIHono<AdminEnv> {
     createStockRoutes(parts),
     createRepositoryRoutes(parts),
     createUsageRoutes(parts),
+    createWantedRoutes(parts),
     createPinRoutes(parts),
     createChangeRoutes(parts),
     createTransferRoutes(parts),

@@ -21,6 +21,7 @@ import type {
   UncachedItem,
 } from '../../admin-api/stock.ts'
 import type { ImportedItem } from '../../admin-api/transfer.ts'
+import type { WantedItem } from '../../admin-api/wanted.ts'
 import type { WarmPlan, WarmRequest } from '../../admin-api/warm.ts'
 import type { ItemKind, ItemScope, ItemVersion } from '../../terraform/protocol/item-address.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
@@ -91,6 +92,8 @@ export interface Operations {
   /** Recent traffic, rejections and fetches; in a fleet, of all replicas. */
   readonly activity: Pick<Activity, 'recordsCallers' | 'read' | 'listFetches'>
   readonly origins: { list(): Awaitable<OriginState[]> }
+  /** What callers needed and the mirror does not have; in a fleet, of all replicas. */
+  readonly wanted: { list(signal: AbortSignal): Promise<WantedItem[]> }
   readonly pins: {
     list(page: PageRequest): Awaitable<ListPage<PinSet>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */

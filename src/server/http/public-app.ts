@@ -11,10 +11,12 @@ import type { Modules } from '../mirror/modules/modules.ts'
 import type { Delivery } from '../mirror/providers/archive-download.ts'
 import type { Providers } from '../mirror/providers/providers.ts'
 import type { Repositories } from '../mirror/repositories/repositories.ts'
+import type { Sources } from '../mirror/upstreams.ts'
 import type { View } from '../mirror/view.ts'
 import { baseUrlOf } from './base-url.ts'
 import { addDefaultOrigin } from './default-origin.ts'
 import { exchangeOf, type HttpEnv } from './exchange.ts'
+import { createExplainRoutes } from './explain-routes.ts'
 import { createGitRoutes, GIT_BASE } from './git-routes.ts'
 import { createHealthRoutes, type Lifecycle } from './health-routes.ts'
 import type { HotDocuments } from './hot-documents.ts'
@@ -30,6 +32,7 @@ import { createServiceDiscoveryRoutes } from './service-discovery-routes.ts'
 export interface PublicAppParts extends PageParts, InstallerRouteParts, Pick<ReleaseRouteParts, 'programKeys'> {
   readonly providers: Providers
   readonly modules: Modules
+  readonly sources: Sources
   /** All configured origins. Only for what is the same for every caller; routes call `viewOf`. */
   readonly everything: View
   readonly profileOf: (view: View) => ClientProfile
@@ -62,6 +65,7 @@ export function createPublicApp(parts: PublicAppParts): Hono<HttpEnv> {
   app.route(MODULE_REGISTRY_BASE, createModuleRegistryRoutes(parts))
   if (parts.repositories !== undefined) app.route(GIT_BASE, createGitRoutes(parts.repositories))
   app.route('/', createServiceDiscoveryRoutes(parts))
+  app.route('/', createExplainRoutes(parts))
   app.route(RELEASES_BASE, createReleaseRoutes(parts))
   app.route('/', createHealthRoutes(parts))
   app.route('/', createInstallerRoutes(parts))

@@ -4,6 +4,8 @@ import { formatItemAddress, type ItemAddress, type ItemVersion } from '../../ter
 import { findProgram, type Program } from '../../terraform/protocol/programs.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
+import type { VersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
+import type { Objection } from '../policy/policy.ts'
 import type { CacheResult, Call } from './call.ts'
 
 /** What a caller may see: the first argument of every use case for clients. Only the entry of a use case looks at it. */
@@ -35,6 +37,10 @@ export interface Filter {
   allowsRepository(address: RepositoryAddress): boolean
   /** False if a provider, module or program is hidden as a whole. Reports nothing. */
   allowsAddress(item: ItemAddress): boolean
+  /** The part of a constraint that the rules about names and version numbers allow. Undefined if there is none. Reports nothing. */
+  narrow(item: ItemAddress, constraint: VersionConstraint): VersionConstraint | undefined
+  /** The objections to each version, by what is known. Contacts no origin and reports nothing. */
+  judgeVersions(item: ItemAddress, versions: readonly Version[]): Promise<Map<Version, Objection[]>>
 }
 
 /** @throws MirrorError `ORIGIN_NOT_ALLOWED` */

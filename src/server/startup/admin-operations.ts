@@ -25,11 +25,13 @@ import { Stock } from '../operations/stock.ts'
 import { Export } from '../operations/transfer/export.ts'
 import { Import } from '../operations/transfer/import.ts'
 import { damagedTar, MirrorDirectoryImport } from '../operations/transfer/mirror-directory-import.ts'
+import type { Wanted } from '../operations/wanted/wanted.ts'
 import { Warm } from '../operations/warm/warm.ts'
 import { packDirectory, unpackDirectory } from '../store/disk/directory-archive.ts'
 import type { Mirror } from './assemble-mirror.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
 import type { ReloadResult } from './reload.ts'
+import { openWanted } from './wanted.ts'
 
 /** How long a listing waits for an in-house origin. Commands wait a minute. */
 const LIST_WAIT_MS = 10_000
@@ -40,6 +42,8 @@ const INVENTORY_MS = 60_000
 export interface RunningOperations extends Operations {
   /** The caller closes it when no more requests are served. */
   readonly activity: Activity
+  /** The caller closes it when no more requests are served. */
+  readonly wanted: Wanted
   /**
    * Finishes replacements that a crash interrupted, and drops versions that were unpublished meanwhile. Call it before anything
    * is served. @throws MirrorError `STORAGE_FAILED`
@@ -117,6 +121,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     repositories,
     statistics: { read: async () => ({ ...(await statistics.read()), reload: lastReload() }) },
     activity,
+    wanted: openWanted(mirror),
     origins: { list: () => origins.list(inventory.all()) },
     pins: new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile }),
     purge: fleet?.sharePurge(localPurge) ?? localPurge,

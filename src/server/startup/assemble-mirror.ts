@@ -47,6 +47,7 @@ export async function assembleMirror(options: ServerOptions) {
     prefetch,
     installer,
     catalog: createCatalog(parts, git?.operations),
+    listContents: (signal: AbortSignal) => listContents(parts, git?.operations, signal),
     /**
      * Does everything for a configuration that can fail, and returns the function that applies it.
      * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
@@ -82,17 +83,24 @@ function openInstallerLazily({ dataDirectory, shutdown }: Foundation, opened: As
     ))
 }
 
+/** All items and repositories of the data directory, or in a fleet of the bucket. */
+async function listContents(
+  { fleet, inventory }: Foundation & UseCases,
+  repositories: RepositoryOperations | undefined,
+  signal: AbortSignal,
+) {
+  if (fleet !== undefined) return await fleet.stock.recentContents(signal)
+  await inventory.whenComplete(signal)
+  return { items: inventory.all(), copies: (await repositories?.all()) ?? [] }
+}
+
 /** Creates the catalog of the data directory, or in a fleet of the bucket. */
 function createCatalog(parts: Foundation & UseCases, repositories: RepositoryOperations | undefined): Catalog {
-  const { blobs, pins, inventory, cachedModules, calls, sources, inHouse, kinds, fleet, now } = parts
+  const { blobs, pins, cachedModules, calls, sources, inHouse, kinds, fleet, now } = parts
   const stock = fleet?.stock ?? new Stock(parts)
   const usage = fleet?.usage ?? parts.usage
   return new Catalog({
-    async contents(signal) {
-      if (fleet !== undefined) return await fleet.stock.recentContents(signal)
-      await inventory.whenComplete(signal)
-      return { items: inventory.all(), copies: (await repositories?.all()) ?? [] }
-    },
+    contents: (signal) => listContents(parts, repositories, signal),
     list: (kind, query, signal) => stock.list(kind, query, signal),
     useOf: (name) => usage.of(name),
     isPinned: (name) => pins.isPinned(name),

@@ -26,6 +26,7 @@ import { SharedReleases } from '../fleet/shared-releases.ts'
 import type { FleetSourceParts } from '../fleet/shared-tags.ts'
 import { SharedTrust } from '../fleet/shared-trust.ts'
 import { SharedUsage } from '../fleet/shared-usage.ts'
+import { shareWanted } from '../fleet/shared-wanted.ts'
 import { BucketRemoval } from '../in-house/bucket-removal.ts'
 import type { Releases } from '../mirror/providers/releases.ts'
 import type { Purge } from '../operations/maintenance/purge.ts'
@@ -103,6 +104,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     linkKeys: store.keys.derive('links'),
     sessionKey: store.keys.derive('console sessions')[0],
     shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),
+    wanted: shareWanted(store),
     /** The clock of the bucket. */
     now: () => store.bucket.now(),
     pins: sharedPins,

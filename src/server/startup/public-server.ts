@@ -14,13 +14,16 @@ import { createPublicListener } from '../http/public-listener.ts'
 import { RequestAccount } from '../http/request-account.ts'
 import { createRequestHistory } from '../http/request-activity.ts'
 import { findPublicRefusal } from '../http/request-listener.ts'
+import { withWants } from '../http/request-wants.ts'
 import { fitOpenFiles } from '../listener/connections.ts'
 import { KEEP_ALIVE_MS, type Listener, type ListenerOptions, openListener } from '../listener/listener.ts'
 import type { Activity } from '../operations/activity/activity.ts'
+import type { Wanted } from '../operations/wanted/wanted.ts'
 import type { Mirror } from './assemble-mirror.ts'
 
 interface PublicServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'> {
   readonly activity: Activity
+  readonly wanted: Wanted
   readonly lifecycle: () => Lifecycle
   /** Undefined for plain http. */
   readonly identity: TlsIdentity | undefined
@@ -29,11 +32,12 @@ interface PublicServerOptions extends Pick<ListenerOptions, 'onHandshakeFailure'
 /** Serves clients. The caller closes the result. @throws MirrorError `CONFIGURATION` if the address cannot be used */
 export async function openPublicServer(mirror: Mirror, options: PublicServerOptions): Promise<Listener> {
   const { config, providers, modules, cachedModules, git, fleet, access, metrics, view, instanceId, log } = mirror
-  const { activity, lifecycle, identity, onHandshakeFailure } = options
+  const { activity, wanted, lifecycle, identity, onHandshakeFailure } = options
   const gate = () => access.gate
   const proxies = () => access.proxies
   const isIdentity = (caller: string) => config.auth?.identities.some(({ name }) => name === caller) === true
-  const account = new RequestAccount({ log, metrics, history: createRequestHistory(activity, isIdentity) })
+  const history = withWants(createRequestHistory(activity, isIdentity), wanted, mirror.sources)
+  const account = new RequestAccount({ log, metrics, history })
   const documents = new HotDocuments(account)
   const front = new ConnectionFront({ documents, gate, proxies, idleMs: KEEP_ALIVE_MS })
   const page = await createPageParts(mirror, identity)
@@ -49,6 +53,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
     installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,
     modules,
+    sources: mirror.sources,
     everything: view,
     programKeys: mirror.programKeys,
     profileOf: (callerView) => createClientProfile(config, callerView),

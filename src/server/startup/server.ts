@@ -61,7 +61,8 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const resumed = Promise.withResolvers<void>()
   const admin = await openAdminServer(mirror, { ...tls, operations, ready: resumed.promise })
   if (admin !== undefined) opened.defer(() => admin.close(0))
-  const listener = await openPublicServer(mirror, { ...tls, activity: operations.activity, lifecycle })
+  const { activity, wanted } = operations
+  const listener = await openPublicServer(mirror, { ...tls, activity, wanted, lifecycle })
 
   phase = 'ready'
   void mirror.loadInventory()
@@ -78,7 +79,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     await Promise.all([listener.close(graceMs), admin?.close(graceMs), operations.close()])
     await Promise.all([
       mirror.fleet?.drain(end - performance.now()),
-      settledWithin(operations.activity.close(), LAST_SAVE_MS),
+      settledWithin(Promise.all([activity.close(), wanted.close()]), LAST_SAVE_MS),
     ])
   }
   return {

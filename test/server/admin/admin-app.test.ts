@@ -128,6 +128,7 @@ describe('routes', () => {
     ['GET', '/stats', 200],
     ['GET', '/origins', 200],
     ['GET', '/usage?address=aws&version=4.x', 200],
+    ['GET', '/wanted', 200],
     ['GET', '/policy?days=30', 200],
     ['GET', '/explain?address=acme/widget&version=1.0.0', 200],
     ['GET', '/pins', 200],

@@ -144,6 +144,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
         tell('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, options),
     },
     statistics: { read: () => statistics },
+    wanted: { list: async () => [{ line: jobItem.item, callers: ['ci'], lastRequestedAt: AT }] },
     activity: {
       recordsCallers: true,
       read: async () => ({ hours: [], rejections: [], fetches: [] }),

@@ -76,18 +76,29 @@ export class Repositories {
    * was renamed to an address that the caller may not use; `OVERLOADED`; what `send` throws
    */
   async answer(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
-    const { space, copies, renames } = this.#parts
+    const { space, copies } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
       if (!(await copies.has(address))) await this.#refresh(address)
       if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
-      const renamedTo = view.filter && (await renames.read(address))
-      if (renamedTo && !view.filter?.allowsRepository(renamedTo)) throw repositoryNotServed(address)
+      await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
       const isPack = body !== undefined && asksForPack(body)
       using _turn = await (isPack ? this.#downloads : this.#refLists).acquire(1, signal)
       await (isPack ? this.#sendPack(address, request, send) : this.#answer(address, request, send))
     })
+  }
+
+  /** Whether git finds a release tag in a repository. @throws MirrorError as `answer` */
+  async hasReleaseTag(view: View, address: RepositoryAddress, tag: string): Promise<boolean> {
+    await this.refresh(address)
+    await this.#assertNewNameVisible(view, address)
+    return (await this.#parts.tags.read(address)).has(tag)
+  }
+
+  async #assertNewNameVisible({ filter }: View, address: RepositoryAddress): Promise<void> {
+    const renamedTo = filter && (await this.#parts.renames.read(address))
+    if (renamedTo && !filter?.allowsRepository(renamedTo)) throw repositoryNotServed(address)
   }
 
   async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {

@@ -27,7 +27,7 @@ export function nameOf(item: ItemScope): string {
 /** The one error for what is hidden and for what does not exist. Only the log shows the cause. */
 export function absent(item: ItemScope, cause: Error, { sources }: { sources: Sources }): MirrorError {
   if (sources.isSealed(item.address.hostname)) return Object.assign(notCached(formatItemName(item)), { cause })
-  const message = `${nameOf(item)} is not available at this mirror; check its name, or give the operator the request id`
+  const message = `${nameOf(item)} is not available at this mirror: it does not exist, or is not allowed for you; check its name, or give the operator the request id`
   return notFound(item, message, cause)
 }
 

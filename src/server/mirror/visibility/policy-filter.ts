@@ -1,5 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import { matchesAddress } from '../../../terraform/protocol/address-pattern.ts'
 import {
   formatItemAddress,
   type ItemAddress,
@@ -8,6 +9,12 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  findExactVersion,
+  intersect,
+  lowestMatching,
+  type VersionConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
 import {
   isEnforced,
   judgeAddress,
@@ -117,6 +124,17 @@ export class PolicyFilter implements Filter {
 
   allowsAddress(item: ItemAddress): boolean {
     return !this.judgeAddress(item).some(isEnforced)
+  }
+
+  narrow(item: ItemAddress, wanted: VersionConstraint): VersionConstraint | undefined {
+    const address = formatItemAddress(item)
+    const rules = this.#enforced.flatMap(({ versions }) =>
+      versions.filter((rule) => matchesAddress(rule.pattern, address)),
+    )
+    const narrowed = findExactVersion(wanted) ? wanted : rules.map((rule) => rule.constraint).reduce(intersect, wanted)
+    const version = lowestMatching(narrowed)
+    const isAllowed = version !== undefined && !this.#judge(item, { version }).some(isEnforced)
+    return isAllowed && this.allowsAddress(item) ? narrowed : undefined
   }
 
   /** Queries the origin for what `judgeVersions` needs to know about a version, until the deadline. Never rejects. */

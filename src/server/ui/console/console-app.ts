@@ -31,6 +31,7 @@ import { itemsPage } from './items-page.ts'
 import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
 import { overviewPage } from './overview-page.ts'
 import { usagePage } from './usage-page.ts'
+import { wantedPage } from './wanted-page.ts'
 import { warmAction } from './warm-form.ts'
 
 const COOKIE = 'terramirror-console'
@@ -40,6 +41,7 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
   items: itemsPage,
   item: itemPage,
   usage: usagePage,
+  wanted: wantedPage,
   jobs: jobsPage,
   job: jobPage,
 }

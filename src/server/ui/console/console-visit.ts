@@ -27,7 +27,7 @@ export interface ConsolePage {
   readonly main: Markup
 }
 
-const TABS = { Overview: './', Items: 'items', Usage: 'usage', Jobs: 'jobs' }
+const TABS = { Overview: './', Items: 'items', Usage: 'usage', Wanted: 'wanted', Jobs: 'jobs' }
 const STYLE = `${CONTENT_STYLE}:root{--width:80rem}
 @supports selector(:has(*)){body:has(#range-day:checked) [data-range=month],body:has(#range-month:checked) [data-range=day]{display:none}}`
 

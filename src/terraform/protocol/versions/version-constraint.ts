@@ -110,6 +110,20 @@ export function newestMatchingModule(versions: Iterable<Version>, constraint: Ve
   return newest
 }
 
+/** The lowest of all conceivable versions that satisfies the constraint. Undefined if its parts contradict each other. */
+export function lowestMatching(constraint: VersionConstraint): Version | undefined {
+  const candidates = constraint[termsOfConstraint].flatMap(({ boundary }) => {
+    const [major = 0n, minor = 0n, patch = 0n] = coreOf(boundary)
+    return [boundary, `${major}.${minor}.${patch}`, `${major}.${minor}.${patch + 1n}`]
+  })
+  return (['0.0.0', ...candidates] as Version[]).sort(compareVersions).find((each) => satisfies(each, constraint))
+}
+
+/** The version that a constraint names with `=`, if it has such a part. */
+export function findExactVersion(constraint: VersionConstraint): Version | undefined {
+  return constraint[termsOfConstraint].find(({ operator }) => operator === '=')?.boundary
+}
+
 /**
  * Prints the form that lock files have: numbers in full, each part once, in the order of their versions. Parsing it
  * again gives the same constraint. Empty for {@link ANY_VERSION}.

@@ -9,6 +9,7 @@ import {
   ANY_VERSION,
   formatVersionConstraint,
   intersect,
+  lowestMatching,
   newestMatching,
   parseModuleVersionConstraint,
   parseVersionConstraint,
@@ -338,4 +339,15 @@ describe.skipIf(terraformAvailable() === undefined)('the real terraform', () => 
     const chosen = rows.map((_, index) => new RegExp(`aws (\\S+) for m${index}\\.\\.\\.`).exec(run.output)?.[1])
     expect(chosen, run.output).toEqual(rows.map(([text, each]) => (NEWER.has(text) ? undefined : each)))
   })
+})
+
+it('finds the lowest version of every constraint that some version satisfies', () => {
+  const all = fc.sample(version, 2_000).sort(compareVersions)
+  fc.assert(
+    fc.property(constraintText, (text) => {
+      const constraint = parseVersionConstraint(text)
+      const [lowest, found] = [lowestMatching(constraint), all.find((each) => satisfies(each, constraint))]
+      if (found !== undefined) expect(lowest && compareVersions(lowest, found)).toBeLessThanOrEqual(0)
+    }),
+  )
 })

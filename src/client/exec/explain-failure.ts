@@ -1,0 +1,88 @@
+import { z } from 'zod'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { attempt, messageOf } from '../../base/errors.ts'
+import { type JsonObject, parseJsonObject } from '../../base/json.ts'
+import { findKind, SYNTAX } from '../../terraform/protocol/item-address.ts'
+import { EXPLAIN_PATH, EXPLAIN_TAG_PATH, nameNearestVersions } from '../../terraform/protocol/missing-version.ts'
+import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { sortVersions } from '../../terraform/protocol/versions/version.ts'
+import {
+  ANY_VERSION,
+  lowestMatching,
+  newestMatching,
+  parseModuleVersionConstraint,
+  parseVersionConstraint,
+} from '../../terraform/protocol/versions/version-constraint.ts'
+import { readBody } from '../http-request.ts'
+import type { Forwarder } from './forwarder.ts'
+import type { Need, Traffic } from './traffic.ts'
+
+const LIMIT_MS = 5_000
+const AT_ONCE = 6
+/** More do not fit in a URL. */
+const MAX_HASHES = 24
+/** Other errors, such as an expired token or too much load, say nothing about the item. */
+const CAUSES =
+  /^(?:(?!ROUTE_)\w+_NOT_FOUND|NOT_CACHED|NO_\w+_SERVICE|ORIGIN_NOT_ALLOWED|(?:UPSTREAM|BUCKET)_\w+|CONFIGURATION_FILE_INVALID)$/
+
+type Get = (path: string) => Promise<JsonObject>
+
+const Versions = z.object({ versions: z.array(z.object({ version: z.string() })) })
+const VersionList = z.union([
+  Versions,
+  z.object({ modules: z.tuple([Versions]) }).transform(({ modules }) => modules[0]),
+])
+
+/** Asks the mirror about what failed clients needed, which also tells its operator. Adds each cause to `traffic`. Never rejects. */
+export async function explainFailure(traffic: Traffic, forwarder: Forwarder, interrupted: AbortSignal): Promise<void> {
+  const signal = AbortSignal.any([interrupted, AbortSignal.timeout(LIMIT_MS)])
+  const get: Get = async (path) => {
+    signal.throwIfAborted()
+    const response = await forwarder.request(path, { signal })
+    return parseJsonObject(await readBody(response, new URL(forwarder.url))) ?? {}
+  }
+  const limit = new ConcurrencyLimit(AT_ONCE)
+  const needs = traffic.listNeeds()
+  const results = await Promise.allSettled(needs.map((need) => limit.run(() => findCause(need, get))))
+  for (const [index, { address, places = [] }] of needs.entries()) {
+    const result = results[index]
+    if (result?.status !== 'fulfilled' || result.value === undefined) continue
+    traffic.explain(address, places.length === 0 ? result.value : `${result.value}\n  required by ${places.join(', ')}`)
+  }
+  const failure = results.find((result) => result.status === 'rejected')
+  if (failure === undefined || interrupted.aborted) return
+  const reason = signal.aborted ? `it did not respond within ${LIMIT_MS / 1_000} s` : messageOf(failure.reason)
+  traffic.explain('', `could not check whether the mirror has everything that the command needed: ${reason}`)
+}
+
+/** Undefined if the mirror has the item for this caller. */
+async function findCause(
+  { address, version, platform = '', hashes = [] }: Need,
+  get: Get,
+): Promise<string | undefined> {
+  if (isRepositoryName(address))
+    return readCause(await get(`${EXPLAIN_TAG_PATH}?${new URLSearchParams({ repository: address, tag: version })}`))
+  const kind = findKind(address) ?? 'provider'
+  const parse = kind === 'module' ? parseModuleVersionConstraint : parseVersionConstraint
+  const constraint = version === '' ? ANY_VERSION : attempt(() => parse(version))
+  if (constraint === undefined) return undefined
+  if (lowestMatching(constraint) === undefined)
+    return `no version of ${address} can satisfy all of its constraints: ${version}. The mirror is not the cause.`
+
+  const path = encodeURI(address)
+  const query = new URLSearchParams({ version, platform })
+  for (const hash of hashes.length > MAX_HASHES ? [] : hashes) query.append('hash', hash)
+  const response = await get(`${EXPLAIN_PATH}${path}?${query}`)
+  if (response.code !== 'ROUTE_NOT_FOUND') return readCause(response)
+
+  // An older mirror has only the list. If that fails too, the summary has the error that the client got.
+  const { data } = VersionList.safeParse(await get(`v1/${kind}s/${path}/versions`))
+  const versions = sortVersions(data?.versions.flatMap((each) => SYNTAX[kind].parseVersion(each.version) ?? []) ?? [])
+  if (data === undefined || newestMatching(versions, constraint) !== undefined) return undefined
+  const offer = nameNearestVersions(versions, constraint)
+  return `${address} ${version || '(any release)'} is not available at this mirror, which offers ${offer}. Check the version, or ask the mirror's operator.`
+}
+
+function readCause({ error, code, request_id: id }: JsonObject): string | undefined {
+  return CAUSES.test(String(code)) ? `${error} (${code}, request ${id})` : undefined
+}

@@ -1,0 +1,99 @@
+import { relative, resolve, sep } from 'node:path'
+import { attempt } from '../../base/errors.ts'
+import { readRootModule } from '../../terraform/hcl/module-needs.ts'
+import { type Needs, type Place, type RemoteCall, startReading } from '../../terraform/hcl/needs.ts'
+import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
+import { parseModuleSource, parseRegistrySource } from '../../terraform/protocol/module-source.ts'
+import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import {
+  findRepositoryCall,
+  formatRepositoryAddress,
+  isReleaseTag,
+} from '../../terraform/protocol/repository-address.ts'
+import { parseModuleVersion } from '../../terraform/protocol/versions/version.ts'
+import {
+  formatVersionConstraint,
+  parseModuleVersionConstraint,
+  parseVersionConstraint,
+  satisfies,
+} from '../../terraform/protocol/versions/version-constraint.ts'
+import type { Need } from '../exec/traffic.ts'
+import { openSourceTree } from './declared-providers.ts'
+import type { InitCommand } from './init-command.ts'
+import { type InstalledModule, listInstalledModules } from './installed-items.ts'
+import { PLATFORM } from './prepare-provider.ts'
+
+const READ_LIMIT_MS = 2_000
+const MAX_NAMED_PLACES = 3
+
+/**
+ * What an `init` that has just failed needed: the providers of the root and of all installed modules, and the
+ * modules that it still had to choose.
+ * @throws the reason of the signal, or a timeout
+ */
+export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<Need[]> {
+  const { client, directory } = init
+  const registry = DEFAULT_REGISTRIES[client]
+  // OpenTofu computes sources and versions from variables, which may also be on the command line.
+  const args = [env.TF_CLI_ARGS_init ?? '', ...init.words.slice(1).map((word) => JSON.stringify(word))].join(' ')
+  const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
+  const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
+  const reading = startReading({ client, defaultOrigin: registry, signal: limit })
+  await readRootModule({ tree, path: '' }, reading)
+
+  const installed = await listInstalledModules(init.dataDirectory)
+  const modules: Need[] = []
+  // Following a call appends the calls of its module.
+  for (const call of reading.needs.calls) {
+    const { Dir } = installed.find((module) => isInstalledFor(call, module, registry)) ?? {}
+    if (Dir !== undefined)
+      await call.follow({ tree, path: relative(directory, resolve(directory, Dir)).replaceAll(sep, '/') }, reading)
+    const module = Dir === undefined || init.isUpgrade ? findModule(call, registry) : undefined
+    if (module !== undefined) modules.push({ ...module, ...placesOf([call]) })
+  }
+  return [...modules, ...(init.installsProviders ? listProviders(reading.needs) : [])]
+}
+
+/** Undefined unless it is a registry module, or a release tag of a repository. */
+function findModule({ source, version = '' }: RemoteCall, registry: Hostname): Need | undefined {
+  const parsed = parseRegistrySource(source, registry)
+  if (parsed?.kind === 'registry') return { address: formatModuleAddress(parsed.address), version }
+  const { address, ref = '' } = findRepositoryCall(source) ?? {}
+  return address && isReleaseTag(ref) ? { address: formatRepositoryAddress(address), version: ref } : undefined
+}
+
+function isInstalledFor(call: RemoteCall, { Source, Version = '' }: InstalledModule, registry: Hostname): boolean {
+  // The client records the source in its full form.
+  const normalize = (source: string) => attempt(() => JSON.stringify(parseModuleSource(source, registry))) ?? source
+  if (normalize(Source).toLowerCase() !== normalize(call.source).toLowerCase()) return false
+  const version = parseModuleVersion(Version)
+  return call.version === undefined || (!!version && satisfies(version, parseModuleVersionConstraint(call.version)))
+}
+
+/** With `-upgrade`, the reader keeps the lock file out of `locked`. */
+function listProviders({ providers, locked }: Needs): Need[] {
+  const required = Map.groupBy(providers, ({ source }) => formatProviderAddress(source))
+  const entries = new Map(locked.map((entry) => [formatProviderAddress(entry.address), entry]))
+  return [...new Set([...required.keys(), ...entries.keys()])].flatMap((address) => {
+    const limiting = required.get(address)?.filter(({ constraint }) => constraint !== undefined) ?? []
+    const text = [...new Set(limiting.map(({ constraint }) => constraint))].join(', ')
+    const constraint = attempt(() => parseVersionConstraint(text))
+    const entry = entries.get(address)
+    const need = { address, platform: PLATFORM }
+    if (entry === undefined) {
+      const version = constraint === undefined ? '' : formatVersionConstraint(constraint)
+      return { ...need, version, ...placesOf(limiting) }
+    }
+    // The client itself explains a lock file that is outdated.
+    if (constraint !== undefined && !satisfies(entry.version, constraint)) return []
+    // A `zh:` hash comes with those of all other platforms.
+    const hashes = entry.hashes.some((hash) => hash.startsWith('zh:')) ? [] : entry.hashes
+    return { ...need, version: entry.version, hashes, ...placesOf([entry]) }
+  })
+}
+
+function placesOf(all: readonly Place[]): Pick<Need, 'places'> {
+  return { places: [...new Set(all.map(({ file, line }) => `${file}:${line}`))].slice(0, MAX_NAMED_PLACES) }
+}

@@ -1,0 +1,188 @@
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { LOCK_FILE } from '../../../terraform/hcl/lock-file.ts'
+import {
+  formatItemAddress,
+  formatItemName,
+  type ItemAddress,
+  type ItemVersion,
+} from '../../../terraform/protocol/item-address.ts'
+import { nameNearestVersions } from '../../../terraform/protocol/missing-version.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  formatVersionConstraint,
+  lowestMatching,
+  newestMatching,
+  satisfies,
+  type VersionConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import type { PackageId } from '../../cache/item-name.ts'
+import type { CacheResult, Call } from '../../mirror/call.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import type { Repositories } from '../../mirror/repositories/repositories.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import type { View } from '../../mirror/view.ts'
+import { HiddenByPolicy, nameOf, notFound, waitingNotice } from '../../mirror/visibility/absence.ts'
+import { isEnforced, type Objection } from '../../policy/policy.ts'
+
+/** Unlike the reason of an objection, these name no pattern and no key. */
+const CAUSES: Partial<Record<Objection['rule'], string>> = {
+  preReleases: 'is a pre-release, and the policy of this mirror denies pre-releases',
+  signers: 'is not signed by a key that the policy of this mirror accepts',
+}
+const ASK_FOR_IMPORT = "Ask the mirror's operator to import it."
+
+interface Denial {
+  readonly item: ItemVersion
+  readonly objections: readonly Objection[]
+  /** The version may not exist. It stands for a constraint that the policy denies as a whole. */
+  readonly isSample: boolean
+}
+
+/** What a failed `init` needed of one provider or module. */
+export interface Need {
+  readonly item: ItemAddress
+  readonly constraint: VersionConstraint
+  readonly platform: Platform | undefined
+  /** The hashes in the lock file, if they may be the cause. */
+  readonly hashes: readonly string[]
+}
+
+export interface NeedParts {
+  readonly providers: Providers
+  readonly modules: Modules
+  readonly repositories?: Repositories | undefined
+  readonly sources: Sources
+}
+
+/**
+ * Resolves to the version that a caller gets for a need. It uses only lists and archives that the client has just requested.
+ * @throws MirrorError that tells the caller why there is none. An item that a policy hides completely gets the same
+ *   error as an item that does not exist, because its version list does.
+ */
+export async function checkNeed(view: View, need: Need, call: Call, parts: NeedParts): Promise<Version> {
+  const { item, constraint, platform } = need
+  const address = formatItemAddress(item)
+  const wanted = formatVersionConstraint(constraint) || '(any release)'
+  const name = `${address} ${wanted}`
+  const offered = await listVersions(view, item, call, parts).catch((error: unknown) => {
+    throw isMirrorError(error) ? withAdvice(error, name, view) : error
+  })
+  const version = newestMatching(offered.value, constraint)
+  if (version !== undefined) {
+    if (item.kind === 'provider' && platform !== undefined)
+      await checkPackage(view, { address: item.address, version, platform }, need.hashes, call, parts)
+    return version
+  }
+  const isSealed = parts.sources.isSealed(item.address.hostname)
+  const nearest = nameNearestVersions(offered.value, constraint)
+  const denial = await findDenial(view, need, call, parts)
+  if (denial !== undefined) throw denied(denial, denial.isSample ? name : nameOf(denial.item), nearest)
+  // The list is outdated.
+  if (offered.reason !== undefined) throw withAdvice(offered.reason, name, view)
+  if (isSealed) {
+    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}`
+    throw new MirrorError('NOT_CACHED', message, { item: name })
+  }
+  const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
+  throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
+}
+
+/**
+ * Git itself reports a missing ref, but not that a sealed mirror's copy may be too old for it.
+ * @throws MirrorError `NOT_CACHED`; as `Repositories.find`
+ */
+export async function checkTag(
+  view: View,
+  requested: RepositoryAddress,
+  tag: string,
+  { repositories, sources }: NeedParts,
+): Promise<void> {
+  if (repositories === undefined) return
+  const address = await repositories.find(view, requested)
+  if (!sources.isSealed(address.host) || (await repositories.hasReleaseTag(view, address, tag))) return
+  const item = formatRepositoryAddress(requested)
+  const message = `the copy of ${item} on this sealed mirror has no tag ${tag}. Ask the mirror's operator to import a newer copy.`
+  throw new MirrorError('NOT_CACHED', message, { item })
+}
+
+/** Rewords the error of a version list for a developer. It looks only at the code, so that hidden and missing items stay alike. */
+function withAdvice(error: MirrorError, name: string, { filter }: View): MirrorError {
+  const { code, fields, cause } = error
+  if (code === 'NOT_CACHED') {
+    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. ${ASK_FOR_IMPORT}`
+    return new MirrorError(code, message, { item: name }, cause)
+  }
+  if (!code.startsWith('UPSTREAM_')) return error
+  const message = `the mirror cannot look up ${name} at its registry: ${error.message}. Try again later, or ask the mirror's operator.`
+  return new MirrorError(code, message, fields, cause)
+}
+
+function listVersions(
+  view: View,
+  { kind, address }: ItemAddress,
+  call: Call,
+  { providers, modules }: NeedParts,
+): Promise<CacheResult<readonly Version[]>> {
+  return kind === 'provider' ? providers.listVersions(view, address, call) : modules.listVersions(view, address, call)
+}
+
+/** The hidden version that explains best why nothing matches: one that only has to wait, or else the newest. */
+async function findDenial(
+  view: View,
+  { item, constraint }: Need,
+  call: Call,
+  parts: NeedParts,
+): Promise<Denial | undefined> {
+  const { filter } = view
+  if (!filter?.isEnforced) return undefined
+  const { value: all } = await listVersions({ ...view, filter: undefined }, item, call, parts)
+  const allowed = filter.narrow(item, constraint)
+  // A sealed mirror does not know which other versions exist. If the policy would allow one, it is only missing.
+  const mayBeMissing = allowed !== undefined && parts.sources.isSealed(item.address.hostname)
+  const matching = all.filter((version) => satisfies(version, mayBeMissing ? allowed : constraint))
+  const sample = matching.length === 0 && allowed === undefined ? lowestMatching(constraint) : undefined
+  const denials = [...(await filter.judgeVersions(item, sample ? [sample] : matching))]
+    .map(([version, objections]) => ({
+      item: { ...item, version },
+      objections: objections.filter(isEnforced),
+      isSample: version === sample,
+    }))
+    .filter(({ objections }) => objections.length > 0)
+  return denials.find(({ objections }) => objections.every(({ until }) => until !== undefined)) ?? denials.at(-1)
+}
+
+function denied({ item, objections }: Denial, name: string, nearest: string): MirrorError {
+  const lasting = objections.find(({ until }) => until === undefined)
+  const cause = lasting && (CAUSES[lasting.rule] ?? 'is banned by the policy of this mirror')
+  const message = cause
+    ? `${name} ${cause}. The mirror offers ${nearest}. Use an allowed version, or ask the mirror's operator.`
+    : `${waitingNotice(item, Math.max(...objections.map(({ until = 0 }) => until)))} Until then, the mirror offers ${nearest}.`
+  const [objection] = lasting ? [lasting] : objections
+  return notFound(item, message, objection && new HiddenByPolicy(objection))
+}
+
+async function checkPackage(
+  view: View,
+  id: PackageId,
+  locked: readonly string[],
+  call: Call,
+  { providers, sources }: NeedParts,
+): Promise<void> {
+  const name = nameOf({ ...id, kind: 'provider' })
+  const platform = formatPlatform(id.platform)
+  if (sources.isSealed(id.address.hostname)) {
+    const cached = (await providers.listPackages(view, id, call)).value.map((each) => formatPlatform(each.platform))
+    const message = `${name} is not on this sealed mirror for ${platform}, only for ${cached.join(', ')}. ${ASK_FOR_IMPORT}`
+    if (!cached.includes(platform))
+      throw new MirrorError('NOT_CACHED', message, { item: formatItemName({ ...id, kind: 'provider' }) })
+  }
+  if (locked.length === 0) return
+  const hashes = await providers.hashArchive((await providers.getArchive(view, id, { call })).value)
+  if (hashes.some((hash) => locked.includes(hash))) return
+  const reason = `${name} for ${platform} matches no hash in ${LOCK_FILE}`
+  const message = `${reason}. If that file was written on another platform, run "terramirror lock --platform ${platform}" and commit the result.`
+  throw new MirrorError('CONFIGURATION_FILE_INVALID', message, { file: LOCK_FILE, reason })
+}

@@ -1,0 +1,61 @@
+import { z } from 'zod'
+import { findKind } from '../../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
+import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { LATEST } from '../warm/wanted-version.ts'
+
+const KEEP_MS = 90 * 86_400_000
+const MAX_OF_PROJECT = 200
+export const MAX_WANTS = 2_000
+
+/** Something that one caller needed, and that the mirror did not have. */
+export const Want = z.object({
+  /** The full address of a provider, module or program, or the name of a repository. */
+  address: z.string(),
+  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a release tag or `latest`. */
+  version: z.string(),
+  /** True if only the version list was requested, so the version is a guess. */
+  isVague: z.boolean(),
+  platform: z.string().optional(),
+  /** As in the history. */
+  caller: z.string(),
+  project: z.string(),
+  /** Milliseconds since 1970. */
+  lastAt: z.number().min(0).max(8.64e15),
+})
+export type Want = z.infer<typeof Want>
+
+/** The wanted list as it is stored. */
+export const WantedRecord = z.object({ wants: z.array(Want) })
+export type WantedRecord = z.infer<typeof WantedRecord>
+
+/** The line for `warm --from-file`. */
+export function formatWant({ address, version, platform }: Pick<Want, 'address' | 'version' | 'platform'>): string {
+  if (isRepositoryName(address) && version === LATEST.text) return `module ${address}`
+  if (isRepositoryName(address) || findKind(address) === 'module') return `module ${address} ${version}`
+  return [findProgram(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
+}
+
+export function keyOf(want: Want): string {
+  return JSON.stringify([want.address, want.version, want.platform, want.isVague, want.caller, want.project])
+}
+
+/**
+ * Removes duplicates and old entries, and applies the limits. Callers take turns, and so do the projects of one caller, each
+ * with its newest entry first. So whoever has the most entries loses its oldest.
+ */
+export function mergeWants(wants: readonly Want[], now: number): Want[] {
+  const newestFirst = wants.filter(({ lastAt }) => now - lastAt < KEEP_MS).sort((a, b) => b.lastAt - a.lastAt)
+  const distinct = [...Map.groupBy(newestFirst, keyOf).values()].flatMap((same) => same.slice(0, 1))
+  const ofCallers = [...Map.groupBy(distinct, ({ caller }) => caller).values()].map((ofCaller) =>
+    takeTurns([...Map.groupBy(ofCaller, ({ project }) => project).values()].map((all) => all.slice(0, MAX_OF_PROJECT))),
+  )
+  return takeTurns(ofCallers).slice(0, MAX_WANTS)
+}
+
+function takeTurns(groups: readonly (readonly Want[])[]): Want[] {
+  return groups
+    .flatMap((group) => group.map((want, turn) => ({ want, turn })))
+    .sort((a, b) => a.turn - b.turn)
+    .map(({ want }) => want)
+}

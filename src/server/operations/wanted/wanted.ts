@@ -1,0 +1,170 @@
+import { createHmac, randomBytes } from 'node:crypto'
+import type { WantedItem } from '../../../admin-api/wanted.ts'
+import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { unlessInvalid } from '../../../base/errors.ts'
+import type { Log } from '../../../base/log.ts'
+import { parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
+import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { formatVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
+import type { View } from '../../mirror/view.ts'
+import { LATEST, parseWantedVersion } from '../warm/wanted-version.ts'
+import { formatWant, keyOf, MAX_WANTS, mergeWants, type Want } from './want.ts'
+
+const SAVE_AFTER_MS = 10_000
+/** `warm` rejects a whole list if one source or version is longer than 512 characters. */
+const MAX_LINE_LENGTH = 500
+/** Starts the stand-in for the name of a caller or project that must not be recorded. */
+const PSEUDONYM = '#'
+
+/** Applies a change to the stored list, and resolves to the result. `change` may be called again, and returns undefined for no change. */
+export type WantedStore = (change: (wants: readonly Want[]) => Want[] | undefined) => Promise<readonly Want[]>
+
+export interface WantedParts {
+  readonly store: WantedStore
+  /** The names of all cached items and repositories; in a fleet, of the bucket. */
+  readonly listCached: (signal: AbortSignal) => Promise<Iterable<string>>
+  readonly hasReleaseTag: (repository: string, tag: string) => Promise<boolean>
+  readonly isInHouse: (address: string) => boolean
+  /** What the global policy allows now. */
+  readonly clientView: () => View | undefined
+  readonly recordsCallers: boolean
+  readonly now: () => number
+  readonly log: Log
+}
+
+/** The list of what callers needed and the mirror lacked. A crash loses the last ten seconds. */
+export class Wanted {
+  readonly #parts: WantedParts
+  readonly #serial = new SerialByKey()
+  readonly #pseudonymKey = randomBytes(32)
+  #pending: Want[] = []
+  #timer: NodeJS.Timeout | undefined
+  #isClosed = false
+
+  constructor(parts: WantedParts) {
+    this.#parts = parts
+  }
+
+  /** Ignores what `warm` cannot fetch, and what the caller's policy would deny even if it were cached. */
+  add(view: View, request: Omit<Want, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined }): void {
+    const { isInHouse, now } = this.#parts
+    const version = findAllowedVersion(view, request.address, request.version ?? LATEST.text)
+    if (version === undefined || isInHouse(request.address)) return
+    const want = { ...request, version, isVague: request.version === undefined, lastAt: now() }
+    if (formatWant(want).length > MAX_LINE_LENGTH) return
+    this.#pending.push(want)
+    if (this.#pending.length > 2 * MAX_WANTS) this.#pending = mergeWants(this.#pending, now())
+    if (!this.#isClosed) this.#timer ??= setTimeout(() => void this.#save(), SAVE_AFTER_MS).unref()
+  }
+
+  /** What is still missing, sorted by line. Forgets what has arrived. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+  async list(signal: AbortSignal): Promise<WantedItem[]> {
+    const arrived = await this.#findArrived(await this.#update(), signal)
+    const missing = await this.#update(arrived)
+    const view = this.#parts.clientView()
+    const allowed = missing.filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
+    const byAddress = Map.groupBy(allowed, ({ address }) => address)
+    const precise = allowed.filter((want) => !byAddress.get(want.address)?.some((other) => saysMore(other, want)))
+    return Array.from(Map.groupBy(precise, formatWant), ([line, wants]) => ({
+      line,
+      callers: [...new Set(wants.map(({ caller, project }) => project || caller))].filter(isName).sort(),
+      lastRequestedAt: new Date(Math.max(...wants.map(({ lastAt }) => lastAt))).toISOString(),
+    })).sort((a, b) => (a.line < b.line ? -1 : 1))
+  }
+
+  /** Saves for the last time. Never rejects. */
+  close(): Promise<void> {
+    this.#isClosed = true
+    return this.#save()
+  }
+
+  /** After a failure, the entries stay in memory for the next save. */
+  async #save(): Promise<void> {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    if (this.#pending.length === 0) return
+    await this.#update().catch((err: unknown) =>
+      this.#parts.log.warn({ err }, 'could not save the wanted list; trying again later'),
+    )
+  }
+
+  /** Resolves to their keys. */
+  async #findArrived(wants: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
+    const { listCached, hasReleaseTag } = this.#parts
+    const cached = Map.groupBy(await listCached(signal), (name) => addressKey(name.split(' ', 1)[0] ?? ''))
+    const arrived = new Set<string>()
+    for (const want of wants) {
+      const { address, version } = want
+      const names = cached.get(addressKey(address))
+      if (names === undefined) continue
+      const isThere = isRepositoryName(address)
+        ? version === LATEST.text || (await hasReleaseTag(names[0] ?? address, version))
+        : hasVersion(want, names)
+      if (isThere) arrived.add(keyOf(want))
+    }
+    return arrived
+  }
+
+  #update(arrived: ReadonlySet<string> = new Set()): Promise<readonly Want[]> {
+    const { store, now } = this.#parts
+    return this.#serial.run('', async () => {
+      const added = new Set(this.#pending)
+      const wants = await store((stored) => {
+        const all = [...stored, ...added].map((want) => this.#withoutNames(want))
+        const merged = mergeWants(
+          all.filter((want) => !arrived.has(keyOf(want))),
+          now(),
+        )
+        const before = new Set(stored.map(keyOf))
+        const isSame = merged.length === stored.length && merged.every((want) => before.has(keyOf(want)))
+        return added.size === 0 && isSame ? undefined : merged
+      })
+      this.#pending = this.#pending.filter((want) => !added.has(want))
+      return wants
+    })
+  }
+
+  /** The limits must tell callers apart even if their names are not recorded. */
+  #withoutNames(want: Want): Want {
+    if (this.#parts.recordsCallers) return want
+    const hide = (text: string): string =>
+      isName(text) ? PSEUDONYM + createHmac('sha256', this.#pseudonymKey).update(text).digest('hex').slice(0, 16) : text
+    return { ...want, caller: hide(want.caller), project: hide(want.project) }
+  }
+}
+
+function isName(text: string): boolean {
+  return text !== '' && !text.startsWith(PSEUDONYM)
+}
+
+/** The part of a constraint that a view allows, in its canonical form. Undefined if there is none, or if it is invalid. */
+function findAllowedVersion(view: View | undefined, address: string, version: string): string | undefined {
+  if (isRepositoryName(address)) return version
+  return unlessInvalid(() => {
+    const item = parseFullAddress(address)
+    const { constraint } = parseWantedVersion(version, item.kind)
+    const allowed = view?.filter ? view.filter.narrow(item, constraint) : constraint
+    return allowed && (formatVersionConstraint(allowed) || LATEST.text)
+  })
+}
+
+/** Registries and most git hosts ignore letter case, so an item may arrive in another spelling. */
+function addressKey(address: string): string {
+  return address.toLowerCase()
+}
+
+/** `names` are the cached items of the same address. */
+function hasVersion({ address, version, platform }: Want, names: readonly string[]): boolean {
+  const { kind } = parseFullAddress(address)
+  const { constraint } = parseWantedVersion(version, kind)
+  return names.some((name) => {
+    const [, text = '', cachedPlatform] = name.split(' ')
+    const cached = SYNTAX[kind].parseVersion(text)
+    return cached !== undefined && satisfies(cached, constraint) && (platform ?? cachedPlatform) === cachedPlatform
+  })
+}
+
+/** A client requests the list, then the version, then the platform, and `exec` reports all three at once. */
+function saysMore(a: Want, b: Want): boolean {
+  return b.isVague ? !a.isVague : a.version === b.version && a.platform !== undefined && b.platform === undefined
+}

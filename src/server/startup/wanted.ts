@@ -1,0 +1,35 @@
+import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { WantedRecord } from '../operations/wanted/want.ts'
+import { Wanted, type WantedStore } from '../operations/wanted/wanted.ts'
+import type { RecordStore } from '../store/record-store.ts'
+import type { Mirror } from './assemble-mirror.ts'
+
+const KEY = ['wanted']
+
+/** Opens the wanted list, in the state directory or in a fleet's bucket. The caller closes the result. */
+export function openWanted({ config, fleet, state, listContents, git, inHouse, access, now, log }: Mirror): Wanted {
+  return new Wanted({
+    store: fleet?.wanted ?? storeIn(state.records),
+    async listCached(signal) {
+      const { items, copies } = await listContents(signal)
+      return [...items, ...copies].map(({ name }) => name)
+    },
+    hasReleaseTag: async (name, tag) =>
+      (await git?.operations.releaseTags(parseRepositoryName(name)))?.has(tag) === true,
+    isInHouse: (address) => inHouse.find(address.slice(0, address.indexOf('/')) as Hostname) !== undefined,
+    clientView: () => access.views.get(undefined),
+    recordsCallers: config.history.callers,
+    now: fleet?.now ?? now,
+    log,
+  })
+}
+
+function storeIn(records: RecordStore): WantedStore {
+  return async (change) => {
+    const stored = WantedRecord.safeParse(await records.get(KEY)).data?.wants ?? []
+    const wants = change(stored)
+    if (wants !== undefined) await records.put(KEY, { wants })
+    return wants ?? stored
+  }
+}

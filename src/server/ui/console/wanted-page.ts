@@ -1,0 +1,38 @@
+import { html } from 'hono/html'
+import { codeBlock } from '../code-block.ts'
+import { breakable, emptyState, heading, pageOf, pager, table } from '../elements.ts'
+import { formatCount, formatMoment } from '../format.ts'
+import { type ConsolePage, type ConsoleVisit, orNotice } from './console-visit.ts'
+
+const MAX_NAMED_CALLERS = 3
+const COMMANDS = `terramirror wanted > wanted.txt          # at this mirror
+terramirror warm --from-file wanted.txt  # at a mirror that can reach the origins
+terramirror export news.tar --since 1d   # there too
+terramirror import news.tar              # at this mirror`
+
+/** What callers needed and the mirror does not have. */
+export async function wantedPage(visit: ConsoleVisit): Promise<ConsolePage> {
+  const { operations, url, signal, now } = visit
+  const list = await orNotice(visit, async () => {
+    const items = await operations.wanted.list(signal)
+    if (items.length === 0)
+      return emptyState(
+        'Nothing is wanted',
+        html`<p class="soft">An item appears here when a sealed mirror rejects a request for it, or when <code>terramirror exec</code> reports that it is missing.</p>`,
+      )
+    const page = pageOf(items, url, ({ line }) => line)
+    return html`${table('Wanted items', page.rows, [
+      { title: 'Item', cell: ({ line }) => breakable(line) },
+      { title: 'Needed by', cell: ({ callers }) => nameCallers(callers) },
+      { title: 'Last', style: 'short', cell: ({ lastRequestedAt }) => formatMoment(lastRequestedAt, now) },
+    ])}${pager(url, formatCount(items.length, 'item'), page)}
+${codeBlock({ caption: 'Bring these items into an air-gapped network', code: COMMANDS })}`
+  })
+  const lead = 'What callers needed and this mirror does not have. An entry disappears when its item arrives.'
+  return { title: 'Wanted', tab: 'Wanted', main: html`${heading('Wanted', lead)}${list}` }
+}
+
+function nameCallers(callers: readonly string[]): string {
+  const more = callers.length - MAX_NAMED_CALLERS
+  return `${callers.slice(0, MAX_NAMED_CALLERS).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
+}

@@ -1,0 +1,22 @@
+import { comparePrecedence, type Version } from './versions/version.ts'
+import { lowestMatching, type VersionConstraint } from './versions/version-constraint.ts'
+
+/**
+ * `ADDRESS?version=CONSTRAINT&platform=OS_ARCH` below this path tells a mirror what a failed `init` needed. If the mirror has it
+ * for the caller, the status is 200. Otherwise the error says why not. Each `hash` parameter is a hash in the lock file.
+ */
+export const EXPLAIN_PATH = 'v1/client/explain/'
+
+/** The same for `?repository=git::https://HOST/PATH&tag=TAG`. */
+export const EXPLAIN_TAG_PATH = 'v1/client/explain-tag'
+
+const NEIGHBORS = 2
+
+/** Names the versions that are closest to a constraint that none of them satisfies. `versions` are ascending. */
+export function nameNearestVersions(versions: readonly Version[], constraint: VersionConstraint): string {
+  const wanted = lowestMatching(constraint)
+  const below = versions.filter((version) => wanted === undefined || comparePrecedence(version, wanted) < 0).length
+  const nearest = versions.slice(Math.max(0, below - NEIGHBORS), below + NEIGHBORS)
+  const others = versions.length > nearest.length ? [`${versions.length - nearest.length} more`] : []
+  return new Intl.ListFormat('en').format([...nearest, ...others]) || 'no version'
+}

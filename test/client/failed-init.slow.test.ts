@@ -1,0 +1,339 @@
+import { once } from 'node:events'
+import { readFile, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { dirname, join } from 'node:path'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { findClients, findPrograms } from '../clients.ts'
+import { readToken } from '../fixtures/admin-client.ts'
+import type { GitRepository } from '../fixtures/git-source-fixture.ts'
+import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
+import { type LocalMirror, startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { moduleCalls } from '../fixtures/module-client.ts'
+import { createOriginKey } from '../fixtures/origin/origin-key.ts'
+import { publishFiles } from '../fixtures/origin/sample-modules.ts'
+import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../prerequisites.ts'
+import { IssuerKey, identityEntry } from '../server/access/issuer.ts'
+import { HOST } from '../server/access/two-teams.ts'
+import { signIn } from '../server/ui/console-client.ts'
+import { commandOf, Laptop, LOCK_FILE, type Run, type RunOptions, requireProviders } from './laptop.ts'
+
+const clients = findClients()
+const [first] = clients
+const [terragrunt] = findPrograms('terragrunt')
+const NET = `${HOST}/acme/net/aws`
+const WIDGET = `${HOST}/acme/widget`
+const OTHER_PLATFORM = 'windows_amd64'
+const init = [first ? commandOf(first) : '', 'init']
+const providers = (versions: Record<string, string>) => ({ 'main.tf': requireProviders(versions) })
+const lockFile = (version: string, hash = `zh:${'0'.repeat(64)}`) => ({
+  [LOCK_FILE]: `provider "${WIDGET}" {\n  version = "${version}"\n  hashes = ["${hash}"]\n}\n`,
+})
+
+/** What `exec` itself has printed. */
+function ownOutput({ stderr }: Run): string {
+  return (stderr.match(/(?<=^terramirror: ).*/gm) ?? []).join('\n')
+}
+
+describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
+  const opened = new AsyncDisposableStack()
+  let stage: GitStage
+  let key: IssuerKey
+  let online: LocalMirror
+  let sealed: LocalMirror
+  let repository: GitRepository
+  let foreignHash: string
+
+  const start = async (config: object) => {
+    const auth = {
+      identities: [
+        identityEntry(stage.origin, {
+          policy: undefined,
+          keys: `${stage.folder.path}/keys.json`,
+          address: undefined,
+          caFile: undefined,
+        }),
+      ],
+    }
+    return opened.use(await startMirror(stage.options({ admin: { listen: { port: 0 } }, auth, ...config })))
+  }
+
+  async function transfer(to: TestMirror, ...warm: string[]): Promise<void> {
+    const file = `${stage.newPath()}.tar`
+    expect(await operate(online, 'warm', ...warm)).toMatchObject({ code: 0 })
+    expect(await operate(online, 'export', file)).toMatchObject({ code: 0 })
+    expect(await operate(to, 'import', file)).toMatchObject({ code: 0 })
+  }
+
+  /** A CI job of the repository `acme/shop`, unless the claims say otherwise. */
+  async function openJob(mirror: TestMirror, claims: object = {}, client = first): Promise<Laptop> {
+    const laptop = await Laptop.create(client)
+    await laptop.use(mirror, key.jwt(claims))
+    return laptop
+  }
+
+  async function run(laptop: Laptop, files: Record<string, string>, command = init, options?: RunOptions) {
+    return await laptop.exec(command, { cwd: await laptop.project(files), ...options })
+  }
+
+  beforeAll(async () => {
+    stage = opened.use(await GitStage.open())
+    key = new IssuerKey()
+    await writeFile(join(stage.folder.path, 'keys.json'), JSON.stringify(key.keySet))
+    const { origin } = stage
+    const signedAt = new Date(Date.now() - 30 * 86_400_000)
+    const platforms = [CURRENT_PLATFORM, OTHER_PLATFORM]
+    for (const version of ['1.0.0', '1.1.0', '1.2.0', '1.3.0'])
+      await origin.publish({ provider: 'acme/widget', version, platforms, signedAt })
+    await origin.publish({ provider: 'acme/young', version: '1.0.0', platforms, signedAt })
+    await origin.publish({ provider: 'acme/young', version: '2.0.0', platforms })
+    for (const name of ['secret', 'flaky', 'gadget'])
+      await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms, signedAt })
+    await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
+    origin.fault({ provider: 'acme/flaky' }, { drop: true })
+    publishFiles(origin, 'acme/net/aws', '1.0.0', providers({ widget: '>= 1.2.0' }))
+    for (const version of ['1.1.0', '2.0.0']) publishFiles(origin, 'acme/net/aws', version, { 'main.tf': '# net' })
+    repository = await stage.publish('plain')
+    online = await start({
+      policy: {
+        providers: { exclude: [`${HOST}/acme/secret`] },
+        versions: { [WIDGET]: '!= 1.2.0', [NET]: '!= 1.1.0' },
+        minimumAgeFor: { [`${HOST}/acme/young`]: '3d' },
+      },
+    })
+    sealed = await start({ mode: 'sealed' })
+    await transfer(sealed, `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`, `${WIDGET} 1.1.0 ${OTHER_PLATFORM}`)
+    const headers = { authorization: `Bearer ${key.jwt()}` }
+    foreignHash = (await online.ask(`/v1/providers/${WIDGET}/1.1.0/hashes/${OTHER_PLATFORM}`, { headers })).json().h1
+  })
+  afterAll(() => opened.disposeAsync())
+
+  describe('the output of exec names the cause, and the history names the project', () => {
+    interface Breakage {
+      readonly name: string
+      readonly isSealed?: true
+      readonly files?: () => Record<string, string>
+      readonly claims?: object
+      readonly env?: RunOptions['env']
+      readonly says: RegExp
+      /** Undefined if no request reaches the mirror. */
+      readonly code?: string
+    }
+    const breakages: Breakage[] = [
+      {
+        name: 'banned version',
+        files: () => providers({ widget: '1.2.0' }),
+        says: /acme\/widget 1\.2\.0 is banned by the policy of this mirror\. The mirror offers 1\.0\.0, 1\.1\.0, and 1\.3\.0\. Use an allowed/,
+        code: 'VERSION_NOT_FOUND',
+      },
+      {
+        name: 'version too new',
+        files: () => providers({ young: '~> 2.0' }),
+        says: /acme\/young 2\.0\.0 is too new .* becomes available on \d{4}-\d\d-\d\d at .* Until then, the mirror offers 1\.0\.0/,
+        code: 'VERSION_NOT_FOUND',
+      },
+      {
+        name: 'provider outside the policy',
+        files: () => providers({ secret: '1.0.0' }),
+        says: /acme\/secret is not available .* does not exist, or is not allowed for you; .* operator .*, request \S+\)/,
+        code: 'PROVIDER_NOT_FOUND',
+      },
+      {
+        name: 'sealed mirror without the version',
+        isSealed: true,
+        files: () => ({ ...providers({ widget: '~> 1.0' }), ...lockFile('1.3.0') }),
+        says: /acme\/widget 1\.3\.0 is not on this sealed mirror, which has 1\.0\.0 and 1\.1\.0\. Ask .*\n +required by \.terraform\.lock\.hcl:1/,
+        code: 'NOT_CACHED',
+      },
+      {
+        name: 'sealed mirror without the platform',
+        isSealed: true,
+        files: () => providers({ widget: '1.1.0' }),
+        says: /acme\/widget 1\.1\.0 is not on this sealed mirror for linux_\w+, only for windows_amd64\. Ask/,
+        code: 'NOT_CACHED',
+      },
+      {
+        name: 'sealed mirror without the module',
+        isSealed: true,
+        files: () => ({ 'main.tf': moduleCalls({ net: { source: NET, version: '~> 2.0' } }) }),
+        says: /acme\/net\/aws ~> 2\.0 is not on this sealed mirror\. Ask/,
+        code: 'NOT_CACHED',
+      },
+      {
+        name: 'bad signature',
+        files: () => providers({ forged: '1.0.0' }),
+        says: /acme\/forged.*SIGNATURE_INVALID.*request \S+/,
+        code: 'SIGNATURE_INVALID',
+      },
+      {
+        name: 'origin down',
+        files: () => providers({ flaky: '1.0.0' }),
+        says: /cannot look up \S+acme\/flaky 1\.0\.0 at its registry: .* Try again later.*UPSTREAM_UNREACHABLE/,
+        code: 'UPSTREAM_UNREACHABLE',
+      },
+      {
+        name: 'expired token',
+        claims: { exp: 1_700_000_000 },
+        says: /expired.*TERRAMIRROR_TOKEN/,
+        code: 'TOKEN_EXPIRED',
+      },
+      { name: 'wrong claim', claims: { ref: 'refs/pull/1/merge' }, says: /TOKEN_REFUSED/, code: 'TOKEN_REFUSED' },
+      { name: 'untrusted CA', env: { TERRAMIRROR_CA_FILE: undefined }, says: /get the CA from the mirror's operator/ },
+      {
+        name: 'lock file from another platform',
+        files: () => ({ ...providers({ widget: '1.1.0' }), ...lockFile('1.1.0', foreignHash) }),
+        says: /acme\/widget 1\.1\.0 for linux_\w+ matches no hash in \.terraform\.lock\.hcl\. .* run "terramirror lock/,
+        code: 'CONFIGURATION_FILE_INVALID',
+      },
+    ]
+
+    test.each(breakages)('$name', async ({ name, isSealed, files, claims, env = {}, says, code }) => {
+      const mirror = isSealed ? sealed : online
+      const project = `acme/${name.replaceAll(' ', '-')}`
+      await using job = await openJob(mirror, { repository: project, ...claims })
+      const failed = await run(job, files?.() ?? providers({ widget: '1.0.0' }), init, { env })
+      expect(failed.code).toBe(1)
+      expect(ownOutput(failed)).toMatch(says)
+      expect(failed.stdout).not.toContain('terramirror')
+      if (code === undefined) return
+      // Stopping saves the history.
+      await mirror.restart()
+      const journal = await readFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), 'utf8')
+      const rejections = journal
+        .trim()
+        .split('\n')
+        .flatMap((line) => JSON.parse(line).rejections)
+      expect(rejections).toContainEqual(expect.objectContaining({ code, ...(claims === undefined && { project }) }))
+    })
+  })
+
+  test('the advice for a lock file from another platform repairs it', async () => {
+    await using job = await openJob(online)
+    const cwd = await job.project({ ...providers({ widget: '1.1.0' }), ...lockFile('1.1.0', foreignHash) })
+    expect(await job.terramirror(['lock', '--platform', CURRENT_PLATFORM], { cwd })).toMatchObject({ code: 0 })
+    expect(await job.exec(init, { cwd })).toMatchObject({ code: 0 })
+  })
+
+  test.each(clients)(
+    '$name: the constraints of child modules count, and a lock file does not with -upgrade',
+    async (client) => {
+      await using job = await openJob(online, {}, client)
+      const main = requireProviders({ widget: '< 1.3.0' }) + moduleCalls({ net: { source: NET, version: '1.0.0' } })
+      const failed = await run(job, { 'main.tf': main, ...lockFile('1.0.0') }, [commandOf(client), 'init', '-upgrade'])
+      expect(ownOutput(failed)).toMatch(
+        /widget 1\.2\.0 is banned.*\n +required by main\.tf:3, \.terraform\/modules\/net\/main\.tf:3/,
+      )
+    },
+  )
+
+  test('get is explained too, also below a script', async () => {
+    await using job = await openJob(online)
+    const files = { 'main.tf': moduleCalls({ net: { source: NET, version: '~> 1.1' } }) }
+    const failed = await run(job, files, ['sh', '-c', `${init[0]} get || exit 7`])
+    expect(failed.code).toBe(7)
+    expect(ownOutput(failed)).toMatch(/net\/aws 1\.1\.0 is banned .* offers 1\.0\.0 and 2\.0\.0/)
+  })
+
+  test.runIf(terragrunt)(
+    'Terragrunt units that miss the same version get one explanation, and so does a tfr source',
+    async () => {
+      await using job = await openJob(online)
+      const unit = requireProviders({ widget: '1.2.0' })
+      const files = {
+        ...{ 'a/terragrunt.hcl': '', 'a/main.tf': unit, 'b/terragrunt.hcl': '', 'b/main.tf': unit },
+        'c/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/net/aws?version=1.1.0"\n}\n',
+      }
+      const PATH = `${dirname(terragrunt ?? '')}:${job.env.PATH}`
+      const env = { PATH, TG_TF_PATH: init[0], TG_TF_DEFAULT_REGISTRY_HOST: HOST, TG_NON_INTERACTIVE: 'true' }
+      const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
+      expect(
+        ownOutput(failed)
+          .match(/\w+ [\d.]+(?= is banned)/g)
+          ?.sort(),
+      ).toEqual(['aws 1.1.0', 'widget 1.2.0'])
+    },
+  )
+
+  test('the built-in mirror explains a version that does not exist', async () => {
+    await using laptop = await Laptop.create(first)
+    await laptop.configureBuiltIn(stage.origin)
+    expect(ownOutput(await run(laptop, providers({ widget: '9.0.0' })))).toContain(
+      'widget 9.0.0 is not listed by its registry; this mirror offers 1.2.0, 1.3.0, and 2 more.',
+    )
+  })
+
+  test('a mirror that cannot explain still tells which versions it offers', async () => {
+    const older = createServer(async ({ url = '', headers: { authorization = '' } }, outgoing) => {
+      const path = url.replace('/v1/client/explain/', '/v1/client/unknown/')
+      const { status, body } = await online.ask(path, { headers: { authorization } })
+      outgoing.writeHead(status, { 'content-type': 'application/json' }).end(body)
+    })
+    opened.defer(() => older.close().closeAllConnections())
+    await once(older.listen(0, '127.0.0.1'), 'listening')
+    await using job = await openJob(online)
+    const env = { TERRAMIRROR_URL: `http://127.0.0.1:${(older.address() as AddressInfo).port}/` }
+    expect(ownOutput(await run(job, providers({ widget: '1.2.0' }), init, { env }))).toContain(
+      'widget 1.2.0 is not available at this mirror, which offers 1.0.0, 1.1.0, and 1.3.0.',
+    )
+  })
+
+  test.each([
+    ['succeeds', providers({ widget: '1.0.0' }), 0],
+    [
+      'fails for its backend',
+      { ...providers({ widget: '1.2.0' }), 'b.tf': 'terraform {\n  backend "http" {}\n}\n' },
+      1,
+    ],
+    ['fails for a syntax error', { ...providers({ widget: '1.2.0' }), 'b.tf': 'resource {' }, 1],
+    ['fails for an outdated lock file', { ...providers({ widget: '1.0.0' }), ...lockFile('9.0.0') }, 1],
+  ])('an init that %s is not explained or reported', async (_, files, code) => {
+    await using job = await openJob(online)
+    online.clearLog()
+    const ended = await run(job, files, [...init, '-input=false'])
+    expect(ended.code).toBe(code)
+    expect(ownOutput(ended)).toBe(ended.summary)
+    expect(online.logText).not.toContain('explain')
+  })
+
+  test('constraints that contradict each other are not blamed on the mirror', async () => {
+    await using job = await openJob(sealed)
+    const main = requireProviders({ widget: '1.0.0' }) + moduleCalls({ child: { source: './child' } })
+    const failed = await run(job, { 'main.tf': main, 'child/main.tf': requireProviders({ widget: '>= 1.1' }) })
+    expect(ownOutput(failed)).toMatch(
+      /can satisfy all of its constraints: 1\.0\.0, >= 1\.1\.0\. The mirror is not the cause/,
+    )
+  })
+
+  test('the wanted list of a sealed mirror brings in what was missing, and is empty afterward', async () => {
+    const mirror = await start({ mode: 'sealed' })
+    await using job = await openJob(mirror)
+    const modules = moduleCalls({
+      net: { source: NET, version: '~> 2.0' },
+      git: { source: `${itemOf('plain')}.git?ref=v1.0.0` },
+    })
+    const roots = [await job.project(providers({ gadget: '~> 1.0' })), await job.project({ 'main.tf': modules })]
+    const roundTrip = async (failing: string[], lines: string[]) => {
+      for (const cwd of failing) expect(await job.exec(init, { cwd })).toMatchObject({ code: 1 })
+      const { stdout: list } = await operate(mirror, 'wanted')
+      expect(list.split('\n')).toEqual([...lines, ''])
+      expect((await (await signIn(mirror, await readToken(mirror))).open('wanted')).text).toMatch(
+        /plain\b.* acme\/shop/,
+      )
+      await job.write({ 'wanted.txt': list })
+      await transfer(mirror, '--from-file', join(job.home, 'wanted.txt'))
+      for (const cwd of failing) expect(await job.exec(init, { cwd })).toMatchObject({ code: 0 })
+      expect(await operate(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
+    }
+    const plain = `module ${itemOf('plain')}`
+    await roundTrip(roots, [
+      `${plain} v1.0.0`,
+      `module ${NET} ~> 2.0`,
+      `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`,
+    ])
+
+    // The mirror has the repository now, and rejects none of git's requests.
+    await repository.commit({ 'main.tf': '# two' }, { annotated: 'v2.0.0' })
+    await roundTrip([await job.project({ 'main.tf': modules.replace('v1.0.0', 'v2.0.0') })], [`${plain} v2.0.0`])
+  })
+})

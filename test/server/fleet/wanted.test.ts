@@ -1,0 +1,24 @@
+import { expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
+import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
+import { useEngine } from './fleet.suite.ts'
+import { cacheWidget } from './fleet-client.ts'
+
+const openFleet = useEngine('memory')
+
+async function listWanted(replica: TestMirror): Promise<string[]> {
+  return (await askAdmin(replica, '/wanted')).text.match(/acme\/[^"]+/g) ?? []
+}
+
+test('each replica lists what all of them rejected, until any replica has cached it', async () => {
+  await using fleet = await openFleet()
+  const config = { mode: 'sealed', admin: { listen: { port: 0 } } }
+  const [first, second] = [await fleet.start({ config }), await fleet.start({ config })]
+  await first.archive('acme/widget', '1.0.0', 'linux_amd64')
+  await second.index('acme/gadget')
+  await listWanted(first)
+  expect(await listWanted(second)).toEqual(['acme/gadget latest', 'acme/widget 1.0.0 linux_amd64'])
+
+  await cacheWidget(fleet, await fleet.start(), '1.0.0')
+  await expect.poll(() => listWanted(first)).toEqual(['acme/gadget latest'])
+})

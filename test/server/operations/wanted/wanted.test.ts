@@ -1,0 +1,136 @@
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import type { WantedItem } from '../../../../src/admin-api/wanted.ts'
+import { parseWarmList } from '../../../../src/terraform/protocol/warm-source.ts'
+import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
+import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { HOST } from '../../access/two-teams.ts'
+
+const WIDGET = `${HOST}/acme/widget`
+const POLICY = {
+  providers: { exclude: [`${HOST}/acme/secret`] },
+  versions: { [WIDGET]: '!= 1.1.0, < 3' },
+  preReleases: false,
+}
+let origin: TestOrigin
+
+beforeAll(async () => {
+  origin = await startOrigin()
+  const platforms = ['linux_amd64']
+  for (const version of ['1.0.0', '1.1.0', '2.0.0-rc1'])
+    await origin.publish({ provider: 'acme/widget', version, platforms })
+  await origin.publish({ provider: 'acme/secret', version: '1.0.0', platforms })
+})
+afterAll(() => origin[Symbol.asyncDispose]())
+
+function start(config: Record<string, unknown>) {
+  return startMirror({ origin, config: { admin: { listen: { port: 0 } }, upstream: { retries: 0 }, ...config } })
+}
+
+function report(mirror: TestMirror, address: string, version: string, platform = 'linux_amd64') {
+  return mirror.ask(`/v1/client/explain/${address}?${new URLSearchParams({ version, platform })}`)
+}
+
+async function listWanted(mirror: TestMirror): Promise<WantedItem[]> {
+  return JSON.parse((await askAdmin(mirror, '/wanted')).text).items
+}
+
+async function listLines(mirror: TestMirror): Promise<string[]> {
+  return (await listWanted(mirror)).map(({ line }) => line)
+}
+
+test.each(['online', 'sealed'])(
+  '%s, the report of a hidden provider gets the response of one that does not exist',
+  async (mode) => {
+    await using mirror = await start({ mode, policy: POLICY })
+    const respond = async (name: string) => {
+      const { status, headers, body } = await report(mirror, `${HOST}/acme/${name}`, '1.0.0')
+      const text = JSON.stringify([status, { ...headers, date: '' }, body.toString()])
+      return text.replaceAll(name, 'NAME').replaceAll(String(headers['x-request-id']), 'ID')
+    }
+    expect(await respond('secret')).toBe(await respond('absent'))
+    expect(await listLines(mirror)).toEqual([`${HOST}/acme/absent 1.0.0 linux_amd64`])
+  },
+)
+
+test('a report names the kind of rule but none of its details, and queries the origin no more than the list did', async () => {
+  const key = await createOriginKey()
+  await origin.publish({ provider: 'acme/signed', version: '1.0.0', key })
+  await origin.publish({ provider: 'acme/signed', version: '2.0.0' })
+  await using mirror = await start({ policy: { ...POLICY, signers: { [`${HOST}/acme/signed`]: [key.keyId] } } })
+  for (const name of ['widget', 'signed']) await mirror.index(`acme/${name}`)
+  const before = origin.requests.length
+  const messageOf = async (address: string, version: string) => (await report(mirror, address, version)).json().error
+  expect(await messageOf(WIDGET, '2.0.0-rc1')).toContain('2.0.0-rc1 is a pre-release')
+  expect(await messageOf(WIDGET, '>= 3')).toContain('widget >= 3.0.0 is banned')
+  const ofSigner = await messageOf(`${HOST}/acme/signed`, '>= 2')
+  expect(ofSigner).toContain('2.0.0 is not signed by a key that the policy of this mirror accepts')
+  expect(ofSigner).not.toContain(key.keyId)
+  expect((await report(mirror, WIDGET, '~> 1.0')).json()).toEqual({ version: '1.0.0' })
+  expect(origin.requests.slice(before)).toEqual([])
+  expect(await listLines(mirror)).toEqual([])
+})
+
+test('the list has only the versions that the policy allows, also after the policy has changed', async () => {
+  await using mirror = await start({ mode: 'sealed', policy: POLICY })
+  for (const version of ['1.1.0', '>= 3', '2.0.0-rc1', '~> 1.0', '2.0.0', '> 2, < 1'])
+    await report(mirror, WIDGET, version)
+  await mirror.version('acme/widget', '1.1.0')
+  const range = `${WIDGET} ~> 1.0, != 1.1.0, < 3.0.0 linux_amd64`
+  expect(await listLines(mirror)).toEqual([`${WIDGET} 2.0.0 linux_amd64`, range])
+  await mirror.reload({
+    admin: { listen: { port: 0 } },
+    upstream: { retries: 0 },
+    mode: 'sealed',
+    policy: { versions: { [WIDGET]: '< 2' } },
+  })
+  expect(await listLines(mirror)).toEqual([range])
+})
+
+test('what a sealed mirror rejected survives a restart, as precisely as clients named it', async () => {
+  await using mirror = await start({ mode: 'sealed', programs: {} })
+  for (const name of ['widget', 'gadget']) await mirror.index(`acme/${name}`)
+  await mirror.version('acme/widget', '1.0.0')
+  await mirror.archive('acme/widget', '1.0.0', 'darwin_arm64')
+  await mirror.ask(`/v1/modules/${HOST}/acme/net/aws/1.0.0/download`)
+  await mirror.ask('/releases/releases.hashicorp.com/terraform/1.9.0/terraform_1.9.0_linux_arm64.zip')
+  await expect.poll(() => mirror.logText).toContain('linux_arm64')
+  await mirror.restart()
+  expect(parseWarmList((await listLines(mirror)).join('\n'), 'wanted')).toEqual({
+    modules: [{ source: `${HOST}/acme/net/aws`, version: '1.0.0' }],
+    providers: [
+      { source: `${HOST}/acme/gadget`, version: 'latest' },
+      { source: WIDGET, version: '1.0.0', platforms: ['darwin_arm64'] },
+      { source: 'terraform', version: '1.9.0', platforms: ['linux_arm64'] },
+    ],
+  })
+})
+
+test('nothing in a report becomes another line or word of the list', async () => {
+  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
+  const long = Array.from({ length: 60 }, (_, index) => `!= 1.0.${index}`).join()
+  for (const text of ['\nmodule a/b/c', ' --force', ' # x', ' a/b', '\r', '\u2028', `,${long}`]) {
+    await report(mirror, WIDGET + encodeURIComponent(text), '1.0.0')
+    await report(mirror, WIDGET, `>= 1.0.0${text}`)
+    await report(mirror, WIDGET, '>= 1.0.0', `linux_amd64${text}`)
+    const query = new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, tag: `v1.0.0${text}` })
+    await mirror.ask(`/v1/client/explain-tag?${query}`)
+  }
+  // Terraform allows white space around a constraint.
+  expect(await listLines(mirror)).toEqual([`${WIDGET} >= 1.0.0 linux_amd64`])
+})
+
+test('without history.callers, the list names no caller, and forgets those that it had', async () => {
+  await using named = await start({ mode: 'sealed' })
+  await named.index('acme/widget')
+  expect(await listWanted(named)).toMatchObject([{ callers: ['127.0.0.1'] }])
+  await named.stop()
+  const config = { mode: 'sealed', admin: { listen: { port: 0 } }, history: { callers: false } }
+  await using mirror = await startMirror({ origin, folder: named.folder, config })
+  await mirror.index('acme/gadget')
+  expect(await listWanted(mirror)).toMatchObject([{ callers: [] }, { callers: [] }])
+  expect(await readFile(join(mirror.dataDir, 'state/records/wanted.json'), 'utf8')).not.toContain('127.0.0.1')
+})
