@@ -200,7 +200,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     const cwd = await laptop.project({ 'main.tf': requireProviders({ forged: '1.0.0' }) })
     expect(await laptop.exec(init, { cwd })).toMatchObject({
       code: 1,
-      summary: expect.stringMatching(/Rejected: .*\(SIGNATURE_REQUIRED\)$/),
+      summary: expect.stringMatching(/Rejected: .*\(SIGNATURE_REQUIRED\), request \S+$/),
     })
   })
 

@@ -286,6 +286,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       1,
     ],
     ['fails for a syntax error', { ...providers({ widget: '1.2.0' }), 'b.tf': 'resource {' }, 1],
+    [
+      'fails for a repository that bypasses the mirror',
+      { 'main.tf': moduleCalls({ own: { source: `git::https://${HOST}/git/own/net.git?ref=v1.0.0` } }) },
+      1,
+    ],
     ['fails for an outdated lock file', { ...providers({ widget: '1.0.0' }), ...lockFile('9.0.0') }, 1],
   ])('an init that %s is not explained or reported', async (_, files, code) => {
     await using job = await openJob(online)
@@ -326,11 +331,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       expect(await operate(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
     }
     const plain = `module ${itemOf('plain')}`
-    await roundTrip(roots, [
-      `${plain} v1.0.0`,
-      `module ${NET} ~> 2.0`,
-      `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`,
-    ])
+    await roundTrip(roots, [plain, `module ${NET} ~> 2.0`, `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`])
 
     // The mirror has the repository now, and rejects none of git's requests.
     await repository.commit({ 'main.tf': '# two' }, { annotated: 'v2.0.0' })

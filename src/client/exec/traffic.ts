@@ -6,6 +6,7 @@ import { findArchivePlatform, parseReleasePath, RELEASES_PATH } from '../../terr
 import {
   findRepositoryAddress,
   formatRepositoryAddress,
+  isRepositoryName,
   type RepositoryAddress,
 } from '../../terraform/protocol/repository-address.ts'
 import type { HttpRequest } from '../http-request.ts'
@@ -160,7 +161,10 @@ export class Traffic {
    */
   listNeeds(): Need[] {
     const reported = this.#needs
-      .filter(({ address }) => this.#requested.has(nameOf(address)))
+      // The mirror must not learn of a repository that git fetched from its host.
+      .filter(({ address }) =>
+        isRepositoryName(address) ? this.#served.has(`module ${address}`) : this.#requested.has(nameOf(address)),
+      )
       .map((need) =>
         this.#used.has(`${need.address} ${need.version} ${need.platform}`) ? need : { ...need, hashes: [] },
       )

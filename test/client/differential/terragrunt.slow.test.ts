@@ -113,7 +113,7 @@ describe.runIf(hasPrograms('terraform', 'tofu', 'terragrunt', 'git', 'git-lfs'))
     const banned = await laptop.project({ 'terragrunt.hcl': unit('tfr:///acme/banned/aws?version=1.0.0') })
     expect(await laptop.exec(INIT, { cwd: banned })).toMatchObject({
       code: 1,
-      summary: expect.stringContaining('Rejected'),
+      stderr: expect.stringMatching(/^terramirror: .*_NOT_FOUND, request/m),
     })
   })
 

@@ -71,7 +71,9 @@ export class World implements AsyncDisposable {
     const connections = this.#proxy.asked.length
     const run = await finish(laptop.start([...wrapper, ...program, 'exec', '--', ...command], options))
     const directConnections = this.#proxy.asked.length - connections
-    const observed = await observe({ ...run, stderr: run.stderr.replace(/^terramirror: .*\n$/m, '') })
+    // After a failure, explanations come before the summary.
+    const own = run.code === 0 ? /^terramirror: .*\n$/m : /(?:^terramirror: .*\n)+$/m
+    const observed = await observe({ ...run, stderr: run.stderr.replace(own, '') })
     expect({ code: run.code, observed }, run.stderr).toEqual(expected)
     return { ...run, observed, directConnections }
   }
