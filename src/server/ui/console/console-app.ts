@@ -29,6 +29,7 @@ import { itemsPage } from './items-page.ts'
 import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
 import { overviewPage } from './overview-page.ts'
 import { usagePage } from './usage-page.ts'
+import { wantedPage } from './wanted-page.ts'
 import { warmAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
@@ -37,6 +38,7 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
   items: itemsPage,
   item: itemPage,
   usage: usagePage,
+  wanted: wantedPage,
   jobs: jobsPage,
   job: jobPage,
 }
