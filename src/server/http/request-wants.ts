@@ -1,4 +1,5 @@
 import { isMirrorError, isNotFound } from '../../base/errors.ts'
+import { nameOf } from '../../base/token-holder.ts'
 import { PROBE_HEADER } from '../../terraform/protocol/probe.ts'
 import type { Sources } from '../mirror/upstreams.ts'
 import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
@@ -24,7 +25,7 @@ export function withWants(history: RequestHistory, wanted: Wanted, sources: Sour
         version: constraint ?? version,
         platform,
         caller: fields.caller ?? client,
-        project: fields.project ?? fields.subject ?? '',
+        project: nameOf(fields),
       })
     },
   }
