@@ -2,7 +2,7 @@ import { X509Certificate } from 'node:crypto'
 import { lookup } from 'node:dns/promises'
 import { readFile } from 'node:fs/promises'
 import { request } from 'node:http'
-import type { Socket } from 'node:net'
+import { isIP, type Socket } from 'node:net'
 import { checkServerIdentity, connect as connectTls, type TLSSocket } from 'node:tls'
 import { messageOf } from '../base/errors.ts'
 import { errnoOf } from '../base/files/storage-error.ts'
@@ -171,7 +171,7 @@ async function handshake(
   const { promise, resolve } = Promise.withResolvers<Secured>()
   const secure = connectTls({
     socket,
-    servername: host,
+    servername: isIP(host) ? '' : host,
     rejectUnauthorized: false,
     secureContext,
   })

@@ -1,5 +1,6 @@
 import { Agent as HttpAgent, type IncomingHttpHeaders, type IncomingMessage } from 'node:http'
 import { Agent as HttpsAgent } from 'node:https'
+import { isIP } from 'node:net'
 import type { Readable } from 'node:stream'
 import { z } from 'zod'
 import { Problem } from '../../admin-api/common.ts'
@@ -186,7 +187,11 @@ export class AdminClient {
     const content = body === undefined ? undefined : JSON.stringify(body)
     const target = {
       ...endpoint.target,
-      ...(endpoint.isSecure && { protocol: 'https:', ...trust.options, servername: endpoint.serverName }),
+      ...(endpoint.isSecure && {
+        protocol: 'https:',
+        ...trust.options,
+        servername: isIP(endpoint.serverName) ? '' : endpoint.serverName,
+      }),
       path: `${endpoint.basePath}${API_PATH}${path.map(encodeURIComponent).join('/')}${formatQuery(query)}`,
     }
     const headers = {
