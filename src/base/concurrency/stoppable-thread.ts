@@ -11,6 +11,13 @@ interface StopLine {
   readonly exited: Int32Array
 }
 
+interface ThreadOptions {
+  readonly maxHeapMb: number
+  /** For new objects, in addition to `maxHeapMb`. V8's default is far more than a short job needs. */
+  readonly maxYoungMb?: number
+  readonly graceMs?: number
+}
+
 /**
  * A worker thread that exits by itself, between two turns of its event loop. Its script must call `exitWhenAsked`.
  *
@@ -23,13 +30,13 @@ export class StoppableThread extends Worker {
   readonly #line: StopLine
   readonly #graceMs: number
 
-  constructor(entry: URL, { maxHeapMb, graceMs = GRACE_MS }: { maxHeapMb: number; graceMs?: number }) {
+  constructor(entry: URL, { maxHeapMb, maxYoungMb, graceMs = GRACE_MS }: ThreadOptions) {
     const { port1, port2 } = new MessageChannel()
     const exited = new Int32Array(new SharedArrayBuffer(4))
     super(entry, {
       workerData: { requests: port2, exited } satisfies StopLine,
       transferList: [port2],
-      resourceLimits: { maxOldGenerationSizeMb: maxHeapMb },
+      resourceLimits: { maxOldGenerationSizeMb: maxHeapMb, maxYoungGenerationSizeMb: maxYoungMb },
     })
     this.#line = { requests: port1, exited }
     this.#graceMs = graceMs

@@ -9,6 +9,7 @@ import { viewOf } from './caller.ts'
 import { type ErrorDocument, errorDocument, errorResponse } from './error-response.ts'
 import { accountForRoute, exchangeOf, type HttpEnv } from './exchange.ts'
 import { currentPath, type Manual, OTHER_FILES } from './manual.ts'
+import { limitViews } from './view-limit.ts'
 
 /** What is wrong with the path that a browser requested, and the right base URL for clients. */
 export interface WrongPath {
@@ -86,6 +87,7 @@ export function createPageRoutes(parts: PageParts): Hono<HttpEnv> {
     accountForRoute(context)
     return sendPem(context, 'ca-bundle.pem', await parts.readAuthorityBundle())
   })
+  routes.use('/browse/modules/:host/*', limitViews())
   routes.get('/browse/*', async (context) => {
     accountForRoute(context)
     return sendHtml(context, await (await parts.pages()).catalog(browseVisitOf(context, parts)))

@@ -51,6 +51,7 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .swatch.free::before { background: var(--line) }
 .filter { display: flex; flex-wrap: wrap; gap: .25rem 1.5rem; margin-bottom: 1rem; font-size: .9375rem }
 .filter [aria-current] { color: var(--ink); font-weight: 600; text-decoration: none }
+table + .note { margin-top: 1rem }
 .pager { display: flex; flex-wrap: wrap; justify-content: space-between; align-items: center; gap: .75rem; margin-top: .7rem; padding-top: 1rem; border-top: 1px solid var(--line); color: var(--soft); font-size: .9375rem }
 .pager div { display: flex; gap: .5rem }
 .empty { padding: 1.5rem 0 }
@@ -70,6 +71,13 @@ tbody tr:last-child > * { padding-bottom: 0; border: 0 }
 .prose blockquote { margin: 0 0 1rem; padding-left: 1rem; border-left: 3px solid var(--line); color: var(--soft) }
 .prose pre { margin: 0 0 1rem; padding: 1rem; border: 1px solid var(--line); border-radius: 10px; background: var(--code); overflow-x: auto; font-size: .875rem }
 .prose pre code { font-size: 1em }
+.prose pre.plain { white-space: pre-wrap }
+.prose td pre { margin: .25rem 0; padding: .5rem; max-width: 30rem; max-height: 12rem; overflow: auto }
+.prose a + a { margin-left: .4em }
+.prose details { margin: 0 0 1rem }
+.prose summary { cursor: pointer }
+.prose [align=center] { margin-inline: auto; text-align: center }
+.prose [align=right] { text-align: right }
 .prose .scroll { margin: 0 0 1.25rem; overflow-x: auto }
 .prose :is(th, td) { min-width: 7rem; overflow-wrap: break-word }
 .prose td code { overflow-wrap: break-word }

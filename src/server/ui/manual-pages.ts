@@ -1,4 +1,4 @@
-import { html } from 'hono/html'
+import { html, raw } from 'hono/html'
 import type { Manual } from '../http/manual.ts'
 import type { HtmlPage } from '../http/page-routes.ts'
 import type { Markup } from './code-block.ts'
@@ -18,12 +18,12 @@ export async function renderManual(manual: Manual, path: string, site: Site): Pr
     const [target = ''] = URL.parse(url, BASE + path)?.href.split('#') ?? []
     return [...manual.paths, 'docs/adr/'].some((each) => BASE + each === target)
   }
-  const { content, headings } = renderMarkdown(text.toString(), { isServed, topLevel: 1, idPrefix: '' })
+  const { html: content, headings } = renderMarkdown(text.toString(), { isServed, topLevel: 1, idPrefix: '' })
   const sections = headings.filter(({ level }) => level === 2)
   const main = html`<div class="manual">
 <nav aria-label="On this page"><a href="${site.root}docs/">All pages</a>
 ${sections.length > 0 && html`<ul>${sections.map(({ id, text }) => html`<li><a href="#${id}">${text}</a></li>`)}</ul>`}</nav>
-<article class="prose">${content}</article>
+<article class="prose">${raw(content)}</article>
 </div>`
   return renderPublicPage(site, 'Manual', { title: headings[0]?.text ?? path, main })
 }

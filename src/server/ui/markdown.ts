@@ -1,80 +1,65 @@
-import { raw } from 'hono/html'
 import MarkdownIt from 'markdown-it'
-import type { Markup } from './code-block.ts'
+import { type HtmlOptions, sanitize } from './safe-html.ts'
 
-const markdown = new MarkdownIt({ html: false })
+/** A table cell takes three. */
+const MAX_BLOCK_TOKENS = 100_000
+/** Characters. */
+const MAX_HTML_LENGTH = 1_000_000
+
+const markdown = new MarkdownIt({ html: true })
 type Token = ReturnType<typeof markdown.parse>[number]
 
-/** Raw HTML is shown as text. These tags and comments, which terraform-docs writes, are dropped instead. */
-const LAYOUT_TAGS = /<!--[^<>]{0,200}-->|<a name="[^"<>]{0,200}"><\/a>|<\/?(?:pre|details|summary)>|<img [^<>]{0,500}>/g
-const ANCHOR = /<a name="([\w-]{1,200})"><\/a>/
-const LINE_BREAK = /<br ?\/?>/
-
-// What scrolls must be reachable by keyboard.
-markdown.renderer.rules.table_open = () => '<div class="scroll" tabindex="0"><table>'
-markdown.renderer.rules.table_close = () => '</table></div>'
-markdown.renderer.rules.fence = markdown.renderer.rules.code_block = (tokens, index) =>
-  `<pre tabindex="0"><code>${markdown.utils.escapeHtml(tokens[index]?.content ?? '')}</code></pre>`
-markdown.renderer.rules.text = (tokens, index) =>
-  (tokens[index]?.content ?? '').replace(LAYOUT_TAGS, '').split(LINE_BREAK).map(markdown.utils.escapeHtml).join('<br>')
-
-export interface MarkdownOptions {
-  /** True if a relative URL leads somewhere. Other relative links and all other images become their text. */
-  readonly isServed: (url: string) => boolean
-  /** The level of the top headings. */
-  readonly topLevel: number
-  /** Keeps the ids of headings apart from those of the surrounding page. */
-  readonly idPrefix: string
+// Short rows are filled up to the width of their table, so a small text can have millions of cells.
+markdown.block.State = class extends markdown.block.State {
+  override push(...token: Parameters<InstanceType<typeof markdown.block.State>['push']>): Token {
+    if (this.tokens.length >= MAX_BLOCK_TOKENS) throw tooLarge()
+    return super.push(...token)
+  }
 }
 
 export interface RenderedMarkdown {
-  readonly content: Markup
+  readonly html: string
+  /** `level` is 1 for `#`. */
   readonly headings: readonly { readonly level: number; readonly id: string; readonly text: string }[]
 }
 
-/** Renders untrusted Markdown: no raw HTML, no external images, and no links but http, https and mailto. */
-export function renderMarkdown(text: string, options: MarkdownOptions): RenderedMarkdown {
+/**
+ * Renders Markdown and the harmless part of its HTML. The result is safe for any text, but the time is not bounded: text from
+ * others belongs in `renderReadme`.
+ * @throws RangeError if the result would be too large
+ */
+export function renderMarkdown(text: string, options: HtmlOptions): RenderedMarkdown {
   const tokens = markdown.parse(text, {})
-  const headings: RenderedMarkdown['headings'][number][] = []
+  // Each use of a link reference repeats its URL and title, which takes no memory until the HTML is put together.
+  const attributes = tokens.flatMap(({ children }) => children ?? []).flatMap(({ attrs }) => attrs ?? [])
+  if (attributes.reduce((sum, [, value]) => sum + String(value).length, 0) > MAX_HTML_LENGTH) throw tooLarge()
+  const headings = identifyHeadings(tokens).map((heading) => ({ ...heading, id: options.idPrefix + heading.id }))
+  const html = sanitize(markdown.renderer.render(tokens, markdown.options, {}), options)
+  if (html.length > MAX_HTML_LENGTH) throw tooLarge()
+  return { html, headings }
+}
+
+/** Gives the headings the ids that they have on GitHub. */
+function identifyHeadings(tokens: readonly Token[]): RenderedMarkdown['headings'] {
   const uses = new Map<string, number>()
-  let level = options.topLevel - 1
-  for (const [index, token] of tokens.entries()) {
-    // The alignment of table cells is an inline style, which the content security policy forbids.
-    token.attrs = token.attrs?.filter(([name]) => name !== 'style') ?? null
-    const anchor = ANCHOR.exec(token.content)?.[1]
-    if (anchor !== undefined && token.type === 'inline') tokens[index - 1]?.attrSet('id', options.idPrefix + anchor)
-    restrictLinks(token.children ?? [], options)
-    if (token.type === 'heading_close') token.tag = `h${level}`
-    if (token.type !== 'heading_open') continue
-    // Screen readers expect no level to be skipped.
-    level = Math.min(6, level + 1, Number(token.tag.slice(1)) + options.topLevel - 1)
-    const title = (tokens[index + 1]?.children ?? [])
-      .map(({ content }) => content.replace(LAYOUT_TAGS, ''))
+  return tokens.flatMap((token, index) => {
+    if (token.type !== 'heading_open') return []
+    const text = (tokens[index + 1]?.children ?? [])
+      .map(({ type, content }) => (type === 'html_inline' ? '' : content))
       .join('')
       .trim()
-    const slug = title
+    const slug = text
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{N} _-]/gu, '')
       .replaceAll(' ', '-')
     const count = uses.get(slug) ?? 0
     uses.set(slug, count + 1)
-    const id = `${options.idPrefix}${slug}${count === 0 ? '' : `-${count}`}`
-    token.tag = `h${level}`
+    const id = count === 0 ? slug : `${slug}-${count}`
     token.attrSet('id', id)
-    headings.push({ level, id, text: title })
-  }
-  return { content: raw(markdown.renderer.render(tokens, markdown.options, {})), headings }
+    return { level: Number(token.tag.slice(1)), id, text }
+  })
 }
 
-function restrictLinks(tokens: readonly Token[], { isServed, idPrefix }: MarkdownOptions): void {
-  let isDropped = false
-  for (const token of tokens) {
-    if (token.type === 'image' && !isServed(String(token.attrGet('src')))) token.type = 'text'
-    if (token.type === 'link_close') token.hidden = isDropped
-    if (token.type !== 'link_open') continue
-    const href = String(token.attrGet('href'))
-    if (href.startsWith('#')) token.attrSet('href', `#${idPrefix}${href.slice(1)}`)
-    isDropped = !/^(?:https?:\/\/|mailto:|#)/i.test(href) && !isServed(href)
-    token.hidden = isDropped
-  }
+function tooLarge(): RangeError {
+  return new RangeError('the rendered Markdown would be too large')
 }

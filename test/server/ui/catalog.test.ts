@@ -71,6 +71,11 @@ describe('the catalog', () => {
     expect((await mirror.ask(path)).json().code).toBe('ROUTE_NOT_FOUND')
   })
 
+  test('serves more concurrent views of a module than it renders at a time', async () => {
+    const views = Array.from({ length: 40 }, () => visit(mirror, `/browse/modules/${HOST}/acme/net/aws`))
+    expect(new Set((await Promise.all(views)).map(({ status }) => status))).toEqual(new Set([200]))
+  })
+
   test.each([
     '/browse/providers',
     `/browse/providers?${new URLSearchParams({ q: `">${MARKUP}`, origin: MARKUP })}`,

@@ -27,6 +27,7 @@ export async function readConfigurationFiles(
   blob: BlobReader,
   signal: AbortSignal,
   isWanted = (path: string): boolean => kindOfFile(posix.basename(path)) !== undefined,
+  decode = (_path: string, bytes: Buffer): string => bytes.toString(),
 ): Promise<Map<string, string | undefined>> {
   const files = new Map<string, string | undefined>()
   const tar = pipeline(blobBytes(blob), addAbortSignal(signal, createGunzip()), () => undefined)
@@ -43,7 +44,7 @@ export async function readConfigurationFiles(
       }
       total += size
       if (files.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
-      files.set(name, (await buffer(content)).toString())
+      files.set(name, decode(name, await buffer(content)))
     }
     return files
   } catch (error) {

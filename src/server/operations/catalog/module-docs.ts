@@ -1,7 +1,8 @@
 import { posix } from 'node:path'
-import { text as readText } from 'node:stream/consumers'
+import { buffer } from 'node:stream/consumers'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { decodeText } from '../../../base/files/decode-text.ts'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
 import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
@@ -20,11 +21,11 @@ import type { ModuleState } from '../../mirror/modules/module-record.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 
-/** Rendering more characters would delay other requests. */
+/** Characters. */
 const MAX_README_LENGTH = 250_000
 const READ_LIMIT_MS = 20_000
 /** Short, because files in a directory can change, and the text of an unpublished version must not stay in memory. */
-const KEEP_MS = 60_000
+export const KEEP_DOCS_MS = 60_000
 
 /** What a module's page shows of its files. */
 export interface ModuleDocs extends ModuleInterface {
@@ -53,7 +54,7 @@ export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFo
   const known = new LRUCache<string, ModuleDocs>({
     maxSize: 8_000_000,
     sizeCalculation: (docs) => JSON.stringify(docs).length,
-    ttl: KEEP_MS,
+    ttl: KEEP_DOCS_MS,
     ttlAutopurge: true,
   })
   const limit = new ConcurrencyLimit(1)
@@ -75,7 +76,7 @@ export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFo
     if (blob === undefined) throw new UnreadableArchive('its archive is no longer cached')
     const root = joinPath('', subfolder)
     const isWanted = (path: string) => parentOf(path) === root && (isReadme(path) || isConfiguration(path))
-    return await describe(await readConfigurationFiles(blob, signal, isWanted), root)
+    return await describe(await readConfigurationFiles(blob, signal, isWanted, decode), root)
   }
   const readPublished = async (id: ModuleId, signal: AbortSignal): Promise<ModuleDocs> => {
     const texts = await readAtOrigin(id, upstreamFor(id), signal)
@@ -105,7 +106,7 @@ async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, 
     signal.throwIfAborted()
     total += size > MAX_FILE_BYTES ? 0 : size
     if (texts.size >= MAX_FILES || total > MAX_TOTAL_BYTES) throw new UnreadableArchive('it has too many files')
-    texts.set(path, size > MAX_FILE_BYTES ? undefined : await readText(read()))
+    texts.set(path, size > MAX_FILE_BYTES ? undefined : decode(path, await buffer(read())))
   }
   return texts
 }
@@ -118,6 +119,11 @@ async function describe(texts: Texts, root: string): Promise<ModuleDocs> {
       ? `${text.slice(0, MAX_README_LENGTH)}\n\n*The rest is too long to be shown.*`
       : text
   return { readme, ...(await readModuleInterface(new Map(own.map(([path, each]) => [posix.basename(path), each])))) }
+}
+
+/** Terraform reads only UTF-8, but a README comes in whatever its author's editor wrote. */
+function decode(path: string, bytes: Buffer): string {
+  return isReadme(path) ? decodeText(bytes) : bytes.toString()
 }
 
 function isReadme(path: string): boolean {

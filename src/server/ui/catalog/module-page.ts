@@ -6,7 +6,6 @@ import type { CachedAddress } from '../../operations/catalog/cached-address.ts'
 import type { ModuleDocs } from '../../operations/catalog/module-docs.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, breakable, errorNotice, section, table } from '../elements.ts'
-import { renderMarkdown } from '../markdown.ts'
 import { formatSize } from '../state-line.ts'
 import {
   cachedFact,
@@ -20,6 +19,7 @@ import {
   waitingText,
 } from './address-facts.ts'
 import { type CatalogVisit, catalogLink } from './catalog-visit.ts'
+import { renderReadme } from './readme.ts'
 
 const MAX_DEPENDENCIES = 50
 const MAX_PROBLEMS = 10
@@ -36,6 +36,9 @@ export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Pr
     (docs) => ({ docs, failure: undefined }),
     (error: unknown) => ({ docs: undefined, failure: errorNotice(visit.report(error)) }),
   )
+  const readme = docs?.readme
+    ? html`<div class="prose">${await renderReadme(docs.readme)}</div>`
+    : html`<p class="soft">This version has no README.</p>`
   const calls = details?.calls ?? docs?.calls
   const code = `module "${identifier(cached.path.split('/')[1] ?? '')}" {\n  source  = "${source}"\n  version = "${constraint}"\n}\n`
   const facts = {
@@ -55,7 +58,7 @@ export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Pr
 ${calls && section('Dependencies', `Version ${version}`, await dependencies(visit, calls))}
 ${section('Versions', '', html`${versionTable}${footer}`)}
 ${docs && documentation(docs, version)}
-${section('README', `Version ${version}`, failure ?? readme(docs?.readme))}`
+${section('README', `Version ${version}`, failure ?? readme)}`
 }
 
 async function dependencies(visit: CatalogVisit, calls: Fixed<ModuleCalls>): Promise<Markup> {
@@ -103,9 +106,4 @@ function documentation(docs: ModuleDocs, version: Version): Markup {
     html`<div class="interface">${count > 0 ? list : problems.length === 0 && html`<p class="soft">This version has no ${what}.</p>`}${problems}</div>`
   return html`${section('Inputs', `Version ${version}`, orNone(docs.inputs.length, inputs, 'inputs'))}
 ${section('Outputs', `Version ${version}`, orNone(docs.outputs.length, outputs, 'outputs'))}`
-}
-
-function readme(text: string | undefined): Markup {
-  if (!text) return html`<p class="soft">This version has no README.</p>`
-  return html`<div class="prose">${renderMarkdown(text, { isServed: () => false, topLevel: 3, idPrefix: 'readme-' }).content}</div>`
 }

@@ -1,0 +1,60 @@
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { raw } from 'hono/html'
+import { LRUCache } from 'lru-cache'
+import { Budget } from '../../../base/concurrency/budget.ts'
+import { StoppableThread } from '../../../base/concurrency/stoppable-thread.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { KEEP_DOCS_MS } from '../../operations/catalog/module-docs.ts'
+import type { Markup } from '../code-block.ts'
+
+/** A parser that is stuck never reaches the event loop, and this thread has no native objects that need a grace period. */
+const THREAD = { maxHeapMb: 64, maxYoungMb: 8, graceMs: 100 }
+/** Includes the start of the thread. */
+const RENDER_LIMIT_MS = 5_000
+
+const thread = new Budget({ name: 'READMEs', total: 1, maxWaitMs: RENDER_LIMIT_MS })
+/** HTML by the digest of its Markdown. Concurrent views share one result. */
+const rendered = new LRUCache<string, string, string>({
+  maxSize: 4_000_000,
+  sizeCalculation: (text) => text.length + 100,
+  ttl: KEEP_DOCS_MS,
+  ttlAutopurge: true,
+  fetchMethod: (_digest, _stale, { context }) => renderInThread(context),
+})
+
+/** Renders a README in bounded time and memory, outside the main thread. If that fails, it is shown as plain text. */
+export async function renderReadme(text: string): Promise<Markup> {
+  try {
+    return raw(await rendered.forceFetch(hash('sha256', text), { context: text }))
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is('OVERLOADED')) throw error
+    return raw(plainText(text, 'the mirror is busy with other READMEs'))
+  }
+}
+
+/** @throws MirrorError `OVERLOADED` */
+async function renderInThread(text: string): Promise<string> {
+  using _turn = await thread.acquire()
+  const entry = new URL(import.meta.url.endsWith('.ts') ? './readme-worker.ts' : './readme-worker.js', import.meta.url)
+  const worker = new StoppableThread(entry, THREAD)
+  // The thread can still run out of memory after the time is up.
+  worker.on('error', () => undefined)
+  try {
+    worker.postMessage(text)
+    const [result] = await once(worker, 'message', { signal: AbortSignal.timeout(RENDER_LIMIT_MS) })
+    return result
+  } catch (error) {
+    const { code = '' } = error as NodeJS.ErrnoException
+    if (!(error instanceof RangeError) && !['ABORT_ERR', 'ERR_WORKER_OUT_OF_MEMORY'].includes(code)) throw error
+    return plainText(text, 'it is too large or too complex to be formatted')
+  } finally {
+    await worker.stop()
+  }
+}
+
+function plainText(text: string, reason: string): string {
+  // The `html` template, or a string as the pattern, would create an object for each character that is escaped.
+  const escaped = text.replaceAll(/&/g, '&amp;').replaceAll(/</g, '&lt;')
+  return `<p class="note">This README is shown as plain text, because ${reason}.</p><pre class="plain">${escaped}</pre>`
+}
