@@ -1,7 +1,7 @@
 import { z } from 'zod'
 import { PurgeQuery } from './changes.ts'
 import { time } from './common.ts'
-import { Fetch } from './usage.ts'
+import { Fetch, UsageCoverage } from './usage.ts'
 
 /** `POST /publish` */
 export const PublishQuery = z.strictObject({
@@ -43,6 +43,7 @@ export const UnpublishPreview = z.object({
   fetches: z.array(Fetch),
   /** False if `history.callers` is off. */
   recording: z.boolean(),
+  coverage: UsageCoverage.optional(),
 })
 export type UnpublishPreview = z.infer<typeof UnpublishPreview>
 

@@ -3,7 +3,11 @@ import { page, pageQuery, time } from './common.ts'
 
 /** `GET /usage` */
 export const UsageQuery = pageQuery.extend({
-  address: z.string().max(512).optional().describe('A full address, or its last segments: `hashicorp/aws`.'),
+  address: z
+    .string()
+    .max(512)
+    .optional()
+    .describe('A full address, a module source, or segments of an address: `hashicorp/aws`, `vpc`.'),
   version: z.string().max(128).optional().describe('A version, a constraint such as `< 5`, or a series such as `4.x`.'),
   caller: z.string().max(300).optional().describe('A part of the caller or project.'),
 })
@@ -20,5 +24,18 @@ export const Fetch = z.object({
 })
 export type Fetch = z.infer<typeof Fetch>
 
-/** `recording` is false if `history.callers` is off. */
-export const UsagePage = page(Fetch).extend({ recording: z.boolean() })
+/** What a list of fetches may lack. */
+export const UsageCoverage = z.object({
+  /** The history has the last fetch of every version that was fetched after this time. */
+  since: time,
+  /** Callers whose last fetch was at this time or earlier may have been dropped. Null if the history is complete. */
+  droppedUntil: time.nullable(),
+  /** The latest request for a matching version list by a caller that has no recorded fetch of any of its versions. */
+  listedWithoutFetch: Fetch.nullable(),
+  /** Some addresses that are in use and do not match, such as the same name at another registry. */
+  similar: z.array(z.string()),
+})
+export type UsageCoverage = z.infer<typeof UsageCoverage>
+
+/** `recording` is false if `history.callers` is off. Then, and from older mirrors, `coverage` is missing. */
+export const UsagePage = page(Fetch).extend({ recording: z.boolean(), coverage: UsageCoverage.optional() })

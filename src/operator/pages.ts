@@ -11,6 +11,8 @@ export interface PageOptions<Item> {
   readonly columns: readonly Column<Item>[]
   /** Told on standard error where there is nothing. */
   readonly empty: string
+  /** More keys for the JSON document. */
+  readonly extra?: object
 }
 
 /**
@@ -18,7 +20,7 @@ export interface PageOptions<Item> {
  * @throws CommandError as `print`, and what the pages throw
  */
 export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options: PageOptions<Item>): Promise<void> {
-  const { json, all, columns, empty } = options
+  const { json, all, columns, empty, extra } = options
   const table = new Table(columns)
   let count = 0
   let next: string | null = null
@@ -31,7 +33,7 @@ export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options
     next = page.next
     if (!all) break
   }
-  if (json) await printRaw(`${count === 0 ? START : ''}\n],"next":${JSON.stringify(next)}}\n`)
+  if (json) await printRaw(`${count === 0 ? START : ''}\n],${JSON.stringify({ next, ...extra }).slice(1)}\n`)
   else if (count === 0) note(empty)
   else if (next !== null) note(`there are more; use --all to list everything, or --cursor '${next}' for the next page`)
 }

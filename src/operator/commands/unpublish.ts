@@ -1,5 +1,6 @@
 import type { Command } from 'commander'
 import { UnpublishPreview, UnpublishResult } from '../../admin-api/publish.ts'
+import { describeCoverage } from '../../admin-api/usage-caveats.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { formatAge } from '../../command-line/terminal/age.ts'
 import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
@@ -84,7 +85,7 @@ function parseArguments(words: readonly string[]): { address: string; version: s
 }
 
 function formatPreview(preview: UnpublishPreview): string {
-  const { address, version, unpublishedAt, copies, pins, fetches, recording } = preview
+  const { address, version, unpublishedAt, copies, pins, fetches, recording, coverage } = preview
   const callers = fetches.map(
     ({ caller, project, lastFetchedAt }) => `${caller}${project ? ` (${project})` : ''}, ${formatAge(lastFetchedAt)}`,
   )
@@ -95,6 +96,7 @@ function formatPreview(preview: UnpublishPreview): string {
     ['copies', copies],
     ['pinned by', pins.length === 0 ? undefined : `${pins.join(', ')}; pins do not protect it`],
     ['fetched by', callers.length === 0 ? nobody : callers],
+    ['history', coverage && describeCoverage({ ...coverage, similar: [] }, formatAge)],
   ])
 }
 

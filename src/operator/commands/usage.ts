@@ -1,7 +1,9 @@
 import type { Command } from 'commander'
 import { type Fetch, UsagePage } from '../../admin-api/usage.ts'
+import { describeCoverage } from '../../admin-api/usage-caveats.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { formatAge } from '../../command-line/terminal/age.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import type { Column } from '../../command-line/terminal/table.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { printPages } from '../pages.ts'
@@ -22,22 +24,28 @@ const columns: readonly Column<Fetch>[] = [
 /** `terramirror usage`: which callers fetched which versions. */
 export function defineUsage(command: Command): void {
   command
-    .argument('[address]', 'a provider, module or git repository')
+    .argument('[address]', 'a provider, module, program or git repository, or its name')
     .argument('[version]', 'a version, a constraint, or a series such as 4.x')
     .option('--caller <text>', 'only callers and projects that contain this text')
   addAdminOptions(command, EXAMPLES).action(
     async (address: string | undefined, version: string | undefined, options: AdminOptions & { caller?: string }) => {
       const { json, caller } = options
       const client = await openAdminClient(command, options)
-      const { recording } = await client.request({ path: ['usage'], query: { limit: 1 }, schema: UsagePage })
-      if (!recording)
-        throw new CommandError('this mirror does not record callers; set history.callers to true and restart it')
-      const pages = client.pages({
+      const request = (limit: number) => ({
         path: ['usage'],
-        query: { address, version, caller, limit: 500 },
+        query: { address, version, caller, limit },
         schema: UsagePage,
       })
-      await printPages(pages, { json, all: true, columns, empty: 'no recorded fetch matches' })
+      const { recording, coverage } = await client.request(request(1))
+      if (!recording)
+        throw new CommandError('this mirror does not record callers; set history.callers to true and restart it')
+      const empty = 'no recorded fetch matches'
+      await printPages(client.pages(request(500)), { json, all: true, columns, empty, extra: { coverage } })
+      if (coverage !== undefined && !json) for (const line of describeCoverage(coverage, formatTime)) note(line)
     },
   )
+}
+
+function formatTime(time: string): string {
+  return `${time.slice(0, 10)} ${time.slice(11, 16)} UTC`
 }

@@ -20,8 +20,9 @@ export function createUsageRoutes({ activity }: Pick<Operations, 'activity'>): O
   const routes = createRoutes()
   routes.openapi(list, async (context) => {
     const { cursor, limit, ...filters } = context.req.valid('query')
-    const page = await activity.listFetches({ ...filters, ...pageRequest({ cursor, limit }) })
-    return context.json({ ...pageOf<Fetch>(page), recording: activity.recordsCallers }, 200)
+    const { coverage, ...page } = await activity.listFetches({ ...filters, ...pageRequest({ cursor, limit }) })
+    const recording = activity.recordsCallers
+    return context.json({ ...pageOf<Fetch>(page), recording, ...(recording && { coverage }) }, 200)
   })
   return routes
 }

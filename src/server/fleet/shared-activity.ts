@@ -1,32 +1,40 @@
 import { randomUUID } from 'node:crypto'
 import { z } from 'zod'
 import type { ActivityStore } from '../operations/activity/activity.ts'
-import { ActivityLog, ActivityRecord, withoutCallers } from '../operations/activity/activity-log.ts'
+import { ActivityLog } from '../operations/activity/activity-log.ts'
+import {
+  type ActivityRecord,
+  fromStored,
+  StoredActivity,
+  withoutCallers,
+} from '../operations/activity/activity-record.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 
 const KEY = ['activity', 'all']
 const MAX_BATCH_IDS = 256
 /** `batches` are the latest that were added, so that a repeated write does not count one twice. */
-const Shared = ActivityRecord.extend({ batches: z.array(z.string()) })
+const Shared = StoredActivity.extend({ batches: z.array(z.string()) })
 const NOTHING: z.infer<typeof Shared> = { hours: [], rejections: [], fetches: [], batches: [] }
 
 /** The activity of all replicas, as one record in the bucket. Both methods throw MirrorError `BUCKET_*`. */
 export function shareActivity({ records }: SharedStore, recordsCallers: boolean): ActivityStore {
   const ids = new WeakMap<ActivityRecord, string>()
   return {
+    appends: false,
     async add(batch) {
       const id = ids.get(batch) ?? randomUUID()
       ids.set(batch, id)
       const change = (current = NOTHING) => {
         if (current.batches.includes(id)) return undefined
-        const sum = new ActivityLog().add(recordsCallers ? current : withoutCallers(current)).add(batch)
+        const before = fromStored(current)
+        const sum = new ActivityLog().add(recordsCallers ? before : withoutCallers(before)).add(batch)
         return { ...sum.toRecord(), batches: [...current.batches, id].slice(-MAX_BATCH_IDS) }
       }
       // An invalid record starts again, which loses only history.
       await records.update(KEY, Shared, change, { repair: true })
     },
-    read: async () => (await records.read(KEY, Shared).catch(skipInvalid)) ?? NOTHING,
+    read: async () => fromStored((await records.read(KEY, Shared).catch(skipInvalid)) ?? NOTHING),
   }
 }
 

@@ -28,8 +28,8 @@ export type Tally = (requestId: string, client: string | undefined) => void
 /** Is told about requests, for the history that operators see. Methods never throw. */
 export interface RequestHistory {
   ended(exchange: Exchange, ending: Ending): void
-  /** A response was repeated at least once since the metrics were last read. */
-  repeated(response: RepeatedResponse): void
+  /** What to call for each client that gets a repeated response, at least once between two readings of the metrics. */
+  repeated(response: RepeatedResponse): ((client: string | undefined) => void) | undefined
 }
 
 /** The most requests that are counted here before the metrics get them. */
@@ -72,15 +72,21 @@ export class RequestAccount {
     const { route, fields, status, outcome, bytes } = response
     const known = JSON.stringify({ method: 'GET', route, ...fields, status, outcome, bytes, ms: 0, msg: 'request' })
     const logged = this.#log.isLevelEnabled('info')
+    const record = this.#history?.repeated(response)
+    const recorded = new Set<string | undefined>()
     let count = 0
     const hand = (): void => {
       this.#uncounted.delete(hand)
       // They take microseconds, so all belong to the first bucket of the histogram.
       this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
       count = 0
-      this.#history?.repeated(response)
+      recorded.clear()
     }
     return (requestId, client) => {
+      if (record !== undefined && !recorded.has(client)) {
+        recorded.add(client)
+        record(client)
+      }
       count += 1
       if (count === 1) this.#uncounted.add(hand)
       else if (count === MAX_UNCOUNTED) hand()

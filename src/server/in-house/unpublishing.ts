@@ -63,9 +63,11 @@ export function createUnpublishing(parts: UnpublishingParts) {
   return {
     async preview(item: ItemVersion): Promise<UnpublishPreview> {
       const preview = await withStorageErrors('read', item.address.hostname, () => unpublisher.preview(item))
-      const { items } = await activity.listFetches({ address: formatItemAddress(item), limit: Infinity })
-      const fetches = items.filter((each) => each.item.split(' ')[1] === item.version)
-      return { ...preview, fetches, recording: activity.recordsCallers }
+      const address = formatItemAddress(item)
+      const { items, coverage } = await activity.listFetches({ address, limit: Infinity })
+      const fetches = items.filter((each) => each.item.toLowerCase() === `${address} ${item.version}`.toLowerCase())
+      const recording = activity.recordsCallers
+      return { ...preview, fetches, recording, ...(recording && { coverage }) }
     },
     run: (item: ItemVersion, options: { readonly forget: boolean }): Promise<UnpublishResult> =>
       withStorageErrors('unpublish from', item.address.hostname, () => unpublisher.unpublish(item, options)).then(

@@ -30,6 +30,7 @@ export class ClientMetrics {
   readonly #bytes: Counter<'route'>
   readonly #staleSeconds: Histogram<'route'>
   readonly #providers: ProviderMetrics | undefined
+  #hitBytes = 0
 
   constructor(registry: Registry, { perProvider }: { perProvider: boolean }) {
     const registers = [registry]
@@ -62,14 +63,14 @@ export class ClientMetrics {
     this.#providers = perProvider ? new ProviderMetrics(registry) : undefined
   }
 
-  /** Totals since the start: responses that have a cache outcome, by outcome, and sent bytes. */
-  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number }> {
+  /** Totals since the start: responses that have a cache outcome, by outcome, sent bytes, and those of them that needed no download. */
+  async totals(): Promise<{ answers: Record<string, number>; sentBytes: number; hitBytes: number }> {
     const answers: Record<string, number> = {}
     for (const { labels, value } of (await this.#requests.get()).values) {
       const outcome = String(labels.outcome)
       if (outcome !== 'none') answers[outcome] = (answers[outcome] ?? 0) + value
     }
-    return { answers, sentBytes: sum(await this.#bytes.get()) }
+    return { answers, sentBytes: sum(await this.#bytes.get()), hitBytes: this.#hitBytes }
   }
 
   count(response: CountedResponse): void {
@@ -77,6 +78,7 @@ export class ClientMetrics {
     const outcome = response.outcome ?? 'none'
     this.#requests.inc({ route, status: String(status), outcome }, times)
     this.#bytes.inc({ route }, bytes * times)
+    if (outcome === 'hit' || outcome === 'coalesced') this.#hitBytes += bytes * times
     for (let answered = 0; answered < times; answered += 1) this.#seconds.observe({ route, outcome }, seconds)
     if (staleForMs !== undefined) this.#staleSeconds.observe({ route }, staleForMs / 1_000)
     // Clients can invent providers, so errors do not count.

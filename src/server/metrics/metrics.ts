@@ -21,6 +21,7 @@ export interface Totals {
   /** Responses by cache outcome, without zeros. */
   readonly answers: Readonly<Record<string, number>>
   readonly sentBytes: number
+  readonly hitBytes: number
   readonly receivedBytes: number
   readonly evictions: { readonly items: number; readonly bytes: number }
 }

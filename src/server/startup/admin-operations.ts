@@ -169,7 +169,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
 /** Starts to record the history, in the state directory or in a fleet's bucket. The caller closes the result. */
 function startActivity({ config, fleet, state, metrics, now, log }: Mirror): Activity {
   const recordsCallers = config.history.callers
-  const store = fleet?.shareActivity(recordsCallers) ?? new ActivityJournal({ state, recordsCallers, log })
+  const store = fleet?.shareActivity(recordsCallers) ?? new ActivityJournal({ state, recordsCallers, now, log })
   const activity = new Activity({ store, totals: () => metrics.totals(), recordsCallers, now, log })
   const change = { code: 'RELEASE_CHANGED', message: 'it was republished with different content' }
   metrics.verification.onReleaseChanged = (item) =>

@@ -146,9 +146,10 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     statistics: { read: () => statistics },
     activity: {
       recordsCallers: true,
-      read: async () => ({ hours: [], rejections: [], fetches: [] }),
+      read: async () => ({ hours: [], rejections: [], fetches: [], lists: [], coverage: {} }),
       listFetches: async () => ({
         items: [{ item: jobItem.item, caller: 'ci', project: null, firstFetchedAt: AT, lastFetchedAt: AT }],
+        coverage: { since: AT, droppedUntil: null, listedWithoutFetch: null, similar: [] },
       }),
     },
     origins: { list: () => [originState] },

@@ -21,6 +21,7 @@ test('a replica that has nothing cached shows the items, READMEs, callers and tr
   await cacheWidget(fleet, busy, '1.0.0')
   publishFiles(fleet.origin, NET, '1.0.0', { 'main.tf': '# net', 'README.md': 'From the bucket.' })
   await fetchModule(busy, NET, '1.0.0')
+  const failed = await busy.index('acme/absent')
   await askAdmin(busy, '/usage')
 
   await expect
@@ -29,5 +30,7 @@ test('a replica that has nothing cached shows the items, READMEs, callers and tr
   await expect.poll(async () => (await visit(idle, '/browse/providers')).text).toContain('acme/widget')
   const { open } = await signIn(busy, tokenOf('oncall'))
   expect((await open('usage', idle)).text).toMatch(/acme\/widget 1\.0\.0 127\.0\.0\.1/)
+  expect((await open(`search?q=${failed.headers['x-request-id']}`, idle)).text).toContain('acme/absent')
+  expect((await open('caller?name=127.0.0.1', idle)).text).toMatch(/acme\/absent.*acme\/widget 1\.0\.0/)
   expect((await open('', idle)).text).toMatch(/Cached: 1 package, 1 module.*of requests served from the cache.*Bucket/)
 })

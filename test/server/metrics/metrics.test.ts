@@ -120,6 +120,7 @@ describe('the totals', () => {
     expect(await made.totals()).toEqual({
       answers: { hit: 2, miss: 1 },
       sentBytes: 40,
+      hitBytes: 20,
       receivedBytes: 14,
       evictions: { items: 2, bytes: 10 },
     })

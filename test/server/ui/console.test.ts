@@ -1,6 +1,8 @@
+import { randomUUID } from 'node:crypto'
 import { appendFile, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PROBE_HEADER } from '../../../src/terraform/protocol/probe.ts'
 import { askAdmin } from '../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { fetchModule } from '../../fixtures/module-client.ts'
@@ -59,13 +61,19 @@ beforeAll(async () => {
 afterAll(() => opened.disposeAsync())
 
 describe('access', () => {
-  test.each(['', 'items', 'usage', 'jobs', 'item?q=acme/widget', 'purge?q=acme/widget'])(
-    'without a session, "%s" is the sign-in form',
-    async (page) => {
-      const { status, text } = await askAdmin(mirror, `//console/${page}`, { token: null })
-      expect([status, mainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
-    },
-  )
+  test.each([
+    '',
+    'items',
+    'usage',
+    'jobs',
+    'search?q=a',
+    'caller?name=red',
+    'item?q=acme/widget',
+    'purge?q=acme/widget',
+  ])('without a session, "%s" is the sign-in form', async (page) => {
+    const { status, text } = await askAdmin(mirror, `//console/${page}`, { token: null })
+    expect([status, mainText(text)]).toEqual([401, expect.stringMatching(/^ Sign in to the console/)])
+  })
 
   test.each([
     ['items/', '../items'],
@@ -155,10 +163,67 @@ describe('the overview', () => {
     'item?q=acme/forged+1.0.0',
     `items?q=${encodeURIComponent(MARKUP)}`,
     `usage?version=${encodeURIComponent(MARKUP)}`,
+    `search?q=${encodeURIComponent(MARKUP)}`,
+    `caller?name=${encodeURIComponent(MARKUP)}`,
   ])('shows planted markup as text at "%s"', async (page) => {
     const { html } = await writer.open(page)
     expect(html).toContain('&lt;img src=x')
     expect(html).not.toMatch(/<img|<script>alert/)
+  })
+})
+
+describe('the search', () => {
+  const search = (q: string) => writer.open(`search?${new URLSearchParams({ q })}`)
+
+  test('finds each ID of a request that failed repeatedly, and points to the log for others', async () => {
+    const ids = []
+    for (let round = 0; round < 3; round++)
+      ids.push((await mirror.index('acme/absent', job('acme/retry'))).headers['x-request-id'])
+    for (const id of ids) expect((await search(`request id ${id}`)).text).toMatch(/acme\/absent for acme\/retry/)
+    expect((await search(randomUUID())).text).toMatch(/not in the history .* search the log/)
+  })
+
+  test('finds a rejected token by its project, with its subject and the claim that failed', async () => {
+    const { auth } = configWith()
+    await mirror.reload(configWith({ auth: { ...auth, anonymous: undefined } }))
+    const jwt = issuer.jwt({ repository: 'acme/billing', sub: 'job-17', ref: 'refs/heads/topic' })
+    await mirror.index('acme/widget', { headers: { authorization: `Bearer ${jwt}` } })
+    await mirror.reload(configWith())
+    expect((await search('billing')).text).toMatch(/for acme\/billing .* Subject job-17: ci requires ref to match/)
+  })
+
+  test('lists what an ambiguous text matches, and queries no origin', async () => {
+    const before = origin.requests.length
+    expect((await search('acme/shop')).text).toMatch(/^ Search .* Callers .* acme\/shop .* acme\/widget 4\.1\.0 Fetch/)
+    expect((await search('acme/payments')).text).toMatch(/Nothing matches .* If you mean the provider/)
+    expect((await search('acme/net')).text).toMatch(/^ Search .* Items .*acme\/net\/aws/)
+    expect((await search('WIDG')).text).toMatch(/Items .*acme\/widget/)
+    expect(origin.requests).toHaveLength(before)
+  })
+
+  test.each(['acme/widget 9.9.9', 'acme/net/aws', `${HOST}/acme/unknown`])('leads straight to %s', async (q) => {
+    expect((await search(q)).text).toContain('Is it allowed here?')
+  })
+
+  test('does not take a project for the provider of the same name', async () => {
+    await mirror.index('acme/widget', job('acme/forged'))
+    expect((await search('acme/forged')).text).toMatch(/^ Search .* Callers .* Items/)
+  })
+
+  test('a caller’s page has the version lists that it got, even from memory', async () => {
+    await mirror.index('acme/widget')
+    await usage('')
+    clock.advance(120_000)
+    await mirror.index('acme/widget')
+    expect((await writer.open('caller?name=127.0.0.1')).text).toMatch(
+      /When acme\/widget Version list No fetch followed/,
+    )
+    expect((await writer.open('item?q=acme/widget')).html).not.toContain('class="warn')
+  })
+
+  test('leaves out the failures that doctor provokes', async () => {
+    await mirror.index('acme/probed', { headers: { [PROBE_HEADER]: '1' } })
+    expect((await search('probed')).text).toContain('Nothing matches')
   })
 })
 
@@ -172,6 +237,17 @@ describe('who uses what', () => {
     expect(await operate(mirror, 'usage', 'acme/widget', '4.1.0', '--caller', 'shop')).toMatch(
       /LAST FETCHED BY.*\n.*4\.1\.0 +ci +acme\/shop/,
     )
+  })
+
+  test('counts a client that has the archive already, and saves that without waiting for the minute', async () => {
+    await mirror.ask(`/v1/providers/${HOST}/acme/widget/5.0.0/download/linux/amd64`, as('red'))
+    await expect.poll(() => readState('activity'), { timeout: 20_000 }).toContain('acme/widget 5.0.0","caller":"red"')
+  })
+
+  test('says how far back the history reaches', async () => {
+    const { coverage } = JSON.parse(await operate(mirror, 'usage', 'unused', '--json'))
+    expect(coverage).toMatchObject({ since: expect.any(String), droppedUntil: null })
+    expect((await writer.open('usage?address=unused')).text).toMatch(/reaches back to .*; no entry was dropped/)
   })
 
   test('notices a job whose request is answered from memory', async () => {
@@ -279,6 +355,6 @@ describe('the history', () => {
     await mirror.archive('acme/widget', '4.1.0', LINUX, as('red'))
     await mirror.index('red/widget', as('blue'))
     expect((await askAdmin(mirror, '/usage')).json).toEqual({ items: [], next: null, recording: false })
-    expect(await readState('activity')).not.toMatch(/"caller":"[^"]|acme\/shop/)
+    expect(await readState('activity')).not.toMatch(/"caller":"[^"]|acme\/shop|job-17/)
   })
 })

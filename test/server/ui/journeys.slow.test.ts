@@ -106,6 +106,8 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
       'usage',
       'jobs',
       `job?id=${id}`,
+      'search?q=acme',
+      'caller?name=acme/payments',
       'item?q=brightwharf/dockyard+2.4.1',
       `purge?q=${'a'.repeat(64)}/${'b'.repeat(64)}`,
     ]

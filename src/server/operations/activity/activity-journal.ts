@@ -1,22 +1,25 @@
 import type { Log } from '../../../base/log.ts'
 import type { StateStore } from '../../store/state-store.ts'
 import type { ActivityStore } from './activity.ts'
-import { ActivityLog, ActivityRecord, withoutCallers } from './activity-log.ts'
+import { ActivityLog } from './activity-log.ts'
+import { type ActivityRecord, fromStored, StoredActivity, withoutCallers } from './activity-record.ts'
 
 const JOURNAL = 'activity'
 /** The journal is rewritten as one line when it has this many lines, or when that many entries were appended. */
-const MAX_LINES = 200
+const MAX_LINES = 5_000
 const MAX_APPENDED = 20_000
 
 export interface ActivityJournalParts {
   readonly state: StateStore
   /** False: callers that were recorded earlier are deleted with the next write. */
   readonly recordsCallers: boolean
+  readonly now: () => number
   readonly log: Log
 }
 
 /** The activity of a single mirror, in its state directory. On a full disk it stays in memory, and is written later. */
 export class ActivityJournal implements ActivityStore {
+  readonly appends = true
   readonly #parts: ActivityJournalParts
   #all: ActivityLog | undefined
   #lines = 0
@@ -30,7 +33,7 @@ export class ActivityJournal implements ActivityStore {
   async add(batch: ActivityRecord): Promise<void> {
     const all = (await this.#load()).add(batch)
     this.#lines += 1
-    this.#appended += batch.fetches.length + batch.rejections.length
+    this.#appended += sizeOf(batch)
     try {
       await using journal = await this.#parts.state.journal(JOURNAL)
       if (!this.#hasFailed && this.#lines < MAX_LINES && this.#appended < MAX_APPENDED)
@@ -50,20 +53,29 @@ export class ActivityJournal implements ActivityStore {
 
   async #load(): Promise<ActivityLog> {
     if (this.#all !== undefined) return this.#all
-    const { state, recordsCallers, log } = this.#parts
+    const { state, recordsCallers, now, log } = this.#parts
     const all = new ActivityLog()
     let damaged = 0
     await using journal = await state.journal(JOURNAL)
     for await (const line of journal.read()) {
-      const record = ActivityRecord.safeParse(line).data
+      const stored = StoredActivity.safeParse(line).data
+      const record = stored && fromStored(stored)
       if (record === undefined) damaged += 1
       else all.add(recordsCallers ? record : withoutCallers(record))
       this.#lines += 1
-      this.#appended += record?.fetches.length ?? 0
+      this.#appended += record === undefined ? 0 : sizeOf(record)
     }
-    if (damaged > 0) log.warn({ lines: damaged }, 'skipped damaged lines in the history')
-    if (!recordsCallers) this.#lines = MAX_LINES
+    if (damaged > 0) {
+      log.warn({ lines: damaged }, 'skipped damaged lines in the history')
+      // Anything may have been in them.
+      if (recordsCallers) all.add({ coverage: { versionsDroppedUntil: now(), callersDroppedUntil: now() } })
+    }
+    if (!recordsCallers || damaged > 0) this.#lines = MAX_LINES
     this.#all = all
     return all
   }
+}
+
+function sizeOf({ fetches, lists, rejections }: ActivityRecord): number {
+  return fetches.length + lists.length + rejections.length
 }

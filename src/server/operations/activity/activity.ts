@@ -1,24 +1,26 @@
-import type { Fetch } from '../../../admin-api/usage.ts'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
-import type { ListPage } from '../../cache/list-page.ts'
 import type { TrafficTotals } from '../statistics.ts'
+import { ActivityLog } from './activity-log.ts'
 import {
-  ActivityLog,
   type ActivityRecord,
   HOUR_MS,
   type Hour,
   type Rejection,
   type Requests,
   withoutCallers,
-} from './activity-log.ts'
-import { type FetchQuery, selectFetches } from './fetch-query.ts'
+} from './activity-record.ts'
+import { type FetchPage, type FetchQuery, selectFetches } from './fetch-query.ts'
 
 const SAVE_EVERY_MS = 60_000
+/** After a fetch, where saving is cheap. People delete what seems unused, so a crash should not lose a fetch. */
+const SAVE_FETCH_MS = 1_000
 const MAX_MESSAGE_LENGTH = 600
 
 /** Where the activity is kept. Calls must not overlap. */
 export interface ActivityStore {
+  /** True if `add` writes only the batch. */
+  readonly appends: boolean
   /** After a failure, it is called again with the same batch, which must then count only once. */
   add(batch: ActivityRecord): Promise<void>
   read(): Promise<ActivityRecord>
@@ -28,7 +30,10 @@ export interface ActivityParts {
   readonly store: ActivityStore
   /** Since the start of this process. */
   readonly totals: () => Promise<
-    TrafficTotals & { readonly evictions: { readonly items: number; readonly bytes: number } }
+    TrafficTotals & {
+      readonly hitBytes: number
+      readonly evictions: { readonly items: number; readonly bytes: number }
+    }
   >
   /** False: nothing is recorded about callers. */
   readonly recordsCallers: boolean
@@ -38,17 +43,22 @@ export interface ActivityParts {
 
 type Request = Pick<Requests, 'item' | 'caller' | 'project'>
 
-/** Records the history that operators see. It is collected in memory and saved once a minute, so a crash loses the last minute. */
+/** Records the history that operators see. It is collected in memory, and saved at least once a minute. */
 export class Activity {
   readonly recordsCallers: boolean
   readonly #parts: ActivityParts
   readonly #serial = new SerialByKey()
   readonly #timer = setInterval(() => void this.#saveOrWarn(), SAVE_EVERY_MS).unref()
   #pending = new ActivityLog()
+  /** When the last batch was taken from `#pending`. */
+  #pendingSince: number
+  #soon: NodeJS.Timeout | undefined
+  #isClosed = false
   #unsaved: ActivityRecord | undefined
   #counted: Omit<Hour, 'at'> = {
     responses: 0,
     hits: 0,
+    hitBytes: 0,
     sentBytes: 0,
     receivedBytes: 0,
     evictedItems: 0,
@@ -59,16 +69,34 @@ export class Activity {
   constructor(parts: ActivityParts) {
     this.#parts = parts
     this.recordsCallers = parts.recordsCallers
+    this.#pendingSince = parts.now()
   }
 
   /** A caller got a version or a repository. */
   fetched(request: Request): void {
-    if (this.recordsCallers) this.#pending.add({ fetches: [{ ...request, ...this.#once() }] })
+    if (!this.recordsCallers) return
+    this.#pending.add({ fetches: [{ ...request, ...this.#once() }] })
+    if (!this.#parts.store.appends || this.#isClosed) return
+    this.#soon ??= setTimeout(() => {
+      this.#soon = undefined
+      void this.#saveOrWarn()
+    }, SAVE_FETCH_MS).unref()
+  }
+
+  /** A caller got the version list of a provider, module or program, or the refs of a repository. */
+  listed(request: Request): void {
+    if (this.recordsCallers) this.#pending.add({ lists: [{ ...request, ...this.#once() }] })
   }
 
   /** A request failed, or an origin offered something that was rejected. */
-  rejected({ message, ...request }: Request & Pick<Rejection, 'code' | 'message' | 'rule' | 'requestId'>): void {
-    const who = this.recordsCallers ? {} : { caller: '', project: '' }
+  rejected({
+    message,
+    token,
+    ...request
+  }: Request & Pick<Rejection, 'code' | 'message' | 'rule' | 'token' | 'requestId'>): void {
+    const who = this.recordsCallers
+      ? token && { token: token.slice(0, MAX_MESSAGE_LENGTH) }
+      : { caller: '', project: '' }
     this.#pending.add({
       rejections: [{ ...request, ...who, message: message.slice(0, MAX_MESSAGE_LENGTH), ...this.#once() }],
     })
@@ -79,18 +107,21 @@ export class Activity {
     return this.#serial.run('', async () => {
       await this.#save()
       const record = await this.#parts.store.read()
-      return this.recordsCallers ? record : withoutCallers(record)
+      const kept = this.recordsCallers ? record : withoutCallers(record)
+      return { ...kept, coverage: { ...kept.coverage, startedAt: kept.coverage.startedAt ?? this.#pendingSince } }
     })
   }
 
   /** Who fetched what. @throws MirrorError `CONSTRAINT_INVALID`; as `read` */
-  async listFetches(query: FetchQuery): Promise<ListPage<Fetch>> {
-    return selectFetches((await this.read()).fetches, query)
+  async listFetches(query: FetchQuery): Promise<FetchPage> {
+    return selectFetches(await this.read(), query)
   }
 
   /** Saves for the last time. Never rejects. */
   close(): Promise<void> {
+    this.#isClosed = true
     clearInterval(this.#timer)
+    clearTimeout(this.#soon)
     return this.#saveOrWarn()
   }
 
@@ -113,21 +144,25 @@ export class Activity {
     await this.#countTraffic()
     const { store } = this.#parts
     if (this.#unsaved !== undefined) await store.add(this.#unsaved)
-    this.#unsaved = this.#pending.isEmpty ? undefined : this.#pending.toRecord()
-    if (this.#unsaved === undefined) return
+    this.#unsaved = undefined
+    if (this.#pending.isEmpty) return
+    if (this.recordsCallers) this.#pending.add({ coverage: { startedAt: this.#pendingSince } })
+    this.#unsaved = this.#pending.toRecord()
     this.#pending = new ActivityLog()
+    this.#pendingSince = this.#parts.now()
     await store.add(this.#unsaved)
     this.#unsaved = undefined
   }
 
   /** Takes the traffic from the metrics, so that requests do no extra work for it. */
   async #countTraffic(): Promise<void> {
-    const { answers, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
+    const { answers, hitBytes, sentBytes, receivedBytes, evictions } = await this.#parts.totals()
     const responses = Object.values(answers).reduce((sum, count) => sum + count, 0)
     const hits = (answers.hit ?? 0) + (answers.coalesced ?? 0)
     const total = {
       responses,
       hits,
+      hitBytes,
       sentBytes,
       receivedBytes,
       evictedItems: evictions.items,

@@ -1,14 +1,19 @@
-import type { Fetch } from '../../../admin-api/usage.ts'
-import { parseVersion, type Version } from '../../../terraform/protocol/versions/version.ts'
+import type { Fetch, UsageCoverage } from '../../../admin-api/usage.ts'
+import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { parseModuleVersion, parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { ListPage } from '../../cache/list-page.ts'
-import type { Requests } from './activity-log.ts'
+import { newestFirst } from './activity-log.ts'
+import type { ActivityRecord, Requests } from './activity-record.ts'
+import { addressOf, comparableName, parseNameQuery } from './name-query.ts'
+
+const MAX_SIMILAR = 5
 
 /** Selects fetches. Empty fields select all. */
 export interface FetchQuery {
-  /** A full address, or its last segments: `hashicorp/aws`, `aws`. */
+  /** A full address, a module source, or consecutive segments of an address: `hashicorp/aws`, `vpc`. */
   readonly address?: string | undefined
-  /** A version, a constraint such as `< 5`, or a series such as `4.x`. */
+  /** A version, a constraint such as `< 5`, or a series such as `4.x` or `4.1`. */
   readonly version?: string | undefined
   /** A part of the caller or project. */
   readonly caller?: string | undefined
@@ -16,40 +21,69 @@ export interface FetchQuery {
   readonly limit: number
 }
 
-/** One page of fetches, the most recent first. @throws MirrorError `CONSTRAINT_INVALID` */
-export function selectFetches(all: readonly Requests[], query: FetchQuery): ListPage<Fetch> {
+export type FetchPage = ListPage<Fetch> & { readonly coverage: UsageCoverage }
+
+/** One page of fetches, the most recent first, and what the list may lack. @throws MirrorError `CONSTRAINT_INVALID` */
+export function selectFetches({ fetches, lists, coverage }: ActivityRecord, query: FetchQuery): FetchPage {
   const { after, limit } = query
-  const [address, caller] = [query.address?.toLowerCase().replace(/\.git$/, ''), query.caller?.toLowerCase() ?? '']
-  const matchesVersion = versionTest(query.version?.trim() ?? '')
-  const found = all
-    .filter((each) => {
-      const [name = '', version = ''] = each.item.split(' ')
-      const isNamed = !address || `/${name.toLowerCase()}`.endsWith(`/${address}`)
-      return isNamed && `${each.caller} ${each.project}`.toLowerCase().includes(caller) && matchesVersion(version)
-    })
+  const { name, path, version: attached } = parseNameQuery(query.address ?? '')
+  const matchesVersion = versionTest(query.version?.trim() || attached || '')
+  const who = query.caller?.trim().toLowerCase() ?? ''
+  const isByCaller = ({ caller, project }: Requests) => `${caller} ${project}`.toLowerCase().includes(who)
+  const addresses = [...new Set([...fetches, ...lists].map(({ item }) => addressOf(item)))]
+  const named = new Set(addresses.filter((each) => name === '' || `/${comparableName(each)}/`.includes(`/${name}/`)))
+  const isSelected = (each: Requests) => named.has(addressOf(each.item)) && isByCaller(each)
+  // The ref of a repository is unknown, so it may be any version.
+  const hasVersion = ({ item }: Requests) =>
+    isRepositoryName(item) || matchesVersion(item.slice(addressOf(item).length + 1))
+  const found = fetches
+    .filter((each) => isSelected(each) && hasVersion(each))
     .map((each) => ({
       each,
       key: `${String(each.lastAt).padStart(15, '0')} ${each.item} ${each.caller} ${each.project}`,
     }))
     .filter(({ key }) => after === undefined || key < after)
     .sort((a, b) => (a.key < b.key ? 1 : -1))
-  const items = found.slice(0, limit).map(({ each: { item, caller, project, firstAt, lastAt } }) => ({
-    item,
-    caller,
-    project: project || null,
-    firstFetchedAt: new Date(firstAt).toISOString(),
-    lastFetchedAt: new Date(lastAt).toISOString(),
-  }))
-  return { items, next: found.length > limit ? found[limit - 1]?.key : undefined }
+  const fetchers = new Set(fetches.map(callerAndAddress))
+  const [listed] = newestFirst(lists.filter((each) => isSelected(each) && !fetchers.has(callerAndAddress(each))))
+  // Git repositories are named `terraform-provider-NAME` and `terraform-SYSTEM-NAME`, but registries drop that prefix.
+  const part = path.replace(/(?<=^|\/)terraform-[a-z]+-/, '')
+  const similar = addresses.filter((each) => !named.has(each) && comparableName(each).includes(part))
+  const { startedAt = 0, versionsDroppedUntil = 0, callersDroppedUntil } = coverage
+  return {
+    items: found.slice(0, limit).map(({ each }) => toFetch(each)),
+    next: found.length > limit ? found[limit - 1]?.key : undefined,
+    coverage: {
+      since: new Date(Math.max(startedAt, versionsDroppedUntil)).toISOString(),
+      droppedUntil: callersDroppedUntil === undefined ? null : new Date(callersDroppedUntil).toISOString(),
+      listedWithoutFetch: name === '' || listed === undefined ? null : toFetch(listed),
+      similar: similar.sort((a, b) => a.length - b.length).slice(0, MAX_SIMILAR),
+    },
+  }
 }
 
-function versionTest(text: string): (version: string) => boolean {
+function toFetch({ item, caller, project, firstAt, lastAt }: Requests): Fetch {
+  const [firstFetchedAt, lastFetchedAt] = [new Date(firstAt).toISOString(), new Date(lastAt).toISOString()]
+  return { item, caller, project: project || null, firstFetchedAt, lastFetchedAt }
+}
+
+/** Equal for a caller's requests for the version list and for the versions of one address. */
+export function callerAndAddress({ item, caller, project }: Requests): string {
+  return `${addressOf(item)}\n${caller}\n${project}`
+}
+
+function versionTest(written: string): (version: string) => boolean {
+  const text = written.replace(/^v(?=\d)/, '')
   if (text === '') return () => true
-  const [, series] = /^(\d+(?:\.\d+)?\.)[x*]$/.exec(text) ?? []
-  if (series !== undefined) return (version) => version.startsWith(series)
+  const [, series] = /^(\d+(?:\.\d+)?)(?:\.[xX*]){0,2}$/.exec(text) ?? []
+  if (series !== undefined) return (version) => `${version}.`.startsWith(`${series}.`)
+  const exact = parseModuleVersion(text)
+  if (exact !== undefined) return (version) => version === exact || version.startsWith(`${exact}+`)
   const constraint = parseVersionConstraint(text)
   // Terraform's constraints skip prereleases, but someone who uses 4.0.0-beta1 is "< 5" too.
-  const passes = (version: Version | undefined) => version !== undefined && satisfies(version, constraint)
-  const isExact = parseVersion(text) !== undefined
-  return (version) => version === text || passes(parseVersion(isExact ? version : version.replace(/-.*/, '')))
+  return (version) =>
+    [version, /^\d+\.\d+\.\d+/.exec(version)?.[0] ?? ''].some((each) => {
+      const parsed = parseVersion(each)
+      return parsed !== undefined && satisfies(parsed, constraint)
+    })
 }

@@ -151,6 +151,14 @@ export class Catalog {
     return group && isServed(viewer, group) ? await this.#narrow(viewer, group, { isCurrent: true }) : undefined
   }
 
+  /** Every address, for operators. Undefined shortly after a start. */
+  async addresses(): Promise<string[] | undefined> {
+    const groups = await this.#groups()
+    return (
+      groups && [groups.provider, groups.module, groups.program, groups.repository].flat().map(({ address }) => address)
+    )
+  }
+
   /** The totals of some items of an address. */
   sumUp(address: string, items: readonly CatalogItem[]): CachedAddress {
     return sumUp(address, items, this.#parts.useOf)

@@ -18,6 +18,7 @@ import type { AdminObserver } from '../../metrics/admin-metrics.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { errorNotice, heading } from '../elements.ts'
 import type { Action } from './action.ts'
+import { callerPage } from './caller-page.ts'
 import {
   type ConsolePage,
   type ConsoleVisit,
@@ -30,6 +31,7 @@ import { itemPage } from './item-page.ts'
 import { itemsPage } from './items-page.ts'
 import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
 import { overviewPage } from './overview-page.ts'
+import { searchPage } from './search-page.ts'
 import { usagePage } from './usage-page.ts'
 import { warmAction } from './warm-form.ts'
 
@@ -39,6 +41,8 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
   '': overviewPage,
   items: itemsPage,
   item: itemPage,
+  search: searchPage,
+  caller: callerPage,
   usage: usagePage,
   jobs: jobsPage,
   job: jobPage,

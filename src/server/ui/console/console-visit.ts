@@ -37,7 +37,7 @@ export function renderConsolePage(visit: ConsoleVisit, { title, tab, main }: Con
   return renderFrame({
     title: `${title} · Terramirror console`,
     header: html`${brand('./', 'console')}${navigation(TABS, tab)}
-<form class="search end" role="search" aria-label="Explain an item" action="item"><input type="search" name="q" required aria-label="Provider, module or repository, and version" placeholder="hashicorp/aws 5.100.0"><button>Explain</button></form>`,
+<form class="search end" role="search" aria-label="Search the console" action="search"><input type="search" name="q" required aria-label="Request ID, project, caller or item" placeholder="Request ID, project or item"><button>Find</button></form>`,
     main,
     footer: html`<p>Signed in as <strong>${operator.name}</strong>, with ${mayChange(visit) ? 'write' : 'read-only'} access.${replica} All times are UTC. Terramirror ${version}.</p>
 ${postForm(visit, 'sign-out', html`<button>Sign out</button>`)}`,
@@ -88,6 +88,11 @@ export function shortName({ defaultOrigin }: ConsoleVisit, name: string): string
 export function itemLink(visit: ConsoleVisit, name: string): Content {
   if (!/^\S+\/\S+\//.test(name)) return name
   return html`<a href="${consoleLink('item', { q: name.split(' ', 2).join(' ') })}">${breakable(shortName(visit, name))}</a>`
+}
+
+/** A link to the page of a project, person, token, identity or IP address. */
+export function callerLink(name: string): Markup {
+  return html`<a href="${consoleLink('caller', { name })}">${breakable(name)}</a>`
 }
 
 /** A part of a page, or why it failed. The rest of the page stays. */

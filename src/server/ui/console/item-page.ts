@@ -2,6 +2,7 @@ import { html } from 'hono/html'
 import type { Fixed } from '../../../admin-api/common.ts'
 import type { Fact } from '../../../admin-api/explain.ts'
 import { sortVersions } from '../../../terraform/protocol/versions/version.ts'
+import { selectFetches } from '../../operations/activity/fetch-query.ts'
 import { type CatalogItem, platformOf, versionOf } from '../../operations/catalog/cached-address.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, breakable, type Content, pageOf, pager, section, table } from '../elements.ts'
@@ -12,7 +13,7 @@ import { icon } from './icon.ts'
 import { message } from './message.ts'
 import { rejectionTable } from './rejections.ts'
 import { readSubject, type Subject } from './subject.ts'
-import { fetchTable, NOT_RECORDED } from './usage-page.ts'
+import { caveats, fetchTable, NOT_RECORDED } from './usage-page.ts'
 
 const MAX_CALLERS = 20
 
@@ -53,16 +54,18 @@ export async function itemPage(visit: ConsoleVisit): Promise<ConsolePage> {
   const main = html`<div class="head"><div><p class="up">${up}</p><h1>${breakable(title)}</h1>
 <p>${badge(cached.items.length === 0 && state === 'good' ? 'open' : state, message(summary.replace(name, 'It')))}</p></div></div>
 ${section('Why', `In the order that the mirror checks them${where}`, steps(findings))}
+${cached.items.length > 0 && section('Cached', `${formatCount(cached.items.length, 'archive')}, ${formatSize(cached.size)}`, archives(visit, subject))}
 ${await orNotice(visit, () => callers(visit, subject))}
-${mayChange(visit) && section('Actions', 'Each action shows a preview first.', actions(visit, subject))}
-${cached.items.length > 0 && section('Cached', `${formatCount(cached.items.length, 'archive')}, ${formatSize(cached.size)}`, archives(visit, subject))}`
+${mayChange(visit) && section('Actions', 'Each action shows a preview first.', actions(visit, subject))}`
   return { title: shortName(visit, name), tab: 'Items', main }
 }
 
 function severityOf(facts: readonly Fixed<Fact>[]): 'bad' | 'warn' | 'ok' | 'off' {
-  return (
-    (['bad', 'warn', 'ok'] as const).find((level) => facts.some(({ verdict }) => SEVERITY[verdict] === level)) ?? 'off'
+  // An old version list is normal. If its origin fails, another fact says so.
+  const levels = facts.map(({ about, verdict, code }) =>
+    about === 'list' && verdict === 'stale' && code === undefined ? 'ok' : SEVERITY[verdict],
   )
+  return (['bad', 'warn', 'ok'] as const).find((level) => levels.includes(level)) ?? 'off'
 }
 
 function questionOf({ about, part, verdict }: Fixed<Fact>): string {
@@ -88,16 +91,18 @@ function steps(findings: readonly Fixed<Fact>[]): Markup {
 
 async function callers(visit: ConsoleVisit, { address, version, name }: Subject): Promise<Markup> {
   const { activity } = visit.operations
-  const rejections = (await activity.read()).rejections.filter(({ item }) => `${item} `.startsWith(`${name} `))
+  const history = await activity.read()
+  const isAbout = ({ item }: { item: string }) => `${item} `.toLowerCase().startsWith(`${name} `.toLowerCase())
+  const rejections = history.rejections.filter(isAbout)
   // A module's version need not be a valid constraint.
-  const all = await activity.listFetches({ address, limit: Number.POSITIVE_INFINITY })
-  const fetches = all.items.filter(({ item }) => version === undefined || item === name)
+  const all = selectFetches(history, { address, limit: Number.POSITIVE_INFINITY })
+  const fetches = all.items.filter(isAbout)
   const more =
     fetches.length > MAX_CALLERS &&
     html`<div class="pager"><a href="${consoleLink('usage', { address, version: version ?? '' })}">Show all ${fetches.length}</a></div>`
   const none = html`<p class="soft">${activity.recordsCallers ? 'No fetch is recorded.' : NOT_RECORDED}</p>`
-  return html`${rejections.length > 0 && section('Rejected requests', '', rejectionTable(visit, rejections, { withRequestId: true }))}
-${section('Last fetched by', 'Clients with a warm plugin cache do not appear.', fetches.length === 0 ? none : html`${fetchTable(visit, fetches.slice(0, MAX_CALLERS))}${more}`)}`
+  return html`${rejections.length > 0 && section('Rejected requests', '', rejectionTable(visit, rejections, { isDetailed: true }))}
+${section('Last fetched by', '', html`${fetches.length === 0 ? none : fetchTable(visit, fetches.slice(0, MAX_CALLERS))}${more}${activity.recordsCallers && caveats(all.coverage)}`)}`
 }
 
 function actions({ catalog }: ConsoleVisit, { name, cached }: Subject): Markup {

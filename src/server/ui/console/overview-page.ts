@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
-import { HOUR_MS, type Hour } from '../../operations/activity/activity-log.ts'
+import { HOUR_MS, type Hour } from '../../operations/activity/activity-record.ts'
 import { choiceButtons } from '../choice.ts'
 import type { Markup } from '../code-block.ts'
 import { badge, errorNotice, section, table } from '../elements.ts'

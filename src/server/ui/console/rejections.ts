@@ -1,13 +1,14 @@
 import { html } from 'hono/html'
 import { DENIALS } from '../../../base/errors.ts'
-import type { Rejection } from '../../operations/activity/activity-log.ts'
+import type { Rejection } from '../../operations/activity/activity-record.ts'
 import type { Markup } from '../code-block.ts'
-import { pageOf, pager, table } from '../elements.ts'
+import { type Content, pageOf, pager, table } from '../elements.ts'
 import { formatCount, formatMoment } from '../format.ts'
-import { type ConsoleVisit, itemLink } from './console-visit.ts'
+import { type ConsoleVisit, callerLink, itemLink } from './console-visit.ts'
 import { message } from './message.ts'
 
 const ROWS = 10
+const DETAILED_ROWS = 50
 const MAX_NAMED_CALLERS = 3
 
 /** What an operator can do, by error code. The first match counts. */
@@ -34,13 +35,15 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   [/^OVERLOADED/, 'Raise the limit that the message names, or add a replica.'],
 ]
 
-/** Rejections with their callers, cause and remedy. There is one row for each item and code, the most recent first. */
+/** Rejections with their callers, cause and remedy. There is one row for each item and code, the most recent first. `isDetailed` adds request IDs, and shows more rows. */
 export function rejectionTable(
   visit: ConsoleVisit,
   rejections: readonly Rejection[],
-  { withRequestId = false } = {},
+  { isDetailed = false } = {},
 ): Markup {
-  const keyOf = ({ item, code }: Rejection) => `${item} ${code}`
+  const size = isDetailed ? DETAILED_ROWS : ROWS
+  // Each rejected token has a cause of its own.
+  const keyOf = ({ item, code, token = '' }: Rejection) => `${item} ${code} ${token}`
   const rows = [
     ...Map.groupBy(
       rejections.toSorted((a, b) => b.lastAt - a.lastAt),
@@ -51,7 +54,7 @@ export function rejectionTable(
     count: alike.reduce((sum, { count }) => sum + count, 0),
     callers: [...new Set(alike.map(({ caller, project }) => project || caller))].filter(Boolean),
   }))
-  const page = pageOf(rows, visit.url, keyOf, ROWS)
+  const page = pageOf(rows, visit.url, keyOf, size)
   const list = table('Rejected requests, the most recent first', page.rows, [
     {
       title: 'What',
@@ -67,22 +70,25 @@ export function rejectionTable(
     },
     {
       title: 'Why',
-      cell: ({ message: text, code, requestId }) =>
-        html`${message(text)} <small><code>${code}</code>${withRequestId && requestId && html`, request <code>${requestId}</code>`}</small>`,
+      cell: ({ message: text, token, code, requestId }) =>
+        html`${message(text)} ${token && message(token)} <small><code>${code}</code>${isDetailed && requestId && html`, request <code>${requestId}</code>`}</small>`,
     },
     { title: 'What to do', style: 'what', cell: remedyFor },
   ])
-  return html`${list}${rows.length > ROWS && pager(visit.url, formatCount(rows.length, 'cause'), page)}`
+  return html`${list}${rows.length > size && pager(visit.url, formatCount(rows.length, 'cause'), page)}`
 }
 
-function nameCallers(callers: readonly string[]): string {
+function nameCallers(callers: readonly string[]): Content {
   const more = callers.length - MAX_NAMED_CALLERS
-  return callers.length === 0
-    ? ''
-    : `for ${callers.slice(0, MAX_NAMED_CALLERS).join(', ')}${more > 0 ? ` and ${more} more` : ''}`
+  const links = callers.slice(0, MAX_NAMED_CALLERS).map((name, index) => html`${index > 0 && ', '}${callerLink(name)}`)
+  return callers.length > 0 && html`for ${links}${more > 0 && ` and ${more} more`}`
 }
 
-function remedyFor({ code, rule }: Rejection): string {
+function remedyFor({ code, rule, token }: Rejection): string {
+  if (token !== undefined)
+    return code === 'TOKEN_EXPIRED'
+      ? 'Have the job request its token right before the command, or raise “leeway” of the identity.'
+      : 'If this caller should have access, correct its token or “auth.identities”.'
   if (rule === 'minimumAge') return 'Wait, or use an older version.'
   if (rule !== undefined) return 'Use something that the policy allows, or change the policy.'
   return REMEDIES.find(([pattern]) => pattern.test(code))?.[1] ?? 'Look up the code in the manual, under “Errors”.'

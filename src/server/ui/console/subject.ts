@@ -1,4 +1,4 @@
-import { MirrorError } from '../../../base/errors.ts'
+import { MirrorError, unlessInvalid } from '../../../base/errors.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { assertItemVersion, formatItemAddress, parseItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { findProgram } from '../../../terraform/protocol/programs.ts'
@@ -23,6 +23,13 @@ export interface Subject {
   readonly cached: CachedAddress
 }
 
+export type NamedSubject = Pick<Subject, 'kind' | 'address' | 'version'>
+
+/** What a text names, if it is an address with an optional version. */
+export function findSubject({ defaultOrigin }: ConsoleVisit, text: string): NamedSubject | undefined {
+  return unlessInvalid(() => parse(text, defaultOrigin as Hostname))
+}
+
 /** Reads the field `q`: an address with an optional version. @throws MirrorError `INVALID_ADDRESS`, `HOSTILE_INPUT`, `OVERLOADED` */
 export async function readSubject({ catalog, defaultOrigin }: ConsoleVisit, form: URLSearchParams): Promise<Subject> {
   const { kind, address, version } = parse((form.get('q') ?? '').trim(), defaultOrigin as Hostname)
@@ -37,7 +44,7 @@ export async function readSubject({ catalog, defaultOrigin }: ConsoleVisit, form
   return { kind, address, version, name: [address, version].join(' ').trim(), cached: catalog.sumUp(address, items) }
 }
 
-function parse(text: string, defaultOrigin: Hostname): Pick<Subject, 'kind' | 'address' | 'version'> {
+function parse(text: string, defaultOrigin: Hostname): NamedSubject {
   if (isRepositoryName(text)) {
     const address = formatRepositoryAddress(parseRepositoryName(text.replace(/\s.*/s, '')))
     return { kind: 'repository', address, version: undefined }

@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import { HOUR_MS, type Hour } from '../../operations/activity/activity-log.ts'
+import { HOUR_MS, type Hour } from '../../operations/activity/activity-record.ts'
 import type { Choice } from '../choice.ts'
 import type { Markup } from '../code-block.ts'
 import { formatClock, formatDay } from '../format.ts'
@@ -52,7 +52,7 @@ function measure(hours: readonly Hour[]): Omit<Point, 'label'> {
   const responses = sum('responses')
   return {
     hitRate: responses === 0 ? undefined : sum('hits') / responses,
-    savedBytes: Math.max(0, sum('sentBytes') - sum('receivedBytes')),
+    savedBytes: sum('hitBytes'),
   }
 }
 

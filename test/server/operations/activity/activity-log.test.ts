@@ -1,47 +1,96 @@
-import { expect, test } from 'vitest'
-import { ActivityLog, type Requests } from '../../../../src/server/operations/activity/activity-log.ts'
-import { selectFetches } from '../../../../src/server/operations/activity/fetch-query.ts'
+import { randomUUID } from 'node:crypto'
+import { describe, expect, test } from 'vitest'
+import { ActivityLog } from '../../../../src/server/operations/activity/activity-log.ts'
+import {
+  fromStored,
+  type Rejection,
+  type Requests,
+  withoutCallers,
+} from '../../../../src/server/operations/activity/activity-record.ts'
 
-function fetchOf(version: string, at: number, caller = 'ci'): Requests {
-  return { item: `a.example/acme/widget ${version}`, caller, project: '', firstAt: at, lastAt: at, count: 1 }
+const DAY_MS = 86_400_000
+
+function fetchOf(version: string, at: number, caller = 'ci', project = ''): Requests {
+  return { item: `a.example/acme/widget ${version}`, caller, project, firstAt: at, lastAt: at, count: 1 }
 }
 
+function rejectionOf(...request: Parameters<typeof fetchOf>): Rejection {
+  return { ...fetchOf(...request), code: 'X', message: '', requestId: `id-${request[1]}` }
+}
+
+const addressOf = (n: number) => `10.0.${n >> 8}.${n & 255}`
+const times = <T>(count: number, create: (n: number) => T) => Array.from({ length: count }, (_, n) => create(n + 10))
+
 test('the batches of replicas add up to the same in any order', () => {
-  const batches = [5, 1, 3].map((at) => ({ fetches: [fetchOf('1.0.0', at)] }))
+  const batches = [5, 1, 3].map((at) => ({ fetches: [fetchOf('1.0.0', at)], coverage: { startedAt: at } }))
   for (const order of [batches, batches.toReversed()]) {
-    const { fetches } = order.reduce((log, batch) => log.add(batch), new ActivityLog()).toRecord()
-    expect(fetches).toEqual([{ ...fetchOf('1.0.0', 1), lastAt: 5, count: 3 }])
+    expect(order.reduce((log, batch) => log.add(batch), new ActivityLog()).toRecord()).toMatchObject({
+      fetches: [{ ...fetchOf('1.0.0', 1), lastAt: 5, count: 3 }],
+      coverage: { startedAt: 1 },
+    })
   }
 })
 
-test('endless callers push out only the oldest entries', () => {
+describe('a full log', () => {
+  test('keeps a rare version and named callers among endless addresses, and says that it dropped some', () => {
+    const kept = [fetchOf('1.0.0', 1, addressOf(1)), fetchOf('2.0.0', 2, 'ci', 'acme/shop')]
+    const log = new ActivityLog().add({ fetches: kept })
+    for (const fetch of times(12_000, (at) => fetchOf('2.0.0', at, addressOf(at)))) log.add({ fetches: [fetch] })
+    const { fetches, coverage } = log.toRecord()
+    expect(fetches.length).toBeLessThanOrEqual(10_000)
+    expect(fetches.slice(0, 2)).toEqual(kept)
+    expect(coverage).toEqual({ callersDroppedUntil: (fetches[2]?.lastAt ?? 0) - 1 })
+  })
+
+  test('says up to when whole versions are missing, also after an older release has rewritten it', () => {
+    const { hours, rejections, fetches, coverage } = new ActivityLog()
+      .add({ fetches: times(12_000, (at) => fetchOf(`1.0.${at}`, at)) })
+      .toRecord()
+    expect([fetches[0]?.lastAt, coverage.versionsDroppedUntil]).toEqual([3_010, 3_009])
+    expect(fromStored({ hours, rejections, fetches }).coverage.versionsDroppedUntil).toBe(3_010)
+  })
+
+  test.each<[string, (at: number) => Rejection]>([
+    ['one project', (at) => rejectionOf(`9.0.${at}`, at, 'ci', 'acme/noisy')],
+    ['a scanner with many addresses', (at) => rejectionOf('9.0.0', at, addressOf(at))],
+    ['rejected tokens of many projects', (at) => rejectionOf('9.0.0', at, addressOf(1), `stranger/${at}`)],
+  ])('keeps the failures of others when %s fails without end', (_, noise) => {
+    const kept = times(3, (at) => rejectionOf(`1.0.${at}`, at - 10, 'ci', 'acme/shop'))
+    const log = new ActivityLog().add({ rejections: kept })
+    for (const rejection of times(2_000, noise)) log.add({ rejections: [rejection] })
+    const { rejections } = log.toRecord()
+    expect([rejections.slice(0, 3), rejections.length <= 500]).toEqual([kept, true])
+  })
+
+  test('prefers the failures of this week to a fair share for old ones', () => {
+    const old = times(500, (at) => rejectionOf('1.0.0', at, `team-${at}`))
+    const recent = times(100, (at) => rejectionOf(`1.0.${at}`, 8 * DAY_MS + at))
+    const { rejections } = new ActivityLog().add({ rejections: [...old, ...recent] }).toRecord()
+    expect(rejections.slice(-100)).toEqual(recent)
+  })
+
+  test('is no larger with version lists and request IDs than with fetches alone', () => {
+    const at = Date.UTC(2026, 0)
+    const fetches = times(10_000, (n) => fetchOf('1.0.0', at, addressOf(n)))
+    const rejections = times(500, (n) => ({ ...rejectionOf(`1.0.${n}`, at), requestId: randomUUID() }))
+    const log = new ActivityLog().add({ fetches, rejections })
+    const before = JSON.stringify(log.toRecord()).length
+    for (let round = 0; round < 20; round++) {
+      log.add({ rejections, lists: fetches.slice(round * 500, (round + 1) * 500) })
+      expect(JSON.stringify(log.toRecord()).length).toBeLessThanOrEqual(before)
+    }
+  })
+})
+
+test('a request that fails again keeps its earlier IDs, within a limit', () => {
   const log = new ActivityLog()
-  for (let at = 1; at <= 12_000; at++) {
-    const fetch = fetchOf('1.0.0', at, `caller-${at}`)
-    log.add({ fetches: [fetch], rejections: [{ ...fetch, code: 'X', message: '', requestId: '' }] })
-  }
-  const { fetches, rejections } = log.toRecord()
-  expect([fetches.length <= 10_000, rejections.length <= 500]).toEqual([true, true])
-  expect(fetches.filter(({ lastAt }) => lastAt > 3_000)).toHaveLength(9_000)
+  for (const rejection of times(300, (at) => rejectionOf('1.0.0', at))) log.add({ rejections: [rejection] })
+  const earlierIds = times(200, (n) => `id-${n + 99}`)
+  expect(log.toRecord().rejections).toMatchObject([{ requestId: 'id-309', earlierIds }])
 })
 
-test.each([
-  ['4.x', ['4.1.0', '4.0.0-beta1']],
-  ['< 5', ['4.1.0', '4.0.0-beta1']],
-  ['4.0.0', []],
-  ['4.0.0-beta1', ['4.0.0-beta1']],
-  ['>= 5, < 41', ['40.0.0']],
-])('the version "%s" selects %j', (version, expected) => {
-  const all = ['4.0.0-beta1', '4.1.0', '40.0.0'].map((each, at) => fetchOf(each, at))
-  expect(selectFetches(all, { version, limit: 9 }).items.map(({ item }) => item.split(' ')[1])).toEqual(expected)
-})
-
-test('pages neither skip nor repeat fetches of the same millisecond', () => {
-  const all = ['a', 'b', 'c'].map((caller) => fetchOf('1.0.0', 1, caller))
-  const first = selectFetches(all, { limit: 2 })
-  const second = selectFetches(all, { limit: 2, after: first.next })
-  expect([[...first.items, ...second.items].map(({ caller }) => caller), second.next]).toEqual([
-    ['c', 'b', 'a'],
-    undefined,
-  ])
+test('without callers, nothing names one', () => {
+  const rejection = { ...rejectionOf('1.0.0', 1, 'secret', 'secret'), token: 'subject secret' }
+  const record = new ActivityLog().add({ rejections: [rejection], fetches: [rejection], lists: [rejection] }).toRecord()
+  expect(JSON.stringify(withoutCallers(record))).not.toContain('secret')
 })

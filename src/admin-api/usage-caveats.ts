@@ -1,0 +1,17 @@
+import type { UsageCoverage } from './usage.ts'
+
+/** What to know before concluding from a list of fetches that nobody uses something, in the words of commands and console. */
+export function describeCoverage(coverage: UsageCoverage, formatTime: (time: string) => string): string[] {
+  const { since, droppedUntil, listedWithoutFetch: listed, similar } = coverage
+  const dropped =
+    droppedUntil === null
+      ? 'no entry was dropped'
+      : `it is full, so callers may be missing up to ${formatTime(droppedUntil)}, but the last fetch of each version is kept`
+  return [
+    `the history reaches back to ${formatTime(since)}; ${dropped}`,
+    'it lacks clients that have their own copy, the last minute of other replicas, and what a crash left unsaved',
+    listed &&
+      `${listed.project ?? listed.caller} requested the version list of ${listed.item} (${formatTime(listed.lastFetchedAt)}) without a recorded fetch, and may have its own copy`,
+    similar.length > 0 && `similar names are in use too: ${similar.join(', ')}`,
+  ].filter((line) => typeof line === 'string')
+}

@@ -1,0 +1,98 @@
+import fc from 'fast-check'
+import { expect, test } from 'vitest'
+import { fromStored, type Requests } from '../../../../src/server/operations/activity/activity-record.ts'
+import { type FetchQuery, selectFetches } from '../../../../src/server/operations/activity/fetch-query.ts'
+import { parseNameQuery } from '../../../../src/server/operations/activity/name-query.ts'
+
+const AWS = 'registry.opentofu.org/hashicorp/aws 5.0.0'
+const MODULE = 'a.example/Team/Network/azurerm 1.0.0'
+const TOFU = 'get.opentofu.org/opentofu/tofu 1.10.3'
+const REPOSITORY = 'git::https://github.com/acme/net'
+
+function requestOf(item: string, at = 1, caller = 'ci'): Requests {
+  return { item, caller, project: '', firstAt: at, lastAt: at, count: 1 }
+}
+
+function select(fetches: Requests[], query: Partial<FetchQuery>, lists: Requests[] = []) {
+  return selectFetches(fromStored({ hours: [], rejections: [], fetches, lists }), { limit: 9, ...query })
+}
+
+const all = [AWS, MODULE, TOFU, REPOSITORY].map((item) => requestOf(item))
+
+test.each([
+  [AWS, ['aws', 'HashiCorp/AWS', 'hashicorp/aws@5.0.0', 'hashicorp/aws 5.x', 'hashicorp/']],
+  [
+    MODULE,
+    ['network', 'team/network', 'a.example/team/network', 'tfr://a.example/team/network/azurerm//sub?version=1'],
+  ],
+  [TOFU, ['tofu', 'opentofu', 'tofu v1.10.3', 'tofu 1.10']],
+  [
+    REPOSITORY,
+    ['net', 'acme/net v1.2.0', 'git@github.com:Acme/net.git', 'git::ssh://git@github.com/acme/net.git//a?ref=v1'],
+  ],
+])('%s is found as %j', (item, addresses) => {
+  for (const address of addresses) expect(select(all, { address }).items, address).toMatchObject([{ item }])
+})
+
+test.each(['registry.terraform.io/hashicorp/aws', 'terraform-provider-aws', 'corp/aw'])(
+  '%s matches nothing, but the similar name is pointed out',
+  (address) => {
+    const { items, coverage } = select(all, { address })
+    expect([items, coverage.similar]).toEqual([[], ['registry.opentofu.org/hashicorp/aws']])
+  },
+)
+
+test('a caller that only requests the version list may have its own copy', () => {
+  const listed = (caller: string) =>
+    select(all, { address: 'aws 4.x' }, [requestOf('registry.opentofu.org/hashicorp/aws', 2, caller)]).coverage
+  expect([listed('laptop').listedWithoutFetch?.caller, listed('ci').listedWithoutFetch]).toEqual(['laptop', null])
+})
+
+test.each([
+  ['4.x', ['4.1.0', '4.0.0-beta1']],
+  ['4', ['4.1.0', '4.0.0-beta1']],
+  ['< 5', ['4.1.0', '4.0.0-beta1']],
+  ['4.0.0', []],
+  ['4.0.0-beta1', ['4.0.0-beta1']],
+  ['= 4.0.0-beta1', ['4.0.0-beta1']],
+  ['40.0.0', ['40.0.0+a']],
+  ['>= 5, < 41', ['40.0.0+a']],
+])('the version "%s" selects %j', (version, expected) => {
+  const fetches = ['4.0.0-beta1', '4.1.0', '40.0.0+a'].map((each, at) => requestOf(`a.example/a/b ${each}`, at))
+  expect(select(fetches, { version }).items.map(({ item }) => item.split(' ')[1])).toEqual(expected)
+})
+
+test('pages neither skip nor repeat fetches of the same millisecond', () => {
+  const fetches = ['a', 'b', 'c'].map((caller) => requestOf(AWS, 1, caller))
+  const first = select(fetches, { limit: 2 })
+  const second = select(fetches, { limit: 2, after: first.next })
+  expect([[...first.items, ...second.items].map(({ caller }) => caller), second.next]).toEqual([
+    ['c', 'b', 'a'],
+    undefined,
+  ])
+})
+
+test('any text is a name that ends with its path', () => {
+  const pieces = fc.constantFrom(
+    'git::',
+    'https://',
+    '//',
+    '/',
+    '@',
+    ':',
+    '.git',
+    '%',
+    '%ff',
+    '?',
+    ' ',
+    '\n',
+    'a.b',
+    'A',
+    '1',
+  )
+  const endsWithPath = (parts: string[]) => {
+    const { name, path } = parseNameQuery(parts.join(''))
+    return name.endsWith(path)
+  }
+  fc.assert(fc.property(fc.array(pieces), endsWithPath), { seed: 1, numRuns: 1_000 })
+})
