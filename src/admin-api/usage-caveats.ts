@@ -6,10 +6,10 @@ export function describeCoverage(coverage: UsageCoverage, formatTime: (time: str
   const dropped =
     droppedUntil === null
       ? 'no entry was dropped'
-      : `it is full, so callers may be missing up to ${formatTime(droppedUntil)}, but the last fetch of each version is kept`
+      : `callers may have been dropped up to ${formatTime(droppedUntil)}, but it has the last fetch of each version`
   return [
     `the history reaches back to ${formatTime(since)}; ${dropped}`,
-    'it lacks clients that have their own copy, the last minute of other replicas, and what a crash left unsaved',
+    'it can lack clients that have their own copy, the last minute of other replicas, and what a crash left unsaved',
     listed &&
       `${listed.project ?? listed.caller} requested the version list of ${listed.item} (${formatTime(listed.lastFetchedAt)}) without a recorded fetch, and may have its own copy`,
     similar.length > 0 && `similar names are in use too: ${similar.join(', ')}`,
