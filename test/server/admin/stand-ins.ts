@@ -147,9 +147,10 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     wanted: { list: async () => [{ line: jobItem.item, callers: ['ci'], lastRequestedAt: AT }] },
     activity: {
       recordsCallers: true,
-      read: async () => ({ hours: [], rejections: [], fetches: [] }),
+      read: async () => ({ hours: [], rejections: [], fetches: [], lists: [], coverage: {} }),
       listFetches: async () => ({
         items: [{ item: jobItem.item, caller: 'ci', project: null, firstFetchedAt: AT, lastFetchedAt: AT }],
+        coverage: { since: AT, droppedUntil: null, listedWithoutFetch: null, similar: [] },
       }),
     },
     origins: { list: () => [originState] },

@@ -15,6 +15,7 @@ import { parseNext, redirect } from '../../http/single-sign-on.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import { errorNotice, heading } from '../elements.ts'
 import type { Action } from './action.ts'
+import { callerPage } from './caller-page.ts'
 import { ConsoleSignIn, type ConsoleSignInParts } from './console-sign-in.ts'
 import {
   type ConsolePage,
@@ -28,6 +29,7 @@ import { itemPage } from './item-page.ts'
 import { itemsPage } from './items-page.ts'
 import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
 import { overviewPage } from './overview-page.ts'
+import { searchPage } from './search-page.ts'
 import { usagePage } from './usage-page.ts'
 import { wantedPage } from './wanted-page.ts'
 import { warmAction } from './warm-form.ts'
@@ -37,6 +39,8 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
   '': overviewPage,
   items: itemsPage,
   item: itemPage,
+  search: searchPage,
+  caller: callerPage,
   usage: usagePage,
   wanted: wantedPage,
   jobs: jobsPage,
