@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { readFile, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { dirname, join } from 'node:path'
@@ -109,7 +109,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
   })
   afterAll(() => opened.disposeAsync())
 
-  describe('the output of exec names the cause, and the history names the project', () => {
+  describe('the output of exec names the cause, and the console finds it by the project', () => {
     interface Breakage {
       readonly name: string
       readonly isSealed?: true
@@ -197,14 +197,8 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       expect(ownOutput(failed)).toMatch(says)
       expect(failed.stdout).not.toContain('terramirror')
       if (code === undefined) return
-      // Stopping saves the history.
-      await mirror.restart()
-      const journal = await readFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), 'utf8')
-      const rejections = journal
-        .trim()
-        .split('\n')
-        .flatMap((line) => JSON.parse(line).rejections)
-      expect(rejections).toContainEqual(expect.objectContaining({ code, ...(claims === undefined && { project }) }))
+      const { open } = await signIn(mirror, await readToken(mirror))
+      expect((await open(`search?q=${project}`)).text).toMatch(new RegExp(`Rejected requests.*${project}.*${code}`))
     })
   })
 

@@ -1,8 +1,8 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { isMirrorError, MirrorError, messageOf } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
-import type { TokenHolder } from '../../base/token-holder.ts'
+import { nameOf, type TokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import type { View } from '../mirror/view.ts'
 import type { Caller, Credentials, Gate, LoginAccount, SignedOwner } from './gate.ts'
@@ -96,15 +96,22 @@ export class AuthGate implements Gate {
   }
 
   async #byJwt(identities: Identities, token: string, digest: string): Promise<Caller> {
-    const verified = await identities.verify(token).catch((error: unknown) => {
+    try {
+      const verified = await identities.verify(token)
+      if (verified === undefined) return this.#unknown()
+      const caller = this.#callerOf(verified.identity, verified.holder)
+      this.#jwts.set(digest, { caller, validUntil: verified.validUntil })
+      return caller
+    } catch (error) {
       // A JWT that is not for us may be for the origin, like any other unknown token.
       if (this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
       this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
-    })
-    if (!verified) return this.#unknown()
-    const caller = this.#callerOf(verified.identity, verified.holder)
-    this.#jwts.set(digest, { caller, validUntil: verified.validUntil })
-    return caller
+      const { holder } = error.fields
+      if (holder === undefined) return this.anonymous
+      // If the job then misses something, the operator looks for its project.
+      const fields = { project: nameOf(holder), ignoredToken: messageOf(error.cause) }
+      return { fields, view: { ...this.anonymous.view, id: `${this.anonymous.view.id} ${JSON.stringify(fields)}` } }
+    }
   }
 
   #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {

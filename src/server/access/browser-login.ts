@@ -134,7 +134,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 function explain(error: Error, issuer: string): MirrorError {
   if (isMirrorError(error) && error.is('TOKEN_REFUSED')) {
     const { holder = {}, reason } = error.fields
-    const message = `this mirror does not accept the account ${nameOf(holder)}: ${reason}. Its operator can find the details under this request id`
+    const message = `this mirror does not accept your account: ${reason}; ask its operator about ${nameOf(holder)} and this request id`
     return new MirrorError('TOKEN_REFUSED', message, error.fields, error.cause)
   }
   const known = [error, error.cause].find((each) => isMirrorError(each))

@@ -42,7 +42,8 @@ export function createRequestHistory(activity: Activity, isIdentity: (caller: st
       if (!isMirrorError(error) || isServed || !isNotable(error, fields, ending)) return
       const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
       const request = requestOf({ ...(caller && { caller }), ...holder, ...fields }, client)
-      activity.rejected({ ...request, code: error.code, ...causeOf(error, holder), requestId })
+      const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }
+      activity.rejected({ ...request, code: error.code, ...token, ...causeOf(error, holder), requestId })
     },
     repeated(response) {
       const kind = activity.recordsCallers && response.outcome !== 'negative' ? kindOf(response) : undefined

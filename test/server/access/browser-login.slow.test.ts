@@ -148,7 +148,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
   test('a person who matches no identity is told so, and only the log has the claim', async () => {
     const { status, text, cookie } = await signIn('eve')
     expect([status, cookie.includes('session'), text.includes('groups')]).toEqual([401, false, false])
-    expect(text).toContain('does not accept the account eve@acme.example')
+    expect(text).toContain('ask its operator about eve@acme.example')
     expect(mirror.logText).toContain('red-team requires groups')
   })
 

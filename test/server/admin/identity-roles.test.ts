@@ -4,10 +4,11 @@ import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { expect, onTestFinished, test } from 'vitest'
-import { askAdmin } from '../../fixtures/admin-client.ts'
+import { askAdmin, readToken } from '../../fixtures/admin-client.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { AUDIENCE, ISSUER, IssuerKey } from '../access/issuer.ts'
 import { directoryWith, HOST, inHouse, moduleVersions, NETWORK, serve } from '../in-house/in-house-fixture.ts'
+import { signIn } from '../ui/console-client.ts'
 
 const key = new IssuerKey()
 const RELEASE = { name: 'release', claims: { repository: 'acme/network', ref: 'refs/tags/*' } }
@@ -144,4 +145,12 @@ test.for([
   [[{ name: 'staff' }, OPERATORS], /the identity staff matches first/],
 ] as const)('a role that is unsafe or can never apply is a configuration error: %#', async ([identities, message]) => {
   await expect(openMirror([...identities])).rejects.toThrow(message)
+})
+
+test('the console finds a job by its project even if its wrong claim only made it anonymous', async () => {
+  const { mirror } = await openMirror()
+  const headers = { authorization: `Bearer ${key.jwt({ repository: 'acme-labs/billing' })}` }
+  expect((await mirror.ask(`/providers/${HOST}/team/tool/index.json`, { headers })).status).toBe(404)
+  const { text } = await (await signIn(mirror, await readToken(mirror))).open('search?q=acme-labs/billing')
+  expect(text).toMatch(/team\/tool.*acme-labs\/billing.*as anonymous, because release requires repository to match/)
 })

@@ -2,7 +2,7 @@ import { posix } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
-import { decodeText } from '../../../base/files/decode-text.ts'
+import { decodeByGuess } from '../../../base/files/guess-encoding.ts'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { type ModuleInterface, readModuleInterface } from '../../../terraform/hcl/module-interface.ts'
 import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
@@ -123,7 +123,7 @@ async function describe(texts: Texts, root: string): Promise<ModuleDocs> {
 
 /** Terraform reads only UTF-8, but a README comes in whatever its author's editor wrote. */
 function decode(path: string, bytes: Buffer): string {
-  return isReadme(path) ? decodeText(bytes) : bytes.toString()
+  return isReadme(path) ? decodeByGuess(bytes) : bytes.toString()
 }
 
 function isReadme(path: string): boolean {

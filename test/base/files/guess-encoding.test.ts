@@ -1,5 +1,5 @@
 import { expect, test } from 'vitest'
-import { decodeText } from '../../../src/base/files/decode-text.ts'
+import { decodeByGuess } from '../../../src/base/files/guess-encoding.ts'
 
 const TEXT = '# Café “5 €”'
 
@@ -12,9 +12,9 @@ test.each([
   ['UTF-16BE with a mark', Buffer.from(`\ufeff${TEXT}`, 'utf16le').swap16()],
   ['Windows-1252', Buffer.from('# Caf\xe9 \x935 \x80\x94', 'latin1')],
 ])('%s is recognized', (_, bytes) => {
-  expect(decodeText(bytes)).toBe(TEXT)
+  expect(decodeByGuess(bytes)).toBe(TEXT)
 })
 
 test('one damaged byte leaves the rest of a UTF-8 file readable', () => {
-  expect(decodeText(Buffer.concat([Buffer.from(TEXT), Buffer.from([0xff])]))).toBe(`${TEXT}\ufffd`)
+  expect(decodeByGuess(Buffer.concat([Buffer.from(TEXT), Buffer.from([0xff])]))).toBe(`${TEXT}\ufffd`)
 })

@@ -1,5 +1,5 @@
 /** Decodes a text file whose encoding is not declared: UTF-8 or UTF-16, with or without a byte order mark, or Windows-1252. */
-export function decodeText(bytes: Buffer): string {
+export function decodeByGuess(bytes: Buffer): string {
   const [first, second] = bytes
   // Without a mark, the zero byte of an ASCII character shows the byte order.
   if ((first === 0xff && second === 0xfe) || second === 0) return new TextDecoder('utf-16le').decode(bytes)
