@@ -44,18 +44,21 @@ describe.runIf(hasPrograms('glewlwyd'))('login at Glewlwyd', () => {
     return signIn(child, { issuer: provider.issuer, visit })
   }
 
-  test.each([[[]], [['--no-browser']]])('with the flags %j gets an access token, and renews it for any command', async (flags) => {
-    await configure(RESOURCE, { email: '*@example.test' }, { resource: RESOURCE })
-    await using laptop = await createLaptop(provider, mirror)
-    const { code, output } = await logIn(laptop, 'alice', flags)
-    expect(code, output).toBe(0)
-    expect(output.includes('enter the code')).toBe(flags.length > 0)
-    await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
-    expect(await laptop.exec(['true'])).toMatchObject({ code: 0 })
-    await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
-    expect(await laptop.terramirror(['stats', '--server', mirror.adminUrl])).toMatchObject({ code: 0 })
-    expect(await laptop.terramirror(['logout'])).toMatchObject({ code: 0, stderr: '' })
-  })
+  test.each([[[]], [['--no-browser']]])(
+    'with the flags %j gets an access token, and renews it for any command',
+    async (flags) => {
+      await configure(RESOURCE, { email: '*@example.test' }, { resource: RESOURCE })
+      await using laptop = await createLaptop(provider, mirror)
+      const { code, output } = await logIn(laptop, 'alice', flags)
+      expect(code, output).toBe(0)
+      expect(output.includes('enter the code')).toBe(flags.length > 0)
+      await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
+      expect(await laptop.exec(['true'])).toMatchObject({ code: 0 })
+      await editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0 })
+      expect(await laptop.terramirror(['stats', '--server', mirror.adminUrl])).toMatchObject({ code: 0 })
+      expect(await laptop.terramirror(['logout'])).toMatchObject({ code: 0, stderr: '' })
+    },
+  )
 
   test('uses the ID token of a member, and says that a renewal brings none', async () => {
     await configure('terramirror', { groups: 'engineering' })
