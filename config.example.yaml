@@ -173,6 +173,7 @@ verification:
   #login: # lets people sign in: see docs/login.md
     #identity: staff # the entry of identities that accepts their tokens
     #clientId: terramirror # a public client at the provider
+    #publicClientSecret: of-a-desktop-client # only for providers such as Google; anyone can read it
     #scopes: [openid, profile, email, offline_access] # what clients request
     #parameters: { prompt: consent } # additional parameters of the authorization request
     #ports: [10000, 10010] # for the redirect to http://localhost:PORT/login
