@@ -62,7 +62,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
   async function transfer(to: TestMirror, ...warm: string[]): Promise<void> {
     const file = `${stage.newPath()}.tar`
     expect(await operate(online, 'warm', ...warm)).toMatchObject({ code: 0 })
-    expect(await operate(online, 'export', file)).toMatchObject({ code: 0 })
+    expect(
+      await operate(online, 'export', file, ...(warm.includes('--pin') ? ['--pins', 'wanted'] : [])),
+    ).toMatchObject({ code: 0 })
     expect(await operate(to, 'import', file)).toMatchObject({ code: 0 })
   }
 
@@ -88,14 +90,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       await origin.publish({ provider: 'acme/widget', version, platforms, signedAt })
     await origin.publish({ provider: 'acme/young', version: '1.0.0', platforms, signedAt })
     await origin.publish({ provider: 'acme/young', version: '2.0.0', platforms })
-    for (const name of ['secret', 'flaky', 'gadget'])
+    for (const name of ['secret', 'flaky', 'gadget', 'stuck'])
       await origin.publish({ provider: `acme/${name}`, version: '1.0.0', platforms, signedAt })
     await origin.publish({ provider: 'acme/forged', version: '1.0.0', listedKeys: [await createOriginKey()] })
     origin.fault({ provider: 'acme/flaky' }, { drop: true })
+    origin.fault({ provider: 'acme/stuck', kind: 'archive' }, { status: 503 })
     publishFiles(origin, 'acme/net/aws', '1.0.0', providers({ widget: '>= 1.2.0' }))
     for (const version of ['1.1.0', '2.0.0']) publishFiles(origin, 'acme/net/aws', version, { 'main.tf': '# net' })
     repository = await stage.publish('plain')
     online = await start({
+      upstream: { retries: 0 },
       policy: {
         providers: { exclude: [`${HOST}/acme/secret`] },
         versions: { [WIDGET]: '!= 1.2.0', [NET]: '!= 1.1.0' },
@@ -157,7 +161,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
         name: 'sealed mirror without the module',
         isSealed: true,
         files: () => ({ 'main.tf': moduleCalls({ net: { source: NET, version: '~> 2.0' } }) }),
-        says: /acme\/net\/aws ~> 2\.0 is not on this sealed mirror\. Ask/,
+        says: /acme\/net\/aws ~> 2\.0 is not on this sealed mirror\. Check its name, or ask/,
         code: 'NOT_CACHED',
       },
       {
@@ -178,7 +182,18 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
         says: /expired.*TERRAMIRROR_TOKEN/,
         code: 'TOKEN_EXPIRED',
       },
-      { name: 'wrong claim', claims: { ref: 'refs/pull/1/merge' }, says: /TOKEN_REFUSED/, code: 'TOKEN_REFUSED' },
+      {
+        name: 'archive host down',
+        files: () => providers({ stuck: '1.0.0' }),
+        says: /Rejected: .*503.*request \S+/,
+        code: 'UPSTREAM_STATUS',
+      },
+      {
+        name: 'wrong claim',
+        claims: { ref: 'refs/pull/1/merge' },
+        says: /TOKEN_REFUSED, request \S+/,
+        code: 'TOKEN_REFUSED',
+      },
       { name: 'untrusted CA', env: { TERRAMIRROR_CA_FILE: undefined }, says: /get the CA from the mirror's operator/ },
       {
         name: 'lock file from another platform',
@@ -320,7 +335,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
         /plain\b.* acme\/shop/,
       )
       await job.write({ 'wanted.txt': list })
-      await transfer(mirror, '--from-file', join(job.home, 'wanted.txt'))
+      await transfer(mirror, '--from-file', join(job.home, 'wanted.txt'), '--pin', 'wanted')
       for (const cwd of failing) expect(await job.exec(init, { cwd })).toMatchObject({ code: 0 })
       expect(await operate(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
     }
@@ -330,5 +345,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     // The mirror has the repository now, and rejects none of git's requests.
     await repository.commit({ 'main.tf': '# two' }, { annotated: 'v2.0.0' })
     await roundTrip([await job.project({ 'main.tf': modules.replace('v1.0.0', 'v2.0.0') })], [`${plain} v2.0.0`])
+    const commit = await repository.commit({ 'main.tf': '# three' })
+    await roundTrip([await job.project({ 'main.tf': modules.replace('v1.0.0', commit) })], [`${plain} ${commit}`])
   })
 })

@@ -1,9 +1,11 @@
+import { relative } from 'node:path'
 import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { attempt, messageOf } from '../../base/errors.ts'
 import { type JsonObject, parseJsonObject } from '../../base/json.ts'
+import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import { findKind, SYNTAX } from '../../terraform/protocol/item-address.ts'
-import { EXPLAIN_PATH, EXPLAIN_TAG_PATH, nameNearestVersions } from '../../terraform/protocol/missing-version.ts'
+import { EXPLAIN_PATH, EXPLAIN_REF_PATH, nameNearestVersions } from '../../terraform/protocol/missing-version.ts'
 import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { sortVersions } from '../../terraform/protocol/versions/version.ts'
 import {
@@ -47,7 +49,12 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
   for (const [index, { address, places = [] }] of needs.entries()) {
     const result = results[index]
     if (result?.status !== 'fulfilled' || result.value === undefined) continue
-    traffic.explain(address, places.length === 0 ? result.value : `${result.value}\n  required by ${places.join(', ')}`)
+    const where = places.map((place) => relative('.', place)).join(', ')
+    const remedy =
+      where.includes(LOCK_FILE) && result.value.includes('VERSION_NOT_FOUND')
+        ? '; "init -upgrade" selects another version'
+        : ''
+    traffic.explain(address, where === '' ? result.value : `${result.value}\n  required by ${where}${remedy}`)
   }
   const failure = results.find((result) => result.status === 'rejected')
   if (failure === undefined || interrupted.aborted) return
@@ -61,7 +68,7 @@ async function findCause(
   get: Get,
 ): Promise<string | undefined> {
   if (isRepositoryName(address))
-    return readCause(await get(`${EXPLAIN_TAG_PATH}?${new URLSearchParams({ repository: address, tag: version })}`))
+    return readCause(await get(`${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version })}`))
   const kind = findKind(address) ?? 'provider'
   const parse = kind === 'module' ? parseModuleVersionConstraint : parseVersionConstraint
   const constraint = version === '' ? ANY_VERSION : attempt(() => parse(version))

@@ -24,7 +24,7 @@ const MAX_NAMED = 3
 export interface Need {
   /** The full address, or `git::https://HOST/PATH`. */
   readonly address: string
-  /** A version, a constraint or a tag. Empty for any release. */
+  /** A version, a constraint or a git ref. Empty for any release. */
   readonly version: string
   readonly platform?: string
   /** The hashes in the lock file, if they may all be for other platforms. */
@@ -185,6 +185,8 @@ export class Traffic {
     const explained = new Set<string | undefined>(this.#explanations.values())
     const rejections = [...this.#rejections.values()]
       .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
+      // After a miss, clients request `-/TYPE` to look for a name to suggest.
+      .filter(({ name }) => explained.size === 0 || !name?.includes('/-/'))
       .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
     const isUnused = this.#requested.size + this.#served.size === 0
     return [

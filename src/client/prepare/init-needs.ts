@@ -1,4 +1,4 @@
-import { relative, resolve, sep } from 'node:path'
+import { join, relative, resolve, sep } from 'node:path'
 import { attempt } from '../../base/errors.ts'
 import { readRootModule } from '../../terraform/hcl/module-needs.ts'
 import { type Needs, type Place, type RemoteCall, startReading } from '../../terraform/hcl/needs.ts'
@@ -7,12 +7,8 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parseModuleSource, parseRegistrySource } from '../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import {
-  findRepositoryCall,
-  formatRepositoryAddress,
-  isReleaseTag,
-} from '../../terraform/protocol/repository-address.ts'
-import { parseModuleVersion } from '../../terraform/protocol/versions/version.ts'
+import { findRepositoryCall, formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { parseModuleVersion, parseVersion } from '../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
   parseModuleVersionConstraint,
@@ -23,6 +19,7 @@ import type { Need } from '../exec/traffic.ts'
 import { openSourceTree } from './declared-providers.ts'
 import type { InitCommand } from './init-command.ts'
 import { type InstalledModule, listInstalledModules } from './installed-items.ts'
+import { type InstalledProvider, listInstalledProviders } from './installed-providers.ts'
 import { PLATFORM } from './prepare-provider.ts'
 
 const READ_LIMIT_MS = 2_000
@@ -53,15 +50,23 @@ export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, s
     const module = Dir === undefined || init.isUpgrade ? findModule(call, registry) : undefined
     if (module !== undefined) modules.push({ ...module, ...placesOf([call]) })
   }
-  return [...modules, ...(init.installsProviders ? listProviders(reading.needs) : [])]
+  // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
+  const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
+  const providers = (init.installsProviders ? listProviders(reading.needs) : []).filter(
+    (need) => need.hashes?.length || !present.some((each) => fulfills(each, need)),
+  )
+  return [...modules, ...providers].map((need) => ({
+    ...need,
+    places: need.places?.map((place) => join(directory, place)) ?? [],
+  }))
 }
 
-/** Undefined unless it is a registry module, or a release tag of a repository. */
+/** Undefined unless it is a registry module, or a ref of a repository. */
 function findModule({ source, version = '' }: RemoteCall, registry: Hostname): Need | undefined {
   const parsed = parseRegistrySource(source, registry)
   if (parsed?.kind === 'registry') return { address: formatModuleAddress(parsed.address), version }
   const { address, ref = '' } = findRepositoryCall(source) ?? {}
-  return address && isReleaseTag(ref) ? { address: formatRepositoryAddress(address), version: ref } : undefined
+  return address && ref !== '' ? { address: formatRepositoryAddress(address), version: ref } : undefined
 }
 
 function isInstalledFor(call: RemoteCall, { Source, Version = '' }: InstalledModule, registry: Hostname): boolean {
@@ -72,6 +77,12 @@ function isInstalledFor(call: RemoteCall, { Source, Version = '' }: InstalledMod
   return call.version === undefined || (!!version && satisfies(version, parseModuleVersionConstraint(call.version)))
 }
 
+function fulfills({ source, version: text, platform }: InstalledProvider, need: Need): boolean {
+  const version = parseVersion(text)
+  if (source !== need.address || platform !== PLATFORM || version === undefined) return false
+  return need.version === '' || satisfies(version, parseVersionConstraint(need.version))
+}
+
 /** With `-upgrade`, the reader keeps the lock file out of `locked`. */
 function listProviders({ providers, locked }: Needs): Need[] {
   const required = Map.groupBy(providers, ({ source }) => formatProviderAddress(source))
@@ -80,7 +91,11 @@ function listProviders({ providers, locked }: Needs): Need[] {
     const limiting = required.get(address)?.filter(({ constraint }) => constraint !== undefined) ?? []
     const text = [...new Set(limiting.map(({ constraint }) => constraint))].join(', ')
     const constraint = attempt(() => parseVersionConstraint(text))
-    const entry = entries.get(address)
+    // OpenTofu keeps the versions that Terraform locked for HashiCorp's providers, but not their hashes.
+    const twin = entries.get(
+      address.replace(`${DEFAULT_REGISTRIES.tofu}/hashicorp/`, `${DEFAULT_REGISTRIES.terraform}/hashicorp/`),
+    )
+    const entry = entries.get(address) ?? (twin && { ...twin, hashes: [] })
     const need = { address, platform: PLATFORM }
     if (entry === undefined) {
       const version = constraint === undefined ? '' : formatVersionConstraint(constraint)

@@ -60,7 +60,7 @@ export class AuthGate implements Gate {
   }
 
   identify({ token, pathToken, link, session }: Credentials): Caller | Promise<Caller> {
-    if (link !== undefined) return this.#byLink(link)
+    if (link !== undefined) return this.#byLink(link, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
@@ -70,10 +70,12 @@ export class AuthGate implements Gate {
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
   }
 
-  #byLink(link: string): Caller {
+  #byLink(link: string, token: string | undefined): Caller {
     const { owner, assertScope } = this.#parts.links.verify(link, this.#accounts)
     const { fields, view } = this.#admit(owner)
-    return { fields, view, assertScope }
+    // `exec` also sends its JWT, which names the project.
+    const known = token === undefined ? undefined : this.#jwts.get(hash('sha256', token))?.caller.fields
+    return { fields: known?.caller === owner.name ? known : fields, view, assertScope }
   }
 
   #byPath(token: string): Caller {

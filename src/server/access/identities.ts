@@ -12,6 +12,7 @@ import type { IssuerKeys } from './issuer-keys.ts'
 const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
+const MAX_SHOWN_CLAIM = 120
 
 /** A configured identity with the keys of its issuer. */
 export interface Identity {
@@ -56,7 +57,9 @@ export class Identities {
       holder ??= reading.payload && findHolder(reading.payload)
       if (reading.problem !== undefined) {
         reason = reading.problem
-        mismatches.push(`${config.name}, for the audience ${config.audience}: ${reason}`)
+        const actual =
+          reading.payload && reason.endsWith('audience') ? `; ${describeClaim(reading.payload, 'aud')}` : ''
+        mismatches.push(`${config.name}, for the audience ${config.audience}: ${reason}${actual}`)
         continue
       }
       const { payload } = reading
@@ -70,7 +73,7 @@ export class Identities {
         return { identity: config, holder: findHolder(payload), mismatches, validUntil }
       }
       isValid = true
-      const fault = findClaim(payload, claim) === undefined ? 'the claim is missing' : 'it does not match'
+      const fault = describeClaim(payload, claim)
       mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but ${fault} for ${holder?.subject}`)
     }
     if (isExpired) {
@@ -103,6 +106,13 @@ export class Identities {
       return { problem: describeFailure(error), ...(isAuthentic && { payload: error.payload }) }
     }
   }
+}
+
+function describeClaim(payload: JWTPayload, name: string): string {
+  const value = findClaim(payload, name)
+  return value === undefined
+    ? 'the claim is missing'
+    : `the claim is ${JSON.stringify(value).slice(0, MAX_SHOWN_CLAIM)}`
 }
 
 function readIssuer(token: string): string | undefined {

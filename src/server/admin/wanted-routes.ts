@@ -14,9 +14,23 @@ const list = createRoute({
   responses: { 200: jsonResponse(WantedList, 'The wanted list.'), default: failure },
 })
 
+const clear = createRoute({
+  method: 'delete',
+  path: '/wanted',
+  operationId: 'clearWanted',
+  summary: 'Empties the wanted list. What is still needed returns with its next request.',
+  tags: ['stock'],
+  request: { query: noQuery },
+  responses: { 204: { description: 'The list is empty.' }, default: failure },
+})
+
 /** The wanted list: `/wanted`. */
 export function createWantedRoutes({ wanted }: Pick<Operations, 'wanted'>): OpenAPIHono<AdminEnv> {
   const routes = createRoutes()
   routes.openapi(list, async (context) => context.json({ items: await wanted.list(context.req.raw.signal) }, 200))
+  routes.openapi(clear, async (context) => {
+    await wanted.clear()
+    return context.body(null, 204)
+  })
   return routes
 }

@@ -1,20 +1,24 @@
 import { Hono } from 'hono'
 import { inputError, isMirrorError } from '../../base/errors.ts'
 import { formatItemAddress, parseFullAddress } from '../../terraform/protocol/item-address.ts'
-import { EXPLAIN_PATH, EXPLAIN_TAG_PATH } from '../../terraform/protocol/missing-version.ts'
+import { EXPLAIN_PATH, EXPLAIN_REF_PATH } from '../../terraform/protocol/missing-version.ts'
 import { formatPlatform, parsePlatform } from '../../terraform/protocol/platform.ts'
-import { isReleaseTag, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import {
+  findRepositoryCall,
+  formatRepositoryAddress,
+  parseRepositoryName,
+} from '../../terraform/protocol/repository-address.ts'
 import { findExactVersion } from '../../terraform/protocol/versions/version-constraint.ts'
 import { HiddenByPolicy } from '../mirror/visibility/absence.ts'
-import { checkNeed, checkTag, type NeedParts } from '../operations/wanted/check-need.ts'
+import { checkNeed, checkRef, type NeedParts } from '../operations/wanted/check-need.ts'
 import { LATEST, parseWantedVersion } from '../operations/warm/wanted-version.ts'
 import { viewOf } from './caller.ts'
 import { callOf } from './client-call.ts'
 import { sendDocument } from './document-response.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
 
-/** A tag becomes a word of the wanted list. */
-const PLAIN_TAG = /^\w[\w./+-]{0,127}$/
+/** A ref becomes a word of the wanted list. */
+const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
 
 /** Tells `exec` why an `init` did not get an item. A miss is an ordinary error, so it reaches the log and the history like any other. */
 export function createExplainRoutes(parts: NeedParts & { readonly instanceId: string }): Hono<HttpEnv> {
@@ -38,14 +42,15 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     })
     return sendDocument(context, { value: { version }, outcome: 'hit' })
   })
-  routes.get(`/${EXPLAIN_TAG_PATH}`, async (context) => {
+  routes.get(`/${EXPLAIN_REF_PATH}`, async (context) => {
     const { fields } = accountForRoute(context)
-    const { repository = '', tag = '' } = context.req.query()
+    const { repository = '', ref = '' } = context.req.query()
     const address = parseRepositoryName(repository)
-    if (!PLAIN_TAG.test(tag) || !isReleaseTag(tag))
-      throw inputError('INVALID_ADDRESS', 'a release tag', tag, 'expected a name such as v1.2.3')
-    Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: tag })
-    await checkTag(viewOf(context), address, tag, parts)
+    // `warm` would reject a whole list for one ref that is not valid in a source.
+    if (!PLAIN_REF.test(ref) || findRepositoryCall(`${formatRepositoryAddress(address)}?ref=${ref}`)?.ref !== ref)
+      throw inputError('INVALID_ADDRESS', 'a git ref', ref, 'expected a tag, a branch or a commit')
+    Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: ref })
+    await checkRef(viewOf(context), { address, ref }, context.req.raw.signal, parts)
     return sendDocument(context, { value: {}, outcome: 'hit' })
   })
   return routes

@@ -1,3 +1,4 @@
+import { isNotFound } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { WantedRecord } from '../operations/wanted/want.ts'
@@ -8,15 +9,28 @@ import type { Mirror } from './assemble-mirror.ts'
 const KEY = ['wanted']
 
 /** Opens the wanted list, in the state directory or in a fleet's bucket. The caller closes the result. */
-export function openWanted({ config, fleet, state, listContents, git, inHouse, access, now, log }: Mirror): Wanted {
+export function openWanted({
+  config,
+  fleet,
+  state,
+  listContents,
+  git,
+  inHouse,
+  access,
+  view,
+  now,
+  log,
+}: Mirror): Wanted {
   return new Wanted({
     store: fleet?.wanted ?? storeIn(state.records),
     async listCached(signal) {
       const { items, copies } = await listContents(signal)
       return [...items, ...copies].map(({ name }) => name)
     },
-    hasReleaseTag: async (name, tag) =>
-      (await git?.operations.releaseTags(parseRepositoryName(name)))?.has(tag) === true,
+    async hasRef(name, ref, signal) {
+      const finding = git?.repositories.hasRef(view, parseRepositoryName(name), ref, signal)
+      return (await finding?.catch((error: unknown) => (isNotFound(error) ? false : Promise.reject(error)))) === true
+    },
     isInHouse: (address) => inHouse.find(address.slice(0, address.indexOf('/')) as Hostname) !== undefined,
     clientView: () => access.views.get(undefined),
     recordsCallers: config.history.callers,

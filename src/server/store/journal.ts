@@ -13,10 +13,10 @@ export interface Journal extends AsyncDisposable {
   append(entry: unknown, durability?: Durability): Promise<void>
   /**
    * All entries whose `append` has resolved, in order. An incomplete last entry, left by a crash, is ignored. Damaged entries
-   * are logged and skipped.
+   * are logged and skipped, with a call of `onDamage`.
    * @throws MirrorError `STORAGE_FAILED`
    */
-  read(): AsyncIterable<unknown>
+  read(onDamage?: () => void): AsyncIterable<unknown>
   /**
    * Replaces all earlier entries, atomically and durably. Entries that are appended meanwhile follow the new ones.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; then the journal is unchanged

@@ -6,6 +6,9 @@ const MAX_BLOCK_TOKENS = 100_000
 /** Characters. */
 const MAX_HTML_LENGTH = 1_000_000
 
+/** The first line of one of GitHub's alerts, such as `> [!WARNING]`. */
+const ALERT = /(?<=<blockquote>\n<p>)\[!([A-Z])([A-Z]+)\]/g
+
 const markdown = new MarkdownIt({ html: true })
 type Token = ReturnType<typeof markdown.parse>[number]
 
@@ -34,7 +37,11 @@ export function renderMarkdown(text: string, options: HtmlOptions): RenderedMark
   const attributes = tokens.flatMap(({ children }) => children ?? []).flatMap(({ attrs }) => attrs ?? [])
   if (attributes.reduce((sum, [, value]) => sum + String(value).length, 0) > MAX_HTML_LENGTH) throw tooLarge()
   const headings = identifyHeadings(tokens).map((heading) => ({ ...heading, id: options.idPrefix + heading.id }))
-  const html = sanitize(markdown.renderer.render(tokens, markdown.options, {}), options)
+  const unsafe = markdown.renderer.render(tokens, markdown.options, {})
+  const html = sanitize(
+    unsafe.replaceAll(ALERT, (_, first, rest) => `<strong>${first}${rest.toLowerCase()}</strong><br>`),
+    options,
+  )
   if (html.length > MAX_HTML_LENGTH) throw tooLarge()
   return { html, headings }
 }

@@ -7,8 +7,8 @@ import { lowestMatching, type VersionConstraint } from './versions/version-const
  */
 export const EXPLAIN_PATH = 'v1/client/explain/'
 
-/** The same for `?repository=git::https://HOST/PATH&tag=TAG`. */
-export const EXPLAIN_TAG_PATH = 'v1/client/explain-tag'
+/** The same for `?repository=git::https://HOST/PATH&ref=REF`. */
+export const EXPLAIN_REF_PATH = 'v1/client/explain-ref'
 
 const NEIGHBORS = 2
 

@@ -129,6 +129,7 @@ describe('routes', () => {
     ['GET', '/origins', 200],
     ['GET', '/usage?address=aws&version=4.x', 200],
     ['GET', '/wanted', 200],
+    ['DELETE', '/wanted', 204],
     ['GET', '/policy?days=30', 200],
     ['GET', '/explain?address=acme/widget&version=1.0.0', 200],
     ['GET', '/pins', 200],

@@ -120,6 +120,7 @@ describe('real answers are as the document says', () => {
     const served = listRoutes(stage.app).map((route) => route.replaceAll(/:(\w+)/g, '{$1}'))
     expect(served.filter((route) => !asked.has(route))).toEqual([
       'GET /admin/api/v1/jobs/{id}/events',
+      'DELETE /admin/api/v1/wanted',
       'DELETE /admin/api/v1/pins/{name}',
       'GET /admin/api/v1/export',
     ])

@@ -144,7 +144,10 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
         tell('repositories.purge', { removed: ['x'], pinned: [], bytes: 100 }, address, options),
     },
     statistics: { read: () => statistics },
-    wanted: { list: async () => [{ line: jobItem.item, callers: ['ci'], lastRequestedAt: AT }] },
+    wanted: {
+      list: async () => [{ line: jobItem.item, callers: ['ci'], lastRequestedAt: AT }],
+      clear: async () => undefined,
+    },
     activity: {
       recordsCallers: true,
       read: async () => ({ hours: [], rejections: [], fetches: [], lists: [], coverage: {} }),

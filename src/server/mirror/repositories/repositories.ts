@@ -89,11 +89,12 @@ export class Repositories {
     })
   }
 
-  /** Whether git finds a release tag in a repository. @throws MirrorError as `answer` */
-  async hasReleaseTag(view: View, address: RepositoryAddress, tag: string): Promise<boolean> {
+  /** Whether git finds a tag, a branch or a commit in a repository. @throws MirrorError as `answer` */
+  async hasRef(view: View, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
+    const { space, copies } = this.#parts
     await this.refresh(address)
     await this.#assertNewNameVisible(view, address)
-    return (await this.#parts.tags.read(address)).has(tag)
+    return (await space.use(address, () => copies.resolve(address, ref, signal))) !== undefined
   }
 
   async #assertNewNameVisible({ filter }: View, address: RepositoryAddress): Promise<void> {

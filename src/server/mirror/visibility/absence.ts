@@ -7,6 +7,7 @@ import { notCached, type Sources } from '../upstreams.ts'
  * What callers are told about things that they do not get.
  */
 
+const TOO_NEW = 'is too new for the policy of this mirror'
 const NOT_FOUND_CODES = { provider: 'PROVIDER_NOT_FOUND', module: 'MODULE_NOT_FOUND' } as const
 
 /** The cause of an error for an item that a policy hides. It is for operators, because it may name patterns and keys. */
@@ -43,5 +44,10 @@ export function notFound(item: ItemScope, message: string, cause?: Error): Mirro
 export function waitingNotice(item: ItemScope, until: number): string {
   const time = new Date(until).toISOString()
   const when = `on ${time.slice(0, 10)} at ${time.slice(11, 16)} UTC`
-  return `${nameOf(item)} is too new for the policy of this mirror. It becomes available ${when}.`
+  return `${nameOf(item)} ${TOO_NEW}. It becomes available ${when}.`
+}
+
+/** True for the error of a version list whose allowed versions are all too new. */
+export function isWaitingNotice(error: unknown): boolean {
+  return error instanceof Error && error.cause instanceof HiddenByPolicy && error.message.includes(TOO_NEW)
 }

@@ -57,7 +57,7 @@ export class ActivityJournal implements ActivityStore {
     const all = new ActivityLog()
     let damaged = 0
     await using journal = await state.journal(JOURNAL)
-    for await (const line of journal.read()) {
+    for await (const line of journal.read(() => damaged++)) {
       const stored = StoredActivity.safeParse(line).data
       const record = stored && fromStored(stored)
       if (record === undefined) damaged += 1

@@ -9,7 +9,7 @@ import {
 import { nameNearestVersions } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
   lowestMatching,
@@ -24,7 +24,7 @@ import type { Providers } from '../../mirror/providers/providers.ts'
 import type { Repositories } from '../../mirror/repositories/repositories.ts'
 import type { Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
-import { HiddenByPolicy, nameOf, notFound, waitingNotice } from '../../mirror/visibility/absence.ts'
+import { HiddenByPolicy, isWaitingNotice, nameOf, notFound, waitingNotice } from '../../mirror/visibility/absence.ts'
 import { isEnforced, type Objection } from '../../policy/policy.ts'
 
 /** Unlike the reason of an objection, these name no pattern and no key. */
@@ -68,6 +68,8 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
   const wanted = formatVersionConstraint(constraint) || '(any release)'
   const name = `${address} ${wanted}`
   const offered = await listVersions(view, item, call, parts).catch((error: unknown) => {
+    // If all versions are too new, the error names the next one, which may not be the one that is needed.
+    if (isWaitingNotice(error)) return { value: [], reason: undefined }
     throw isMirrorError(error) ? withAdvice(error, name, view) : error
   })
   const version = newestMatching(offered.value, constraint)
@@ -82,6 +84,10 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
   if (denial !== undefined) throw denied(denial, denial.isSample ? name : nameOf(denial.item), nearest)
   // The list is outdated.
   if (offered.reason !== undefined) throw withAdvice(offered.reason, name, view)
+  if (offered.value.some((each) => isPrerelease(each) && wanted.includes(each))) {
+    const message = `${name} matches no version, because a pre-release must be required exactly; this mirror offers ${nearest}.`
+    throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
+  }
   if (isSealed) {
     const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}`
     throw new MirrorError('NOT_CACHED', message, { item: name })
@@ -94,17 +100,21 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
  * Git itself reports a missing ref, but not that a sealed mirror's copy may be too old for it.
  * @throws MirrorError `NOT_CACHED`; as `Repositories.find`
  */
-export async function checkTag(
+export async function checkRef(
   view: View,
-  requested: RepositoryAddress,
-  tag: string,
+  { address: requested, ref }: { address: RepositoryAddress; ref: string },
+  signal: AbortSignal,
   { repositories, sources }: NeedParts,
 ): Promise<void> {
-  if (repositories === undefined) return
-  const address = await repositories.find(view, requested)
-  if (!sources.isSealed(address.host) || (await repositories.hasReleaseTag(view, address, tag))) return
+  if (repositories === undefined || !sources.isSealed(requested.host)) return
   const item = formatRepositoryAddress(requested)
-  const message = `the copy of ${item} on this sealed mirror has no tag ${tag}. Ask the mirror's operator to import a newer copy.`
+  const isThere = await repositories
+    .hasRef(view, await repositories.find(view, requested), ref, signal)
+    .catch((error: unknown) => {
+      throw isMirrorError(error) ? withAdvice(error, item, view) : error
+    })
+  if (isThere) return
+  const message = `the copy of ${item} on this sealed mirror has no ref ${ref}. Ask the mirror's operator to import a newer copy.`
   throw new MirrorError('NOT_CACHED', message, { item })
 }
 
@@ -112,7 +122,7 @@ export async function checkTag(
 function withAdvice(error: MirrorError, name: string, { filter }: View): MirrorError {
   const { code, fields, cause } = error
   if (code === 'NOT_CACHED') {
-    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. ${ASK_FOR_IMPORT}`
+    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. Check its name, or ask the mirror's operator to import it.`
     return new MirrorError(code, message, { item: name }, cause)
   }
   if (!code.startsWith('UPSTREAM_')) return error

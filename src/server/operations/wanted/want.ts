@@ -12,7 +12,7 @@ export const MAX_WANTS = 2_000
 export const Want = z.object({
   /** The full address of a provider, module or program, or the name of a repository. */
   address: z.string(),
-  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a release tag or `latest`. */
+  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a ref or `latest`. */
   version: z.string(),
   /** True if only the version list was requested, so the version is a guess. */
   isVague: z.boolean(),

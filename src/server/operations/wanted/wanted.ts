@@ -5,7 +5,11 @@ import { unlessInvalid } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { parseFullAddress, SYNTAX } from '../../../terraform/protocol/item-address.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { formatVersionConstraint, satisfies } from '../../../terraform/protocol/versions/version-constraint.ts'
+import {
+  formatVersionConstraint,
+  lowestMatching,
+  satisfies,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { View } from '../../mirror/view.ts'
 import { LATEST, parseWantedVersion } from '../warm/wanted-version.ts'
 import { formatWant, keyOf, MAX_WANTS, mergeWants, type Want } from './want.ts'
@@ -23,7 +27,7 @@ export interface WantedParts {
   readonly store: WantedStore
   /** The names of all cached items and repositories; in a fleet, of the bucket. */
   readonly listCached: (signal: AbortSignal) => Promise<Iterable<string>>
-  readonly hasReleaseTag: (repository: string, tag: string) => Promise<boolean>
+  readonly hasRef: (repository: string, ref: string, signal: AbortSignal) => Promise<boolean>
   readonly isInHouse: (address: string) => boolean
   /** What the global policy allows now. */
   readonly clientView: () => View | undefined
@@ -43,6 +47,8 @@ export class Wanted {
 
   constructor(parts: WantedParts) {
     this.#parts = parts
+    // Names that were recorded earlier must not stay on disk.
+    if (!parts.recordsCallers) void this.#save()
   }
 
   /** Ignores what `warm` cannot fetch, and what the caller's policy would deny even if it were cached. */
@@ -54,15 +60,22 @@ export class Wanted {
     if (formatWant(want).length > MAX_LINE_LENGTH) return
     this.#pending.push(want)
     if (this.#pending.length > 2 * MAX_WANTS) this.#pending = mergeWants(this.#pending, now())
-    if (!this.#isClosed) this.#timer ??= setTimeout(() => void this.#save(), SAVE_AFTER_MS).unref()
+    this.#saveSoon()
   }
 
   /** What is still missing, sorted by line. Forgets what has arrived. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
   async list(signal: AbortSignal): Promise<WantedItem[]> {
-    const arrived = await this.#findArrived(await this.#update(), signal)
-    const missing = await this.#update(arrived)
-    const view = this.#parts.clientView()
-    const allowed = missing.filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
+    const { store, clientView, now } = this.#parts
+    const all = await this.#serial.run('', async () => [...(await store(() => undefined)), ...this.#pending])
+    const view = clientView()
+    const valid = mergeWants(
+      all.map((want) => this.#withoutNames(want)),
+      now(),
+    ).filter(({ address, version }) => findAllowedVersion(view, address, version) !== undefined)
+    const arrived = await this.#findArrived(valid, signal)
+    // The list can be read on a full disk.
+    await this.#save((want) => arrived.has(keyOf(want)))
+    const allowed = valid.filter((want) => !arrived.has(keyOf(want)))
     const byAddress = Map.groupBy(allowed, ({ address }) => address)
     const precise = allowed.filter((want) => !byAddress.get(want.address)?.some((other) => saysMore(other, want)))
     return Array.from(Map.groupBy(precise, formatWant), ([line, wants]) => ({
@@ -72,25 +85,35 @@ export class Wanted {
     })).sort((a, b) => (a.line < b.line ? -1 : 1))
   }
 
+  /** Forgets all entries, such as those for misspelled names. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+  clear(): Promise<void> {
+    return this.#update(() => true)
+  }
+
   /** Saves for the last time. Never rejects. */
-  close(): Promise<void> {
+  async close(): Promise<void> {
     this.#isClosed = true
-    return this.#save()
+    clearTimeout(this.#timer)
+    await (this.#pending.length > 0 ? this.#save() : this.#serial.run('', async () => undefined))
+  }
+
+  #saveSoon(): void {
+    if (!this.#isClosed) this.#timer ??= setTimeout(() => void this.#save(), SAVE_AFTER_MS).unref()
   }
 
   /** After a failure, the entries stay in memory for the next save. */
-  async #save(): Promise<void> {
+  async #save(isOver = (_: Want) => false): Promise<void> {
     clearTimeout(this.#timer)
     this.#timer = undefined
-    if (this.#pending.length === 0) return
-    await this.#update().catch((err: unknown) =>
-      this.#parts.log.warn({ err }, 'could not save the wanted list; trying again later'),
-    )
+    await this.#update(isOver).catch((err: unknown) => {
+      this.#parts.log.warn({ err }, 'could not save the wanted list; trying again later')
+      this.#saveSoon()
+    })
   }
 
   /** Resolves to their keys. */
   async #findArrived(wants: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
-    const { listCached, hasReleaseTag } = this.#parts
+    const { listCached, hasRef } = this.#parts
     const cached = Map.groupBy(await listCached(signal), (name) => addressKey(name.split(' ', 1)[0] ?? ''))
     const arrived = new Set<string>()
     for (const want of wants) {
@@ -98,21 +121,21 @@ export class Wanted {
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
       const isThere = isRepositoryName(address)
-        ? version === LATEST.text || (await hasReleaseTag(names[0] ?? address, version))
+        ? version === LATEST.text || (await hasRef(names[0] ?? address, version, signal))
         : hasVersion(want, names)
       if (isThere) arrived.add(keyOf(want))
     }
     return arrived
   }
 
-  #update(arrived: ReadonlySet<string> = new Set()): Promise<readonly Want[]> {
+  #update(isOver: (want: Want) => boolean): Promise<void> {
     const { store, now } = this.#parts
     return this.#serial.run('', async () => {
       const added = new Set(this.#pending)
-      const wants = await store((stored) => {
+      await store((stored) => {
         const all = [...stored, ...added].map((want) => this.#withoutNames(want))
         const merged = mergeWants(
-          all.filter((want) => !arrived.has(keyOf(want))),
+          all.filter((want) => !isOver(want)),
           now(),
         )
         const before = new Set(stored.map(keyOf))
@@ -120,7 +143,6 @@ export class Wanted {
         return added.size === 0 && isSame ? undefined : merged
       })
       this.#pending = this.#pending.filter((want) => !added.has(want))
-      return wants
     })
   }
 
@@ -143,14 +165,15 @@ function findAllowedVersion(view: View | undefined, address: string, version: st
   return unlessInvalid(() => {
     const item = parseFullAddress(address)
     const { constraint } = parseWantedVersion(version, item.kind)
+    if (lowestMatching(constraint) === undefined) return undefined
     const allowed = view?.filter ? view.filter.narrow(item, constraint) : constraint
     return allowed && (formatVersionConstraint(allowed) || LATEST.text)
   })
 }
 
-/** Registries and most git hosts ignore letter case, so an item may arrive in another spelling. */
+/** Most git hosts ignore letter case, so a repository may arrive in another spelling. Each spelling of a module is an item of its own. */
 function addressKey(address: string): string {
-  return address.toLowerCase()
+  return isRepositoryName(address) ? address.toLowerCase() : address
 }
 
 /** `names` are the cached items of the same address. */

@@ -64,7 +64,7 @@ export class DiskJournal implements Journal {
     return settled.promise
   }
 
-  async *read(): AsyncIterable<unknown> {
+  async *read(onDamage?: () => void): AsyncIterable<unknown> {
     const { handle, size } = await this.#run(async () => ({
       handle: await withStorageErrors('read', this.#path, () => unlessMissing(open(this.#path, 'r'), undefined)),
       size: this.#size,
@@ -79,6 +79,7 @@ export class DiskJournal implements Journal {
       }
     } finally {
       await handle.close()
+      if (damaged > 0) onDamage?.()
       if (damaged > 0) this.#log.error({ path: this.#path, lines: damaged }, 'skipped damaged lines in a journal')
     }
   }

@@ -44,6 +44,7 @@ export async function modulePage(visit: CatalogVisit, cached: CachedAddress): Pr
   const facts = {
     ...(details && { 'SHA-256': html`${shortDigest(details.digest)} <small>modules are not signed</small>` }),
     Cached: cachedFact(cached, versions),
+    ...(docs?.readme && { Documentation: html`<a href="#readme">README</a>` }),
   }
   const { rows, footer } = listVersions(visit, versions)
   const versionTable = table('Versions, newest first', rows, [

@@ -32,6 +32,7 @@ const REMEDIES: readonly (readonly [RegExp, string])[] = [
   ],
   [/^STORAGE_/, 'Check the disk. Free some space, unpin items, or raise “archives.maxSize”.'],
   [/^BUCKET_/, 'Check the bucket with “terramirror doctor”.'],
+  [/^CONFIGURATION_FILE_INVALID/, 'The project must add this platform to its lock file.'],
   [/^OVERLOADED/, 'Raise the limit that the message names, or add a replica.'],
 ]
 

@@ -5,10 +5,10 @@ import { formatCount, formatMoment } from '../format.ts'
 import { type ConsolePage, type ConsoleVisit, orNotice } from './console-visit.ts'
 
 const MAX_NAMED_CALLERS = 3
-const COMMANDS = `terramirror wanted > wanted.txt          # at this mirror
-terramirror warm --from-file wanted.txt  # at a mirror that can reach the origins
-terramirror export news.tar --since 1d   # there too
-terramirror import news.tar              # at this mirror`
+const COMMANDS = `terramirror wanted > wanted.txt                       # at this mirror
+terramirror warm --from-file wanted.txt --pin wanted  # at a mirror that can reach the origins
+terramirror export wanted.tar --pins wanted           # there too
+terramirror import wanted.tar                         # at this mirror`
 
 /** What callers needed and the mirror does not have. */
 export async function wantedPage(visit: ConsoleVisit): Promise<ConsolePage> {

@@ -1,4 +1,3 @@
-import { isReleaseTag } from '../../../terraform/protocol/repository-address.ts'
 import type { MovedTag, ReleaseTags } from '../repository-copies.ts'
 
 /** A tag: the object that the ref names, and its commit. They differ for annotated tags. */
@@ -24,6 +23,9 @@ export interface RefChanges {
   /** Release tags that have their first commit neither in the copy nor at the origin. */
   readonly missing: ReleaseTags
 }
+
+/** Three numbers name a release: `v1.2.3`, `vpc-1.2.3`, `2026-01-05`. Tags such as `v1` and `latest` are made to move. */
+const RELEASE = /\d+[._-]\d+[._-]\d+/
 
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const KEPT_REFS = 'refs/kept/'
@@ -55,7 +57,7 @@ export function parseKeptRefs(text: string): Map<string, string> {
 }
 
 export function releasesOf({ tags }: Refs): ReleaseTags {
-  return new Map([...tags].filter(([tag]) => isReleaseTag(tag)).map(([tag, { commit }]) => [tag, commit]))
+  return new Map([...tags].filter(([tag]) => RELEASE.test(tag)).map(([tag, { commit }]) => [tag, commit]))
 }
 
 /** The objects of all refs, by their full names. With `commit`, annotated tags count as their commits. */

@@ -8,6 +8,7 @@ import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.t
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { HOST } from '../../access/two-teams.ts'
+import { operate } from '../../in-house/in-house-fixture.ts'
 
 const WIDGET = `${HOST}/acme/widget`
 const POLICY = {
@@ -116,9 +117,14 @@ test('nothing in a report becomes another line or word of the list', async () =>
     await report(mirror, WIDGET + encodeURIComponent(text), '1.0.0')
     await report(mirror, WIDGET, `>= 1.0.0${text}`)
     await report(mirror, WIDGET, '>= 1.0.0', `linux_amd64${text}`)
-    const query = new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, tag: `v1.0.0${text}` })
-    await mirror.ask(`/v1/client/explain-tag?${query}`)
+    const query = new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref: `v1.0.0${text}` })
+    await mirror.ask(`/v1/client/explain-ref?${query}`)
   }
+  for (const ref of ['a/../v1.0.0', 'a//b', 'a..b', 'a.lock'])
+    await mirror.ask(
+      `/v1/client/explain-ref?${new URLSearchParams({ repository: `git::https://${HOST}/acme/net`, ref })}`,
+    )
+  await report(mirror, `${HOST}/acme/gadget`, '> 3, < 2')
   // Terraform allows white space around a constraint.
   expect(await listLines(mirror)).toEqual([`${WIDGET} >= 1.0.0 linux_amd64`])
 })
@@ -130,7 +136,26 @@ test('without history.callers, the list names no caller, and forgets those that 
   await named.stop()
   const config = { mode: 'sealed', admin: { listen: { port: 0 } }, history: { callers: false } }
   await using mirror = await startMirror({ origin, folder: named.folder, config })
+  await expect
+    .poll(() => readFile(join(mirror.dataDir, 'state/records/wanted.json'), 'utf8'))
+    .not.toContain('127.0.0.1')
   await mirror.index('acme/gadget')
   expect(await listWanted(mirror)).toMatchObject([{ callers: [] }, { callers: [] }])
-  expect(await readFile(join(mirror.dataDir, 'state/records/wanted.json'), 'utf8')).not.toContain('127.0.0.1')
+})
+
+test('a typo stays until the list is cleared', async () => {
+  await using mirror = await start({ mode: 'sealed' })
+  await mirror.index('acme/widgett')
+  expect(await operate(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
+  expect(await listLines(mirror)).toEqual([])
+})
+
+test('if all versions are too new, the explanation names the one that is needed', async () => {
+  await using mirror = await start({ policy: { minimumAge: '3d' } })
+  expect((await report(mirror, WIDGET, '1.1.0')).json().error).toContain('widget 1.1.0 is too new')
+})
+
+test('a range that starts at a pre-release is told to name it exactly', async () => {
+  await using mirror = await start({})
+  expect((await report(mirror, WIDGET, '>= 2.0.0-rc1')).json().error).toContain('must be required exactly')
 })
