@@ -123,7 +123,9 @@ async function warm(command: Command, words: readonly string[], options: Options
   const details = options.json ? '' : await formatCached(client, finished.job)
   const exitCode = await printResult(finished, { ...options, details })
   process.exitCode = exitCode || strictExitCode(finished.job.coverage, options)
-  if (pin === undefined || finished.job.state !== 'done') return
+  if (pin === undefined) return
+  if (finished.job.state !== 'done')
+    return note(`the pin set ${pin} was not changed, because the job is ${finished.job.state}`)
   const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
   note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
 }
