@@ -73,17 +73,18 @@ export async function openAdminClient(command: Command, options: AdminOptions): 
     throw wrongUse('--mirror only selects a login; name the admin API with --server, such as https://HOST:8444/')
   }
   const given = server === undefined ? undefined : parseEndpoint(server)
+  const hasToken = Boolean(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE])
   const only = ['admin', 'listen', 'dataDir', 'stateDir'] as const
   const config = await loadConfigFor(options, { only }).catch((error: unknown) => {
     // A file that happens to be here may belong to another program. It is needed only for the address or the token.
-    const isNeeded = given === undefined || (given.isOurs && !(token ?? tokenFile ?? process.env[ADMIN_TOKEN_VARIABLE]))
+    const isNeeded = given === undefined || (given.isOurs && !hasToken)
     if (isNeeded || options.config !== undefined || !isMirrorError(error)) throw error
     return loadConfigFor(options, { only, skipsFile: true })
   })
   const endpoint = given ?? configuredEndpoint(config)
-  const { credentials, ca } = await findSignIn(options, endpoint)
-  const found = await findToken(options, config, endpoint, credentials)
-  const trust = await findTrust(endpoint, config, caFile, ca)
+  const signIn = given && !hasToken ? await findSignIn(options, given) : undefined
+  const found = await findToken(options, config, endpoint, signIn?.credentials)
+  const trust = await findTrust(endpoint, config, caFile, signIn?.ca)
   const agent = await findProxyAgent(endpoint, trust)
   return new AdminClient({ endpoint, token: found, trust, agent, version: versionOf(command) })
 }

@@ -18,7 +18,7 @@ export interface SignIn {
 }
 
 /**
- * Finds the credentials that client commands would use, for an identity with an admin role. They go to an admin API only if it
+ * Finds the credentials that client commands would use, for an identity with an admin role. They go to the admin API of `--server` only if it
  * has their mirror's host name, or if `--mirror` says that it belongs to that mirror. Any other admin API gets at most a token
  * of GitHub Actions with its own URL as the audience.
  * @throws CommandError wrong use
@@ -28,7 +28,7 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
   const audience = options.audience ?? (env.TERRAMIRROR_AUDIENCE || undefined)
   const mirror = options.mirror === undefined ? findOwnMirror(endpoint) : parseBaseUrl(options.mirror, '--mirror')
   if (mirror === undefined) {
-    const isRemote = !endpoint.isConfigured && !('socketPath' in endpoint.target)
+    const isRemote = !('socketPath' in endpoint.target)
     return { credentials: isRemote ? findGitHubCredentials(options.audience ?? endpoint.name) : undefined, ca: [] }
   }
   const login = await new LoginFile(mirror).read()
@@ -36,10 +36,10 @@ export async function findSignIn(options: SignInOptions, endpoint: Endpoint): Pr
   return { credentials: findCredentials(mirror, { audience, tokenFile }, login), ca: login?.ca ?? [] }
 }
 
-function findOwnMirror({ name, isConfigured }: Endpoint): URL | undefined {
+function findOwnMirror({ name }: Endpoint): URL | undefined {
   const { hostname } = new URL(name)
   // With logins to several mirrors on one host, the last one may not be the one that is meant.
   const text = process.env.TERRAMIRROR_URL || (LoginFile.countAt(hostname) > 1 ? '' : findDefaultUrl()) || ''
-  const isSameHost = !isConfigured && URL.parse(text)?.hostname === hostname
+  const isSameHost = URL.parse(text)?.hostname === hostname
   return isSameHost ? parseBaseUrl(text, 'TERRAMIRROR_URL') : undefined
 }

@@ -29,7 +29,7 @@ export interface VerifiedJwt extends IdentityMatch {
 /** `payload` is set if the signature is valid. Without a `problem`, the token is for the identity's audience, but may have expired. */
 type Reading = { payload: JWTPayload; problem?: undefined } | { payload?: JWTPayload; problem: string }
 
-/** Verifies the JWTs that CI systems and clusters issue. */
+/** Verifies the JWTs of jobs, pods and people. */
 export class Identities {
   readonly #identities: readonly Identity[]
   readonly #now: () => number

@@ -339,6 +339,12 @@ describe('the history', () => {
     )
   })
 
+  test('does not call the history complete after a line that is not JSON', async () => {
+    await appendFile(join(mirror.dataDir, 'state/journals/activity.ndjson'), '#{"fetches":[]}\n')
+    await mirror.restart()
+    expect((await askAdmin(mirror, '/usage')).json.coverage.droppedUntil).not.toBeNull()
+  })
+
   test('skips and reports damaged lines, and keeps the others', async () => {
     const entry = { item: `${HOST}/acme/widget 4.1.0`, caller: 'x', project: '', firstAt: 1, lastAt: 1e16, count: 1 }
     const record = { hours: [], fetches: [entry], rejections: [{ ...entry, code: 'X', message: '', requestId: '' }] }

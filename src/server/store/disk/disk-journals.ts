@@ -116,8 +116,8 @@ class SharedJournal implements Journal {
     await this.#journal.append(entry, durability)
   }
 
-  read(): AsyncIterable<unknown> {
-    return this.#journal.read()
+  read(onDamage?: () => void): AsyncIterable<unknown> {
+    return this.#journal.read(onDamage)
   }
 
   async replace(entries: Iterable<unknown>): Promise<void> {

@@ -1,4 +1,4 @@
-import { readFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { WantedItem } from '../../../../src/admin-api/wanted.ts'
@@ -158,4 +158,14 @@ test('if all versions are too new, the explanation names the one that is needed'
 test('a range that starts at a pre-release is told to name it exactly', async () => {
   await using mirror = await start({})
   expect((await report(mirror, WIDGET, '>= 2.0.0-rc1')).json().error).toContain('must be required exactly')
+})
+
+test('an invalid entry in the stored list does not hide the others', async () => {
+  await using mirror = await start({ mode: 'sealed' })
+  for (const version of ['9.0.0', '8.0.0']) await report(mirror, WIDGET, version)
+  await mirror.stop()
+  const file = join(mirror.dataDir, 'state/records/wanted.json')
+  await writeFile(file, (await readFile(file, 'utf8')).replace('9.0.0', '9.0.x'))
+  await mirror.start()
+  expect(await listLines(mirror)).toEqual([`${WIDGET} 8.0.0 linux_amd64`])
 })
