@@ -61,10 +61,13 @@ async function environmentWith(node: string): Promise<NodeJS.ProcessEnv> {
   return { ...process.env, PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
 }
 
+/** Each git URL installs all dependencies and builds, which takes minutes, so only `npm run test:package` tries them. */
 const SOURCES = [
   { source: 'the packed file', node: INSTALLING_NODE, prepare: packFile },
   ...Object.entries(NODES).flatMap(([name, node]) =>
-    node ? [{ source: `the git URL and ${name}`, node, prepare: async () => `git+file://${clone}` }] : [],
+    node && process.env.PACKAGING
+      ? [{ source: `the git URL and ${name}`, node, prepare: async () => `git+file://${clone}` }]
+      : [],
   ),
 ]
 

@@ -2,7 +2,7 @@ import { describe, expect, test } from 'vitest'
 import { run } from './run.ts'
 
 /** Always the same ones; `npm run soak` takes others, for as long as it is told. */
-const SEEDS = [11, 12]
+const SEEDS = process.env.HEAVY === undefined ? [11] : [11, 12]
 const STEPS = process.env.HEAVY === undefined ? 500 : 1_000
 
 describe.concurrent('whatever clients, origin, clock, disk and kills do', () => {

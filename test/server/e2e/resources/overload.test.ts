@@ -18,7 +18,7 @@ import { MAIN } from '../../../programs.ts'
 
 const MIB = 1024 * 1024
 const CACHED = ['acme/cached', '1.0.0', 'linux_amd64'] as const
-/** Hundreds of clients take many CPU seconds, so the largest numbers and each load alone are for `npm run test:large`. */
+/** These loads take minutes of CPU time, so they are for `npm run test:large`. */
 const HEAVY = process.env.HEAVY !== undefined
 
 let stage: GitStage
@@ -125,13 +125,13 @@ const LOADS: Readonly<Record<string, Load>> = {
     }),
   'stalled clones': (mirror, clients) => statusesOf(80, () => postGit(mirror, gitFetch(), clients)),
   'stalled downloads': (mirror, clients) =>
-    statusesOf(HEAVY ? 600 : 100, async () => {
+    statusesOf(600, async () => {
       const download = await openDownload(mirror, mirror.archivePath(...CACHED))
       download.pause()
       return clients.adopt(download, () => download.abort())
     }),
   'idle connections': async ({ url, caPem: ca }, clients) => {
-    for (let count = 0; count < (HEAVY ? 1_500 : 100); count++) {
+    for (let count = 0; count < 1_500; count++) {
       const socket = connect({ port: Number(new URL(url).port), ca })
       clients.defer(() => socket.destroy())
       await once(socket, 'secureConnect')
@@ -146,10 +146,10 @@ type Case = [limitMib: number, name: string, loads: Load[]]
 const CASES: Case[] = [
   // The limit of the manifests. Whether all loads fit in 512 MiB depends on when garbage is collected.
   [1024, 'all loads at once', Object.values(LOADS)],
-  ...(HEAVY ? Object.entries(LOADS).map(([name, load]): Case => [512, name, [load]]) : []),
+  ...Object.entries(LOADS).map(([name, load]): Case => [512, name, [load]]),
 ]
 
-test.for(CASES)(
+test.runIf(HEAVY).for(CASES)(
   'in %i MiB, a mirror with %s serves cached providers',
   { timeout: 600_000 },
   async ([limitMib, name, loads], { skip }) => {
