@@ -69,7 +69,7 @@ export class Issuers {
   }
 
   /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. @throws as `open` */
-  async openBrowserLogin({ login, identities }: AuthConfig): Promise<BrowserLogin | undefined> {
+  async openBrowserLogin({ login, identities }: AuthConfig, opened: Identities): Promise<BrowserLogin | undefined> {
     const index = identities.findIndex(({ name }) => name === login?.identity)
     const identity = identities[index]
     if (login?.browser === undefined || identity === undefined) return undefined
@@ -87,7 +87,7 @@ export class Issuers {
       client,
       identity,
       candidates: identities.filter(({ issuer }) => issuer === identity.issuer),
-      accessTokens: await this.open(identities),
+      accessTokens: opened,
       // An ID token is always issued for the client that requested it.
       idTokens: await this.open(
         identities.map((each) => (each.audience === identity.audience ? { ...each, audience: client.id } : each)),

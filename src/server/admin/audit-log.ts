@@ -79,7 +79,8 @@ export class AuditLog {
     Object.assign(state, { notedAt: this.#now(), attempts: 0 })
     const line = { who: null, action: 'authenticate', target: '', result: 'refused', code: 'UNAUTHORIZED' } as const
     // The log has every single one; a full disk is no reason to send another response.
-    await this.record({ ...line, ...entry, attempts }).catch(() => undefined)
+    // One name must not stand for the attempts of others.
+    await this.record({ ...line, ...entry, ...(attempts > 1 && { who: null }), attempts }).catch(() => undefined)
   }
 
   /** Resolves when everything is written. */

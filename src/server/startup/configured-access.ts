@@ -187,7 +187,7 @@ export class ConfiguredAccess {
       auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
     const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonNow })
-    const browserLogin = auth.login && (await (await this.#loadIssuers()).openBrowserLogin(auth))
+    const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
     const gate = new AuthGate({ auth, viewOf, links, identities, findSession, now, log })
     // Mirrors that serve one name share the key of their links, and it survives a restart.

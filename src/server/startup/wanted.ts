@@ -1,4 +1,4 @@
-import { isNotFound } from '../../base/errors.ts'
+import { isMirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { WantedRecord } from '../operations/wanted/want.ts'
@@ -29,7 +29,7 @@ export function openWanted({
     },
     async hasRef(name, ref, signal) {
       const finding = git?.repositories.hasRef(view, parseRepositoryName(name), ref, signal)
-      return (await finding?.catch((error: unknown) => (isNotFound(error) ? false : Promise.reject(error)))) === true
+      return (await finding?.catch((error: unknown) => (isGone(error) ? false : Promise.reject(error)))) === true
     },
     isInHouse: (address) => inHouse.find(address.slice(0, address.indexOf('/')) as Hostname) !== undefined,
     clientView: () => access.views.get(undefined),
@@ -37,6 +37,11 @@ export function openWanted({
     now: fleet?.now ?? now,
     log,
   })
+}
+
+/** A repository can be purged after it was listed. */
+function isGone(error: unknown): boolean {
+  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
 }
 
 function storeIn(records: RecordStore): WantedStore {

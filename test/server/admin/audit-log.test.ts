@@ -39,6 +39,17 @@ test('who has no token writes a line a minute at most, which counts the others',
   expect((await read()).map(({ attempts }) => attempts)).toEqual([1, 1_000])
 })
 
+test('a line for several rejected attempts names nobody', async () => {
+  const { clock, open, read } = await openAudit()
+  const audit = await open()
+  const refused = { client: '10.0.0.1', requestId: 'r' }
+  await audit.recordUnauthorized({ ...refused, who: 'alice' })
+  await audit.recordUnauthorized(refused)
+  clock.now += 60_000
+  await audit.recordUnauthorized({ ...refused, who: 'alice' })
+  expect(await read()).toMatchObject([{ who: 'alice' }, { who: null, attempts: 2 }])
+})
+
 test('a clock that is set back silences nobody', async () => {
   const { clock, open, read } = await openAudit()
   const audit = await open()

@@ -11,6 +11,7 @@ import {
   satisfies,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import type { View } from '../../mirror/view.ts'
+import { addressOf } from '../activity/name-query.ts'
 import { LATEST, parseWantedVersion } from '../warm/wanted-version.ts'
 import { formatWant, keyOf, MAX_WANTS, mergeWants, type Want } from './want.ts'
 
@@ -114,7 +115,7 @@ export class Wanted {
   /** Resolves to their keys. */
   async #findArrived(wants: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
     const { listCached, hasRef } = this.#parts
-    const cached = Map.groupBy(await listCached(signal), (name) => addressKey(name.split(' ', 1)[0] ?? ''))
+    const cached = Map.groupBy(await listCached(signal), (name) => addressKey(addressOf(name)))
     const arrived = new Set<string>()
     for (const want of wants) {
       const { address, version } = want

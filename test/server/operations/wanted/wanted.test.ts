@@ -169,3 +169,11 @@ test('an invalid entry in the stored list does not hide the others', async () =>
   await mirror.start()
   expect(await listLines(mirror)).toEqual([`${WIDGET} 8.0.0 linux_amd64`])
 })
+
+test('a repository that the mirror or a policy does not allow is not listed', async () => {
+  const policy = { git: { exclude: [`${HOST}/acme/denied`] } }
+  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } }, policy })
+  for (const path of ['acme/denied', 'other/net', 'acme/net'])
+    await mirror.ask(`/v1/client/explain-ref?repository=git::https://${HOST}/${path}&ref=v1.0.0`)
+  expect(await listLines(mirror)).toEqual([`module git::https://${HOST}/acme/net v1.0.0`])
+})
