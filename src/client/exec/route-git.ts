@@ -24,6 +24,8 @@ import {
 const WITH_VALUE = new Set(['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source'])
 /** The git directories of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
 const DOWNLOAD = /\/(?:\.terraform|\.terragrunt-(?:cache|stack)|terragrunt\/cas|[\w-]{27}\/[\w-]{27}|getter\d+\/temp)\//
+/** Names refs other than branches and tags, in full or as `pull/7/head`. */
+const OTHER_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
 
 const [, , settingsFile = '', ...words] = process.argv
 const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
@@ -46,12 +48,19 @@ function git(...query: string[]): string {
 
 /** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
 function isDownload(): boolean {
+  if (command === 'ls-remote' && listsAllRefs()) return false
   if (command === 'clone' || command === 'ls-remote')
-    return !args.some((arg) => /^--(?:get-url|mirror)$|refs\/(?:pull|merge-requests|changes)/.test(arg))
+    return !args.some((arg) => /^--(?:get-url|mirror)$/.test(arg) || OTHER_REFS.test(arg))
   if (!['fetch', 'pull', 'submodule'].includes(command)) return false
   const directory = git('rev-parse', '--absolute-git-dir')
   const { TF_DATA_DIR: data } = process.env
   return DOWNLOAD.test(directory) || (!!data && directory.includes(`/${basename(data)}/modules/`))
+}
+
+function listsAllRefs(): boolean {
+  const [, ...patterns] = args.filter((arg) => !arg.startsWith('-'))
+  const isNarrowed = args.some((arg) => /^-(?:-heads|-branches|-tags|q?[hbt]+q?)$/.test(arg))
+  return !isNarrowed && (patterns.length === 0 || patterns.includes('*'))
 }
 
 async function findRules(): Promise<string | undefined> {
