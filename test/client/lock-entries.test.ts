@@ -42,6 +42,6 @@ test.each([
   const takeBack = await offerEntries(await openLockFile(path), [entryOf('b 2.0.0 h1:two')])
   expect(await readFile(path, 'utf8')).toContain('h1:two')
   if (written !== undefined) await writeFile(path, written)
-  expect(await takeBack()).toBe(true)
+  expect(await takeBack(false)).toBe(true)
   expect((await openLockFile(path)).text).toBe(after)
 })

@@ -1,7 +1,20 @@
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, globSync, readFileSync } from 'node:fs'
-import { chmod, cp, mkdir, mkdtemp, readdir, readFile, rm, stat, symlink, utimes, writeFile } from 'node:fs/promises'
+import {
+  chmod,
+  chown,
+  cp,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  stat,
+  symlink,
+  utimes,
+  writeFile,
+} from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join, relative } from 'node:path'
@@ -16,7 +29,7 @@ import { HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import type { Release } from '../fixtures/origin/release.ts'
 import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
-import { hasPrograms, requires } from '../prerequisites.ts'
+import { hasPrograms, requires, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
 import { commandOf, finish, Laptop, LOCK_FILE, requireProviders } from './laptop.ts'
 
@@ -311,6 +324,18 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     }
   })
 
+  test.runIf(runsAsRoot())('gives providers the owner and group that new files get in the root module', async () => {
+    await using laptop = await openLaptop()
+    const { cwd: earlier } = await fillCache(laptop)
+    const team = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: both() })
+    await chown(team, 0, 65_534)
+    await chmod(team, 0o2770)
+    await laptop.exec(init, { cwd: team })
+    expect((await stat(programOf(team))).gid).toBe(65_534)
+    await chown(programOf(earlier), 65_534, 0)
+    expect((await stat(programOf((await fillCache(laptop)).cwd))).uid).toBe(0)
+  })
+
   test('makes the read-only providers of earlier releases writable, without a download', async () => {
     await using laptop = await openLaptop()
     const { cwd, stored, manifestFile } = await fillCache(laptop)
@@ -390,6 +415,27 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     await laptop.exec(init, { cwd })
     expect(await describeResult(cwd)).toMatchObject({ lock: both(foreign) })
     expect((await stat(join(cwd, LOCK_FILE))).mode & 0o777).toBe(0o666)
+  })
+
+  test('a failed init leaves the providers that were installed', async () => {
+    await using laptop = await openLaptop()
+    const { cwd } = await fillCache(laptop)
+    await laptop.write({ 'main.tf': `${MAIN}module "m" {}\n`, [LOCK_FILE]: both(foreign) }, cwd)
+    expect((await laptop.exec(init, { cwd })).code).toBe(1)
+    expect(existsSync(programOf(cwd))).toBe(true)
+  })
+
+  test('completes the lock file if another init installs the providers first', async () => {
+    await using laptop = await openLaptop()
+    const { cwd: other } = await fillCache(laptop)
+    const cwd = await laptop.project({ 'main.tf': MAIN })
+    const client = join(laptop.home, init[0] ?? '')
+    const script = `#!/bin/sh
+      [ -f ${LOCK_FILE} ] && cp -R "${other}/.terraform/providers" .terraform
+      exec "${first?.program}" "$@"`
+    await writeFile(client, script, { mode: 0o755 })
+    expect((await laptop.exec([client, 'init'], { cwd })).code).toBe(0)
+    expect((await readFile(join(cwd, LOCK_FILE), 'utf8')).match(/"h1:/g)).toHaveLength(2)
   })
 
   test('keeps a change that was made to the lock file while providers were being prepared', async () => {

@@ -59,13 +59,14 @@ export async function openLockFile(path: string): Promise<LockFile> {
  * Puts verified entries into a lock file for the time of one `init`, in place of those for the same providers. If this
  * process is killed, the file stays valid.
  * @returns a function that takes back what the client has not adopted. It resolves to false if the client has chosen a
- *   locked version whose entry was replaced: the file is then as it was before, and the client must run again.
+ *   locked version whose entry was replaced, or has succeeded without installing an offered provider. The file is then as
+ *   it was before, and the client must run again.
  * @throws Error if the file has changed since it was opened; plain system errors
  */
 export async function offerEntries(
   { path, text, entries: before = [] }: LockFile,
   offered: readonly LockEntry[],
-): Promise<() => Promise<boolean>> {
+): Promise<(hasSucceeded: boolean) => Promise<boolean>> {
   const findIn = (entries: readonly LockEntry[], { source }: LockEntry) => entries.find((it) => it.source === source)
   const written = formatLockFile(
     [
@@ -78,7 +79,7 @@ export async function offerEntries(
   if ((await openLockFile(path)).text !== text) throw new Error('the lock file has changed meanwhile')
   await (text === undefined ? writeAtomically(path, written) : rewriteLockFile(path, written))
 
-  return async () => {
+  return async (hasSucceeded) => {
     const { text: now, entries: found } = await openLockFile(path)
     if (now === undefined || found === undefined) return true
     const after = found.flatMap((entry) => (entry.hashes.includes(PENDING) ? (findIn(before, entry) ?? []) : [entry]))
@@ -86,11 +87,14 @@ export async function offerEntries(
       const locked = findIn(before, entry)?.version
       return locked !== undefined && locked !== entry.version && locked === findIn(found, entry)?.version
     })
+    // Another `init` that shares `.terraform/providers` may have installed the provider first.
+    const hasSkipped = hasSucceeded && offered.some((entry) => findIn(found, entry)?.hashes.includes(PENDING))
+    const isFinal = !hasLostHashes && !hasSkipped
     // A client does not write a file whose versions and hashes stay the same.
-    if (hasLostHashes || isDeepStrictEqual(summarize(after), summarize(before))) await restoreLockFile({ path, text })
+    if (!isFinal || isDeepStrictEqual(summarize(after), summarize(before))) await restoreLockFile({ path, text })
     else if (found.some(({ hashes }) => hashes.includes(PENDING)))
       await rewriteLockFile(path, formatLockFile(after, findWriter(now, after)))
-    return !hasLostHashes
+    return isFinal
   }
 }
 

@@ -1,4 +1,4 @@
-import { access, constants, lstat, readFile, rm, writeFile } from 'node:fs/promises'
+import { access, constants, lstat, readFile, rm, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { unlessMissing } from '../../base/files/storage-error.ts'
@@ -34,7 +34,7 @@ export interface Offer {
   readonly providers: readonly PreparedProvider[]
   readonly store: ProviderStore | undefined
   /** Leaves the lock file and `.terraform` as the client alone would have. False if the client must run again for that. */
-  withdraw(): Promise<boolean>
+  withdraw(hasSucceeded: boolean): Promise<boolean>
 }
 
 /**
@@ -75,6 +75,7 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
   const offered = providers.filter((provider) => !provider.isInstalled)
 
   await using undo = new AsyncDisposableStack()
+  let hasSucceeded = false
   let isFinal = true
   const completed = offered
     .filter(
@@ -87,7 +88,7 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     undo.use(await withWaitNotice(`waiting for another init in ${init.directory}`, locking))
     const takeBack = await offerEntries(lockFile, completed)
     undo.defer(async () => {
-      isFinal = await takeBack()
+      isFinal = await takeBack(hasSucceeded)
     })
   }
   const config = `${env.TF_CLI_CONFIG_FILE}.prepared`
@@ -97,14 +98,22 @@ export async function createOffer(init: InitCommand, given: OfferParts, skipped:
     await writeFile(config, sources.withFilesystemMirror(staging), { mode: 0o600 })
     const mayLink = session.settings.linkMode === 'link'
     for (const { entry, digest, manifest } of offered) {
-      await store.copyTo(digest, manifest, join(staging, entry.source, entry.version, PLATFORM), { mayLink })
+      const staged = join(staging, entry.source, entry.version, PLATFORM)
+      await store.copyTo(digest, manifest, staged, { mayLink })
       const outdated = findInstalled(entry)
-      if (outdated !== undefined) await rm(outdated.path, { recursive: true })
+      if (outdated === undefined) continue
+      await rm(outdated.path, { recursive: true })
+      // A client that fails early installs nothing in its place, and other root modules may share the directory.
+      undo.defer(() => symlink(staged, outdated.path, 'junction').catch(() => undefined))
     }
   }
   const opened = undo.move()
   const offerEnv = offered.length > 0 ? { ...withoutAutomaticCache(env), TF_CLI_CONFIG_FILE: config } : env
-  const withdraw = () => opened.disposeAsync().then(() => isFinal)
+  const withdraw = async (isSuccess: boolean): Promise<boolean> => {
+    hasSucceeded = isSuccess
+    await opened.disposeAsync()
+    return isFinal
+  }
   return { ...forecast, env: offerEnv, providers, store, withdraw }
 }
 

@@ -2,6 +2,7 @@ import { createHash, randomUUID } from 'node:crypto'
 import { constants, createReadStream, type Stats } from 'node:fs'
 import {
   chmod,
+  chown,
   copyFile,
   link,
   lstat,
@@ -148,9 +149,13 @@ export class ProviderStore {
     for (const { name } of files) {
       const [from, to] = [this.pathOf(digest, name), join(target, name)]
       await mkdir(dirname(to), { recursive: true })
+      // The new directory has the owner and group that a new file would get. Links and copies keep those of the original.
+      const [file, { uid, gid }] = await Promise.all([stat(from), stat(dirname(to))])
+      const isSameOwner = file.uid === uid && file.gid === gid
       await copyFile(from, to, constants.COPYFILE_FICLONE_FORCE)
-        .catch((error: unknown) => (mayLink ? link(from, to) : Promise.reject(error)))
+        .catch((error: unknown) => (mayLink && isSameOwner ? link(from, to) : Promise.reject(error)))
         .catch(() => copyFile(from, to))
+      if (!isSameOwner) await chown(to, uid, gid).catch(() => undefined)
       await utimes(to, now, now)
     }
     await utimes(join(this.#entry(digest), 'manifest.json'), now, now).catch(() => undefined)

@@ -44,12 +44,12 @@ export async function runInit(
   const { providers = [], store } = offer ?? {}
   if (init.installsProviders && !runner.interrupted.aborted)
     await unshareOthers(init, providers, session).catch((error: Error) => warn(error.message))
-  let isFinal = true
-  const ending = await runner.run(offer?.words ?? init.words, offer?.env ?? env).finally(async () => {
-    isFinal = (await offer?.withdraw()) ?? true
+  const ending = await runner.run(offer?.words ?? init.words, offer?.env ?? env).catch(async (error: unknown) => {
+    await offer?.withdraw(false)
+    throw error
   })
-  if (!isFinal) {
-    warn('the client kept a locked version that it was expected to upgrade; running init again with its locked hashes')
+  if ((await offer?.withdraw(ending === 0)) === false) {
+    warn('the client did not install a prepared provider; running init again so that the lock file is complete')
     return await runInit(init, parts, { prepare: false })
   }
   if (ending !== 0 && !isRetry && !runner.interrupted.aborted) {
