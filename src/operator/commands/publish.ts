@@ -63,7 +63,7 @@ async function publish(command: Command, words: readonly string[], options: Opti
   }
   await using resources = new AsyncDisposableStack()
   const release = await (isModule ? readModuleRelease(files, options, resources) : readProviderRelease(files))
-  const { errors } = release
+  const errors = [...release.errors, ...(isModule ? checkVersion(version) : [])]
   const warnings = [...(options.force ? errors : []), ...release.warnings]
   const listing = formatListing(release, warnings, options)
   if (options.dryRun && !options.json) await print(listing)
@@ -133,6 +133,12 @@ function parseArguments(words: readonly string[]) {
   if (version !== undefined) parseArgument(() => assertItemVersion(kind, version))
   else if (kind === 'module') throw wrongUse(`a module needs a version: ${address} 1.2.0`)
   return { files, address, version, isModule: kind === 'module' }
+}
+
+/** Clients read `4821937` as 4821937.0.0, which outranks every real version. A date such as `20261227` may be meant. */
+function checkVersion(version = ''): string[] {
+  const isCommit = /^(?!20\d{6,12}$)[\da-f]{7,}$/.test(version)
+  return isCommit ? [`${version} looks like a commit ID. Pass a version such as 1.2.0 or 1.2.0-g${version}.`] : []
 }
 
 function isAddress(word: string): boolean {

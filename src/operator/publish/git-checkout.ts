@@ -5,13 +5,14 @@ import { promisify } from 'node:util'
 
 /** What git knows about a directory, including its submodules. Paths are relative to that directory. */
 export interface Checkout {
+  /** A submodule that is not checked out is one path that ends in a slash. */
   readonly tracked: readonly string[]
   /** Neither tracked nor ignored. A repository that is not a submodule is one path that ends in a slash. */
   readonly untracked: readonly string[]
   /** Tracked files that differ from the last commit, or are deleted. */
   readonly changed: readonly string[]
-  /** Submodules that are not checked out. */
-  readonly emptySubmodules: readonly string[]
+  /** Tracked files that git stores through a filter other than Git LFS. */
+  readonly filtered: readonly string[]
 }
 
 const LIMIT_MS = 120_000
@@ -20,23 +21,24 @@ const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
 export async function readCheckout(directory: string): Promise<Checkout> {
-  const index = await git(directory, 'ls-files', '--stage')
+  const index = await git(directory, ['ls-files', '--stage'])
+  const pathOf = (line: string): string => line.slice(line.indexOf('\t') + 1)
   const checkout = {
     tracked: [] as string[],
-    untracked: await git(directory, 'ls-files', '--others', '--exclude-standard'),
+    untracked: await git(directory, ['ls-files', '--others', '--exclude-standard']),
     // This fails before the first commit.
-    changed: await git(directory, 'diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--').catch(
+    changed: await git(directory, ['diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--']).catch(
       (): string[] => [],
     ),
-    emptySubmodules: [] as string[],
+    filtered: await findFiltered(directory, index.map(pathOf)),
   }
   for (const line of index) {
-    const path = line.slice(line.indexOf('\t') + 1)
+    const path = pathOf(line)
     if (!line.startsWith(SUBMODULE_MODE)) checkout.tracked.push(path)
-    else if (!existsSync(join(directory, path, '.git'))) checkout.emptySubmodules.push(path)
+    else if (!existsSync(join(directory, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
       const inner = await readCheckout(join(directory, path))
-      for (const key of ['tracked', 'untracked', 'changed', 'emptySubmodules'] as const) {
+      for (const key of ['tracked', 'untracked', 'changed', 'filtered'] as const) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }
     }
@@ -44,13 +46,21 @@ export async function readCheckout(directory: string): Promise<Checkout> {
   return checkout
 }
 
-async function git(cwd: string, command: string, ...args: string[]): Promise<string[]> {
+async function findFiltered(directory: string, paths: readonly string[]): Promise<string[]> {
+  // Three fields for each path: the path, the attribute, and its value.
+  const fields = await git(directory, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
+  return paths.filter((_, index) => !/^(?:unspecified|unset|lfs|)$/.test(fields[3 * index + 2] ?? ''))
+}
+
+async function git(cwd: string, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
   // Git sets these for its hooks. They would make it take `cwd` for the top of the repository.
   const { GIT_DIR, GIT_WORK_TREE, GIT_INDEX_FILE, ...env } = process.env
   try {
     const options = { cwd, env, timeout: LIMIT_MS, maxBuffer: MAX_OUTPUT_BYTES }
-    const { stdout } = await promisify(execFile)('git', [command, '-z', ...args], options)
-    return stdout.split('\0').slice(0, -1)
+    const running = promisify(execFile)('git', [command, '-z', ...args], options)
+    // If git ends early, its own error says why.
+    running.child.stdin?.on('error', () => undefined).end(input)
+    return (await running).stdout.split('\0').slice(0, -1)
   } catch (cause) {
     const { code, stderr, message } = cause as NodeJS.ErrnoException & { stderr?: string }
     const reason = code === 'ENOENT' ? 'git is not installed' : (stderr || message).trim().replaceAll(/\s+/g, ' ')

@@ -42,9 +42,10 @@ async function readRelease(root: string, patterns: Patterns, resources: AsyncDis
   const { files, errors } = layOut(chosen)
   const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
   const findings = await checkModule(files, { leftOut })
+  const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof Patterns): string[] =>
     patterns[option]
-      .filter((pattern) => !pattern.startsWith('!') && ![...reasons.keys()].some(patternMatcher([pattern])))
+      .filter((pattern) => !pattern.startsWith('!') && !known.some(patternMatcher([pattern])))
       .map((pattern) => `--${option} ${pattern} matches no file. Patterns are relative to the module.`)
   return {
     files,

@@ -3,6 +3,7 @@ import { join, posix, relative, sep } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
+import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
 import { type Checkout, readCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
@@ -29,6 +30,8 @@ export const REASONS = {
 export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
+  /** The tracked paths that are not checked out. */
+  readonly absent: readonly string[]
   readonly errors: readonly string[]
   readonly warnings: readonly string[]
 }
@@ -38,6 +41,10 @@ interface GitView {
   readonly isTracked: Matcher
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
+  /** As in `Checkout`. */
+  readonly filtered?: readonly string[]
+  /** True in a checkout that git cannot list. */
+  readonly isGuess?: boolean
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
@@ -47,7 +54,7 @@ const SECRET = new RegExp(
   [
     /(?:^|\/)(?:\.env(?:\.(?!example|sample|template)[^/]+)?|\.envrc|\.netrc|\.npmrc|\.git-credentials|gha-creds-[^/]*\.json)$/,
     /(?:^|\/)(?:\.terraformrc|\.tofurc|terraform\.rc|credentials\.tfrc\.json|crash\.log|tfplan(?:\.json)?|[^/]*\.tfplan)$/,
-    /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
+    /(?:^|\/)(?:\.(?:aws|ssh|hg)\/|[^/]*\.tfstate[~-][^/]*(?<!\.tf|\.tofu)$|[^/]*\.tfvars(?:~|\.bak|\.swp)$)/,
     /^(?:[^/]*\.tfvars|override\.(?:tf|tofu))(?:\.json)?$/,
   ]
     .map(({ source }) => source)
@@ -75,12 +82,26 @@ export async function selectFiles(source: ModuleSource, { include, exclude }: Pa
   const paths = source.entries.map(({ path }) => path)
   const secrets = paths.filter((path) => SECRET.test(path) && !isIncluded(path) && reasonToLeaveOut(path) === undefined)
   const present = new Set(paths.map((path) => path.normalize()))
-  const absent = (git.expected ?? []).filter(
-    (path) => !present.has(path.normalize()) && reasonToLeaveOut(path) === undefined,
+  const published = (some: readonly string[] = []) => some.filter((path) => reasonToLeaveOut(path) === undefined)
+  const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
+  const filtered = published(git.filtered).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
+  const doubtful = paths.filter(
+    (path) => git.isGuess && isModuleFile(path) && reasonToLeaveOut(path) === REASONS.ignored,
   )
   return {
     reasonToLeaveOut,
-    errors: naming('These tracked files are not checked out (see git sparse-checkout disable)', absent),
+    absent,
+    errors: [
+      ...naming(
+        'These tracked files are not checked out (see git submodule update --init, git sparse-checkout disable, or --exclude)',
+        published(absent),
+      ),
+      ...naming(
+        'Git stores these files through a filter such as git-crypt, so they may be decrypted secrets (--exclude them, or --include them by name)',
+        filtered,
+      ),
+      ...naming('Git may track these files although .gitignore lists them (--include or --exclude them)', doubtful),
+    ],
     warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
   }
 }
@@ -106,13 +127,14 @@ async function queryGit(source: ModuleSource): Promise<GitView> {
   if (local.workTree === undefined) return await byIgnoreFiles()
   const consequence = 'so only .gitignore decides what is left out'
   const checkout = await readCheckout(local.top).catch((error: Error) => error)
-  if (checkout instanceof Error)
-    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
+  if (checkout instanceof Error) {
+    return { ...(await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)), isGuess: true }
+  }
   if (checkout.tracked.length > 0) return viewOfCheckout(checkout)
   return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
 }
 
-function viewOfCheckout({ tracked, untracked, changed, emptySubmodules }: Checkout): GitView {
+function viewOfCheckout({ tracked, untracked, changed, filtered }: Checkout): GitView {
   // macOS may spell a name with other code points than git does.
   const trackedPaths = new Set(tracked.flatMap((path) => withDirectories(path.normalize())))
   const untrackedPaths = new Set(untracked.map((path) => path.normalize()))
@@ -122,11 +144,9 @@ function viewOfCheckout({ tracked, untracked, changed, emptySubmodules }: Checko
   return {
     isTracked,
     expected: tracked.filter((path) => !changedPaths.has(path)),
+    filtered,
     reasonToLeaveOut: (path) => (isTracked(path) ? undefined : isUntracked(path) ? REASONS.untracked : REASONS.ignored),
-    warnings: [
-      ...naming('These files were changed or deleted since the last commit', changed),
-      ...naming('These submodules are empty until you run git submodule update --init', emptySubmodules),
-    ],
+    warnings: naming('These files were changed or deleted since the last commit', changed),
   }
 }
 

@@ -64,7 +64,9 @@ export async function checkModule(files: PackageFiles, { leftOut = [], signal }:
     }
   }
   const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
-  for (const error of await checkContents(tree, usedFiles, { files, leftOut, signal })) errors.add(error)
+  const contents = await checkContents(tree, usedFiles, { files, leftOut, signal })
+  for (const error of contents.errors) errors.add(error)
+  for (const warning of contents.warnings) warnings.add(warning)
   const inner = offered.find((top) => /^[^/]+$/.test(top) && offered.every((path) => `${path}/`.startsWith(`${top}/`)))
   if (usedFiles.every((path) => texts.get(path)?.trim() === '')) {
     errors.add('The module is empty: it has no configuration outside of examples and tests. Check the directory.')
@@ -110,8 +112,9 @@ async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
   { files, leftOut = [], signal }: CheckOptions & { readonly files: PackageFiles },
-): Promise<string[]> {
+): Promise<Findings> {
   const errors: string[] = []
+  const warnings: string[] = []
   const readers = new Map<string, string>()
   const created = new Set<string>()
   for (const file of usedFiles) {
@@ -136,8 +139,9 @@ async function checkContents(
     if (created.has(path) || published.has(path)) continue
     if (isOutside(path)) errors.push(`${place} uses ${path}, which is outside the module. Move it into the module.`)
     else if (absent.has(path)) errors.push(`${place} uses ${path}, which is left out. Add it with --include.`)
+    else warnings.push(`${place} uses ${path}, which does not exist. Unless the module creates it, build it first.`)
   }
-  return errors
+  return { errors, warnings }
 }
 
 /** A file that does not parse has been reported already. */

@@ -38,7 +38,9 @@ export function listedFiles(sums: string): string[] {
 
 /** True for a file or directory that tools leave in a module, and that is never served. State files contain secrets. */
 export function isWorkingFile(name: string): boolean {
-  return /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*|.*\.tfstate(?:\..*)?)$/.test(name)
+  // Configuration and templates may be named after state, such as `main.tfstate.tf`.
+  const isState = /\.tfstate(?:\.|$)/.test(name) && !/\.(?:(?:tf|tofu)(?:\.json)?|tftpl|tpl)$/.test(name)
+  return isState || /^(?:\.git|\.terraform|\.terragrunt-cache|__MACOSX|\.DS_Store|\._.*)$/.test(name)
 }
 
 /**

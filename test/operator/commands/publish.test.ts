@@ -73,6 +73,25 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
       files: ['main.tf', 'notes/a.txt'],
       stderr: expect.stringContaining('git is not installed'),
     })
+    const forced = await checkout({ '.gitignore': '*_override.tf', 'main.tf': TF, 'a_override.tf': TF })
+    expect(await preview([forced, NETWORK, '1.0.0'], { PATH: forced })).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/may track these.*: a_override\.tf/),
+    })
+    expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
+  })
+
+  test('is rejected if git stores a file through a filter, which may encrypt it', async () => {
+    const attributes = 'keys/** filter=git-crypt\n*.zip filter=lfs\n*.md -filter\n'
+    const top = await checkout({ 'net/main.tf': TF, 'net/keys/a.pem': '', 'net/a.zip': '', 'net/keys/b.md': '' })
+    const directory = await write(join(top, 'net'), { '.gitattributes': attributes })
+    expect(await previewModule(directory, '--include', 'keys/')).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/decrypted.*: keys\/a\.pem\.\n/),
+    })
+    for (const option of ['--include', '--exclude']) {
+      expect((await previewModule(directory, option, 'keys/a.pem')).code).toBe(0)
+    }
   })
 
   test('is rejected if the checkout lacks tracked content', async () => {
@@ -130,7 +149,11 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
       stderr: expect.stringContaining('since the last commit: .gitmodules, old.tf, lib/main.tf.'),
     })
     await rm(join(directory, 'lib'), { recursive: true })
-    expect((await previewModule(directory)).stderr).toContain('git submodule update --init: lib.')
+    expect(await previewModule(directory)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/git submodule update --init.*: lib\/\./),
+    })
+    expect((await previewModule(directory, '--exclude', 'lib/')).stderr).not.toContain('lib/')
   })
 })
 
@@ -198,6 +221,26 @@ describe('a module', () => {
       'examples/a/main.tf': calling('../../../other'),
     })
     expect((await previewModule(directory)).code).toBe(0)
+  })
+
+  test('keeps configuration that is named after state', async () => {
+    const kept = ['a.tfstate-bucket.tf', 'a.tfstate.tf', 'a.tfstate.tftpl', 'a.tfstate.tofu.json']
+    const files = Object.fromEntries(kept.map((name) => [name, name.endsWith('.tf') ? 'locals {}' : '{}']))
+    const directory = await directoryWith({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
+    expect((await previewModule(directory)).files).toEqual(kept)
+  })
+
+  test.each([
+    ['4821937', 2],
+    ['3f2a9c1e', 2],
+    ['20261227', 0],
+  ])('is rejected if its version is a commit ID: %s exits with %i', async (version, code) => {
+    expect((await preview([await directoryWith({ 'main.tf': TF }), NETWORK, version])).code).toBe(code)
+  })
+
+  test('gets a warning if it reads a file that does not exist', async () => {
+    const { code, stderr } = await previewModule(await directoryWith({ 'main.tf': using('build/lambda.zip') }))
+    expect([code, stderr]).toEqual([0, expect.stringContaining('main.tf:1 uses build/lambda.zip, which does not')])
   })
 
   test('whose version is a tag with a slash gets the version to pass', async () => {
