@@ -1,11 +1,14 @@
-import { mkdir } from 'node:fs/promises'
+import { hash } from 'node:crypto'
+import { mkdir, readdir } from 'node:fs/promises'
 import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../../admin-api/publish.ts'
+import { MirrorError } from '../../base/errors.ts'
 import { unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { PublishedItem } from '../operations/published.ts'
+import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import type { BucketStore } from './bucket-store.ts'
@@ -26,7 +29,7 @@ import {
 } from './releases.ts'
 import { CLOCK_SKEW_MS } from './signing.ts'
 import { surveyDirectory } from './survey.ts'
-import { hideUnpublished, type TombstoneStore, Tombstones } from './tombstones.ts'
+import { hideUnpublished, type TombstoneStore, Tombstones, withEarlier } from './tombstones.ts'
 import { createModuleUpstream, createProviderUpstream } from './upstreams.ts'
 
 /** Requests for unknown addresses cause at most one survey in this time. */
@@ -41,6 +44,8 @@ export interface InHouseParts extends ModuleParts {
   readonly ownKey: () => Promise<PrivateKey>
   /** As in `readOriginKeys`. */
   readonly hasWorked: (keyFile: string) => Promise<boolean>
+  /** In `stateDir`. */
+  readonly records: RecordStore
   readonly shutdown: AbortSignal
   readonly log: Log
 }
@@ -85,9 +90,9 @@ export async function openOriginDirectory(
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   const { minFree } = archives
   const store = new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree, dataDir })
-  const tombstones = new Tombstones(
-    parts.tombstones ?? new DirectoryTombstones({ hostname, root: filesystem, stateDir, report }),
-  )
+  const onDisk = new DirectoryTombstones({ hostname, root: filesystem, stateDir, report })
+  // A fleet may have begun as a single mirror.
+  const tombstones = new Tombstones(parts.tombstones ? withEarlier(parts.tombstones, onDisk) : onDisk)
   return {
     root: filesystem,
     hosts,
@@ -102,7 +107,7 @@ export async function openOriginDirectory(
 
 /** Opens an in-house origin. Nothing runs until `start`. @throws MirrorError `CONFIGURATION` */
 export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts): Promise<InHouseOrigin> {
-  const { bucket, ownKey, limits, shutdown, log } = parts
+  const { bucket, ownKey, limits, records, shutdown, log } = parts
   const directory = await openOriginDirectory(hostname, {
     ...parts,
     report: logOnce(hostname, log),
@@ -166,8 +171,11 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
         originKeys.assertUsable(Date.now())
         if (rules.keys === undefined) await signingKey()
       }
-      if (bucket === undefined) await withStorageErrors('create', root, () => mkdir(root, { recursive: true }))
-      return await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
+      const used = ['published-to', hash('sha256', root)]
+      if (bucket === undefined) await prepareRoot(root, { isUsed: (await records.get(used)) !== undefined })
+      const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
+      if (bucket === undefined) await records.put(used, { root }).catch(warn('remember the directory'))
+      return result
     },
     async start() {
       const logKey = async (): Promise<void> => {
@@ -183,6 +191,17 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       ])
     },
   }
+}
+
+/** Files that are published in place of a volume disappear when it is mounted again. @throws MirrorError `STORAGE_*` */
+async function prepareRoot(root: string, { isUsed }: { isUsed: boolean }): Promise<void> {
+  await withStorageErrors('publish to', root, async () => {
+    if (!isUsed) await mkdir(root, { recursive: true })
+    else if ((await unlessMissing(readdir(root), [])).length === 0) {
+      const message = `${root} is missing or empty, although versions were published to it; mount or restore it, or start over with mkdir -p ${root}/modules`
+      throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
+    }
+  })
 }
 
 /** Reads from both, and writes to the bucket. A fleet that only publishes needs no directory. */

@@ -21,7 +21,7 @@ import { openOwnKey, signChecksums } from './signing.ts'
 export interface InHouseOriginsParts {
   /** A reload replaces its sections. */
   readonly config: Config
-  /** In `stateDir`. They remember which key files have worked. */
+  /** In `stateDir`. They remember which key files have worked, and which directories were published to. */
   readonly records: RecordStore
   readonly workspaces: Workspaces
   readonly limitsOf: (config: Config) => ModuleLimits
@@ -125,7 +125,7 @@ export class InHouseOrigins {
   async #open(hostname: Hostname, config: Config): Promise<InHouseOrigin> {
     const { sharedStore, records, limitsOf, ...shared } = this.#parts
     const hasWorked = async (file: string) => (await records.get(recordOf(file))) !== undefined
-    const parts = { ...shared, config, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
+    const parts = { ...shared, config, records, hasWorked, limits: limitsOf(config), ownKey: () => this.#openOwnKey() }
     // Only a fleet loads the code for buckets.
     const bucket = sharedStore && new (await import('./bucket-store.ts')).BucketStore(sharedStore, parts)
     return await openInHouseOrigin(hostname, { ...parts, bucket })

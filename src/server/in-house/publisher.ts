@@ -19,7 +19,7 @@ import type { ModuleTree } from '../upstream/module-upstream.ts'
 import { Directory } from './directory.ts'
 import { type ModuleParts, openModuleArchive } from './module-trees.ts'
 import { readProviderReleases } from './provider-files.ts'
-import { checkModuleTree, checkProviderRelease, type ReleaseRules } from './release-check.ts'
+import { checkModuleTree, checkProviderRelease, findSignatureFault, type ReleaseRules } from './release-check.ts'
 import { type FileProblem, formatProblem, type ProviderRelease, type ReleaseStore } from './releases.ts'
 
 const MAX_FILES = 100
@@ -105,7 +105,10 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     digests,
     async findPublished() {
       const published = findRelease(await store.providers(address), upload, version)
-      return published && (await packageDigests(published))
+      const fault = published && (await findSignatureFault(published, parts))
+      if (fault === undefined) return published && (await packageDigests(published))
+      const subject = { address: formatItemAddress(upload.item), version }
+      throw versionExists(subject, `the stored copy has no valid signature for the origin's "keys" (${fault})`)
     },
     add: () => store.addProvider(address, release, paths),
   })

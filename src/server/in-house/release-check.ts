@@ -13,10 +13,8 @@ export interface ReleaseRules {
 }
 
 /** Verifies the signature and the digests of a release now. Otherwise the cache does that when a client requests it. */
-export async function checkProviderRelease(
-  { packages, sums, signature }: ProviderRelease,
-  { keys, expiredKeys }: ReleaseRules,
-): Promise<FileProblem[]> {
+export async function checkProviderRelease(release: ProviderRelease, rules: ReleaseRules): Promise<FileProblem[]> {
+  const { packages, sums, signature } = release
   const [first] = packages
   const problems: FileProblem[] = []
   for (const { filename: path, findDamage } of packages) {
@@ -25,11 +23,9 @@ export async function checkProviderRelease(
     problems.push({ path, level: 'rejected', text: `is damaged: ${damage}`, remedy: 'Copy or pack it again.' })
   }
   if (first === undefined || sums === undefined) return problems
-  try {
-    if (keys && signature) await verifySignature(sums, signature, keys, { now: new Date(), expiredKeys })
-  } catch (error) {
-    if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
-    const text = `has an invalid signature: ${error.fields.reason}`
+  const fault = signature && (await findSignatureFault(release, rules))
+  if (fault !== undefined) {
+    const text = `has an invalid signature: ${fault}`
     const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
     problems.push({ path: first.filename, level: 'rejected', text, remedy })
   }
@@ -39,6 +35,22 @@ export async function checkProviderRelease(
     problems.push({ path, level: 'rejected', text: 'does not have the digest that SHA256SUMS lists', remedy })
   }
   return problems
+}
+
+/** Why the publishers' keys do not verify a release. Undefined if they do, or if the mirror signs. */
+export async function findSignatureFault(
+  { sums, signature }: ProviderRelease,
+  { keys, expiredKeys }: ReleaseRules,
+): Promise<string | undefined> {
+  if (keys === undefined) return undefined
+  if (sums === undefined || signature === undefined) return 'it is not signed'
+  try {
+    await verifySignature(sums, signature, keys, { now: new Date(), expiredKeys })
+    return undefined
+  } catch (error) {
+    if (!isMirrorError(error) || !error.is('SIGNATURE_INVALID', 'KEY_UNREADABLE')) throw error
+    return error.fields.reason
+  }
 }
 
 /** The links of a module that lead nowhere, or out of it. */

@@ -77,6 +77,15 @@ export class Tombstones {
   }
 }
 
+/** Writes to `store`, and also keeps what `earlier` has reserved. */
+export function withEarlier(store: TombstoneStore, earlier: TombstoneStore): TombstoneStore {
+  return {
+    list: async () => (await Promise.all([earlier.list(), store.list()])).flat(),
+    put: (tombstone) => store.put(tombstone),
+    delete: (tombstone) => earlier.delete(tombstone).then(() => store.delete(tombstone)),
+  }
+}
+
 /** A store without its unpublished versions, whose files may be read-only, or may have been copied in again. */
 export function hideUnpublished(store: ReleaseStore, tombstones: Tombstones, report?: ReportProblem): ReleaseStore {
   const hide = async <T extends { version: Version }>(item: ItemAddress, releases: readonly T[]): Promise<T[]> => {

@@ -1,6 +1,6 @@
 import { hash, randomBytes } from 'node:crypto'
 import { once } from 'node:events'
-import { glob, readdir, rm, symlink, utimes } from 'node:fs/promises'
+import { glob, mkdir, readdir, rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -28,6 +28,7 @@ import {
   serve,
   TOOL,
   trusting,
+  write,
   zipOf,
 } from './in-house-fixture.ts'
 
@@ -89,11 +90,35 @@ test('a version is listed at once, can be published again, and is never replaced
   expect((await runCommand(await publishing(mirror, [archive, NETWORK, '1.3.0']))).code).toBe(0)
   expect(await moduleVersions(mirror)).toEqual(['1.2.0', '1.3.0'])
 
-  await rm(root, { recursive: true })
+  for (const name of [HOST, 'modules']) await rm(join(root, name), { recursive: true })
   expect(await publish(mirror, other, TOOL)).toMatch(/^1 .*clients have installed different files/)
   expect(await publish(mirror, { 'main.tf': '# other' }, NETWORK, '1.2.0')).toMatch(/^1 .*clients have installed/)
   expect(await publish(mirror, dist, TOOL)).toMatch(/^0 Published/)
   expect(await publish(mirror, module, NETWORK, '1.2.0')).toMatch(/^0 Published/)
+})
+
+test('nothing is published to a directory that has gone, or to its empty mount point', async () => {
+  const root = await directoryWith()
+  await using mirror = await serve(root)
+  const publishNext = () => publish(mirror, { 'main.tf': '# next' }, NETWORK, '1.1.0')
+  await publish(mirror, { 'main.tf': '# first' }, NETWORK, '1.0.0')
+  await rm(root, { recursive: true })
+  expect(await publishNext()).toMatch(/^1 .*is missing or empty/)
+  await mkdir(root)
+  await mirror.restart()
+  expect(await publishNext()).toMatch(/^1 .*is missing or empty/)
+  await mkdir(join(root, 'modules'))
+  expect(await publishNext()).toMatch(/^0 Published/)
+})
+
+test("a version that the origin's keys do not verify is not called published", async () => {
+  const root = await directoryWith()
+  await write(join(root, TOOL), await release('1.0.0', { sums: await createOriginKey() }))
+  await write(join(root, TOOL), await release('2.0.0'))
+  await using mirror = await serve(root, await trusting(key))
+  for (const version of ['1.0.0', '2.0.0']) {
+    expect(await publish(mirror, await release(version, { sums: key }), TOOL)).toMatch(/^1 .*no valid signature/)
+  }
 })
 
 test('an upload that is not valid says why, and leaves nothing', async () => {

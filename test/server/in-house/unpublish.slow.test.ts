@@ -205,6 +205,22 @@ describe('a fleet', () => {
     await expect.poll(() => moduleFiles(down, '1.0.0'), SOON).toEqual({ 'main.tf': '# fixed' })
   }, 90_000)
 
+  test('keeps the reservations that a single mirror left in the directory, until they are forgotten', async () => {
+    const root = await directoryWith()
+    const copy = () => write(root, { [`${MODULES}/1.0.0.zip`]: zipOf({ 'main.tf': '# leak' }) })
+    await copy()
+    {
+      await using single = await serve(root)
+      await operate(single, 'unpublish', NETWORK, '1.0.0', '--yes')
+    }
+    await copy()
+    await using fleet = await openFleet()
+    const replica = await fleet.start(await configWith(root))
+    expect(await moduleVersions(replica)).toEqual([])
+    await operate(replica, 'unpublish', NETWORK, '1.0.0', '--yes', '--forget')
+    expect(await publish(replica, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 Published/)
+  })
+
   test('deletes an old file that no version names, unless a record is invalid', async () => {
     await using fleet = await openFleet()
     const replica = await fleet.start(await configWith())
