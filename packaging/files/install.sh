@@ -22,6 +22,7 @@ glibc_sha256='@GLIBC_SHA256@'
 say() { printf 'terramirror: %s\n' "$*" >&2; }
 fail() { say "$*"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
+is_curl_confined() { case $(command -v curl) in */snap/bin/*) true ;; *) false ;; esac; }
 is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
 show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | sed 's/^/  /' >&2; }
 
@@ -76,7 +77,7 @@ open_work_directory() {
   fi
   trap 'rm -rf "$work"' EXIT
   trap 'exit 130' HUP INT TERM
-  find "$releases" -mindepth 1 -maxdepth 1 -name 'work.*' -mmin +120 -exec rm -rf {} \; 2>/dev/null || true
+  find "$releases" -mindepth 1 -maxdepth 1 -name 'work.??????' -mmin +120 -exec rm -rf {} \; 2>/dev/null || true
   echo '#!/bin/sh' 2>/dev/null >"$work/probe" || fail "cannot write to $releases; is the disk full?"
   chmod 755 "$work/probe"
   "$work/probe" 2>/dev/null || fail "programs cannot run in $directory, which may be mounted noexec; name another directory: sh -s DIRECTORY"
@@ -98,8 +99,9 @@ recall_arguments() {
 
 # download URL FILE [CA_FILE]
 download() {
-  if has curl; then
-    curl --fail --silent --show-error --globoff --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
+  if has curl && ! { is_curl_confined && has wget; }; then
+    # Without --location, curl would save the body of a redirect. The command itself follows none.
+    curl --fail --silent --show-error --globoff --location --max-redirs 0 --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
   elif wget --help 2>&1 | grep -q ca-certificate; then
     wget --no-verbose --tries 1 --timeout 60 ${3:+--ca-certificate "$3"} -O "$2" "$1"
   else
@@ -131,6 +133,7 @@ unpack() {
   say "cannot download $url, so nothing was installed"; show_log
   ! grep -Eq ' 404($|[: ])' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
   ! grep -q 'TLS error from peer' "$work/log" || advice='This wget cannot connect on its own. Install curl or openssl.'
+  ! is_curl_confined || has wget || advice='The curl of Snap cannot write to most directories. Install wget, or curl with apt.'
   [ -s "$work/log" ] || advice="Check that $releases has 200 MB of free space."
   fail "$advice"
 }
@@ -210,7 +213,7 @@ activate_release() {
   # A release stays for two days after it was replaced, because commands may still be running from it.
   case $previous in "$releases"/*) touch -c "$previous" ;; esac
   touch -c "$releases/$release"
-  find "$releases" -mindepth 1 -maxdepth 1 -mtime +1 -exec rm -rf {} \; 2>/dev/null || true
+  find "$releases" -mindepth 1 -maxdepth 1 -name '????????????????' ! -name '*[!0-9a-f]*' -mtime +1 -exec rm -rf {} \; 2>/dev/null || true
 }
 
 report() {

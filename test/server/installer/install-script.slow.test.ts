@@ -119,8 +119,25 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await activeRelease()).not.toBe(first)
     expect(await listReleases()).toContain(first)
     await age()
+    const own = join(home, 'bin/.terramirror/work.yaml')
+    await writeFile(own, '').then(() => utimes(own, 0, 0))
     await install(nextScript)
-    expect(await listReleases()).toEqual([await activeRelease()])
+    expect(await listReleases()).toEqual([await activeRelease(), 'work.yaml'])
+  })
+
+  test.runIf(hasPrograms('wget'))('prefers wget to the curl of Snap, which cannot write everywhere', async () => {
+    await mkdir(join(home, 'snap/bin'), { recursive: true })
+    await symlink('/bin/false', join(home, 'snap/bin/curl'))
+    const child = start('sh', ['-c', 'PATH=$HOME/snap/bin:$PATH; sh -s bin'])
+    child.stdin.end(script)
+    expect(await finish(child)).toMatchObject({ code: 0 })
+  })
+
+  test('does not take a redirect for a damaged archive', async () => {
+    await using moved = createServer((_, outgoing) => outgoing.writeHead(301, { Location: mirror.url }).end())
+    await once(moved.listen(0, '127.0.0.1'), 'listening')
+    const { stderr } = await install(script, '--mirror', `http://127.0.0.1:${(moved.address() as AddressInfo).port}`)
+    expect(stderr).toMatch(/redirects.*by another URL/s)
   })
 
   test('several jobs can run it at once', async () => {
