@@ -11,9 +11,12 @@ import { unpackCommand } from './unpack-command.ts'
 
 const { env } = process
 const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
+/** The setup actions use npm's syntax, in which `~> 1.9` ends before 1.10, and `<= 1.9` includes 1.9.8. */
+const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
 
 async function run(): Promise<void> {
   const url = readUrl()
+  const wanted = PROGRAMS.flatMap(readWantedProgram)
   const ca = await findPrivateCa(url, {
     caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
@@ -21,18 +24,13 @@ async function run(): Promise<void> {
   const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
   const command = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
   process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
-  installPrograms(command, url)
+  installPrograms(wanted, command, url)
   await tellRunner('GITHUB_PATH', command.bin)
   await tellRunner('GITHUB_ENV', `TERRAMIRROR_URL=${url}`)
   await tellRunner('GITHUB_OUTPUT', `sha256=${sha256}`)
 }
 
-function installPrograms({ bin, program }: { bin: string; program: string }, url: URL): void {
-  const wanted = PROGRAMS.flatMap((name) => {
-    const version = readInput(`${name}-version`)
-    if (version === undefined) return []
-    return version === 'file' ? name : `${name}@${version}`
-  })
+function installPrograms(wanted: string[], { bin, program }: { bin: string; program: string }, url: URL): void {
   if (wanted.length === 0) return
   const { status } = spawnSync(process.execPath, [program, 'install', '--dir', bin, ...wanted], {
     env: { ...env, TERRAMIRROR_URL: url.href, PATH: [bin, env.PATH].join(delimiter) },
@@ -43,6 +41,14 @@ function installPrograms({ bin, program }: { bin: string; program: string }, url
 
 function readInput(name: string): string | undefined {
   return env[`INPUT_${name.toUpperCase()}`]?.trim() || undefined
+}
+
+function readWantedProgram(name: string): string[] {
+  const version = readInput(`${name}-version`)
+  if (version === undefined) return []
+  if (!AMBIGUOUS_RANGE.test(version)) return [version === 'file' ? name : `${name}@${version}`]
+  const remedy = 'write all three numbers, as in "~> 1.9.0" or ">= 1.9.0, < 2.0.0"'
+  throw new Error(`${name}-version: Terraform and the setup actions read "${version}" differently; ${remedy}`)
 }
 
 function readUrl(): URL {

@@ -86,6 +86,7 @@ test('a fingerprint replaces the CA file', async () => {
 test.each([
   ['another package than the pinned one', { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) }, 'update the input sha256'],
   ['a version that does not exist', { 'ca-file': 'ca.pem', 'tofu-version': '0.0.1' }, 'cannot install tofu@0.0.1'],
+  ['a range that a setup action reads differently', { 'tofu-version': '~> 1.11' }, 'write all three numbers'],
   ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
   ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
   ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
