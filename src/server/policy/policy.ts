@@ -111,6 +111,12 @@ export function judgeVersion(policy: Policy, address: string, facts: VersionFact
   return found
 }
 
+/** The objection to a version whose only date is that of a signature that is not valid. */
+export function judgeUnverified(policy: Policy, address: string, version: Version): Objection[] {
+  const reason = 'its age is unknown, because its signature cannot be verified'
+  return minimumAgeOf(policy, address, version) > 0 ? [objection(policy, 'minimumAge', reason)] : []
+}
+
 /**
  * How old a version of the item with this full address must be. The most specific rule wins: one with a version, then the
  * one with the fewest wildcards, then the longest age. Without `version`, it is the longest age that any version needs.

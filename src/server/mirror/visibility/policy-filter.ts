@@ -1,5 +1,5 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import { isMirrorError, isNotFound, isRefusal } from '../../../base/errors.ts'
 import { matchesAddress } from '../../../terraform/protocol/address-pattern.ts'
 import {
   formatItemAddress,
@@ -7,6 +7,7 @@ import {
   type ItemScope,
   type ItemVersion,
 } from '../../../terraform/protocol/item-address.ts'
+import { findProgram } from '../../../terraform/protocol/programs.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
@@ -19,6 +20,7 @@ import {
   isEnforced,
   judgeAddress,
   judgeRepository,
+  judgeUnverified,
   judgeVersion,
   minimumAgeOf,
   type Objection,
@@ -62,9 +64,13 @@ export class PolicyFilter implements Filter {
     report.requested(nameOf(item), ofAddress)
     const { isCurrent, ...result } = await this.#alikeIfAbsent(item, listing.get())
     const versions = listing.versionsOf(result.value)
-    const isResearched = result.outcome !== 'stale' && (await this.#research(item, versions, call))
+    const unverified = new Set<Version>()
+    const isResearched = result.outcome !== 'stale' && (await this.#research(item, versions, call, unverified))
     const isUnchanged = research.whileUnchanged()
     const judged = await this.judgeVersions(item, versions)
+    const address = formatItemAddress(item)
+    for (const version of findProgram(address) ? await this.listUndated(item, [...unverified]) : [])
+      judged.get(version)?.push(...this.#enforced.flatMap((policy) => judgeUnverified(policy, address, version)))
     for (const [version, objections] of judged) report.listed(nameOf({ ...item, version }), objections.filter(isNews))
     const visible = versions.filter((version) => !judged.get(version)?.some(isEnforced))
     const waiting = findWaiting(judged)
@@ -178,15 +184,24 @@ export class PolicyFilter implements Filter {
     return this.#policies.flatMap((policy) => judgeVersion(policy, address, facts, this.#parts.now()))
   }
 
-  /** False if the time did not suffice. */
-  async #research(item: ItemAddress, versions: readonly Version[], call: Call): Promise<boolean> {
+  /** False if the time did not suffice. Adds the versions that fail verification to `unverified`. */
+  async #research(
+    item: ItemAddress,
+    versions: readonly Version[],
+    call: Call,
+    unverified: Set<Version>,
+  ): Promise<boolean> {
     const { research, sources } = this.#parts
     if (needsOf(this.#enforced, wholeOf(item)) === undefined || sources.isSealed(item.address.hostname)) return true
     const candidates = versions.filter((version) => !this.#judge(item, { version }).some(isEnforced))
     const waiting = findWaiting(await this.judgeVersions(item, candidates)).map(({ version }) => version)
     return await researchLikelyChoices({ candidates, waiting }, call, async (version) => {
       const needs = needsOf(this.#enforced, { ...item, version })
-      const facts = needs === undefined ? { version } : await research.get({ ...item, version }, needs, call)
+      if (needs === undefined) return 'passes'
+      const facts = await research.get({ ...item, version }, needs, call).catch((error: unknown) => {
+        if (isRefusal(error)) unverified.add(version)
+        throw error
+      })
       return this.#judge(item, facts).some(isEnforced) ? 'hidden' : 'passes'
     })
   }
@@ -195,7 +210,11 @@ export class PolicyFilter implements Filter {
     const objection = objections.find(isEnforced)
     if (objection === undefined) return
     this.#parts.report.requested(nameOf(item), objections)
-    throw absent(item, new HiddenByPolicy(objection), this.#parts)
+    const [cause, until] = [new HiddenByPolicy(objection), findEnd(objections)]
+    // Installers show only this error. For providers and modules, `exec` requests an explanation.
+    if (Number.isFinite(until) && findProgram(formatItemAddress(item)))
+      throw notFound(item, waitingNotice(item, until), cause)
+    throw absent(item, cause, this.#parts)
   }
 
   /** The words of an origin for what it does not have would tell that apart from what is hidden. */
@@ -230,9 +249,14 @@ function isNews({ rule }: Objection): boolean {
 /** The versions that are hidden only by their age, and when each appears. */
 function findWaiting(judged: ReadonlyMap<Version, readonly Objection[]>): { version: Version; until: number }[] {
   return [...judged].flatMap(([version, objections]) => {
-    const until = Math.max(...objections.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
+    const until = findEnd(objections)
     return Number.isFinite(until) ? [{ version, until }] : []
   })
+}
+
+/** When the last enforced objection ends by itself. Not finite if there is none, or if one lasts. */
+function findEnd(objections: readonly Objection[]): number {
+  return Math.max(...objections.filter(isEnforced).map((each) => each.until ?? Number.POSITIVE_INFINITY))
 }
 
 /** A top-level function, so that the result does not keep the result in memory. */

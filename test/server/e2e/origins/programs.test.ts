@@ -194,9 +194,12 @@ describe('a program is not a provider', () => {
 })
 
 test('a minimum age counts from the signature, and pre-releases can be hidden', async () => {
+  site.files.delete((await site.publish('terraform', '1.10.1')).signature)
   await using other = await start({ policy: { minimumAgeFor: { terraform: '7d' }, preReleases: false } })
   expect(await listed(other)).toEqual(['1.9.8', '1.5.7'])
-  expect((await other.ask(terraform.archive.replaceAll('1.9.8', '1.10.0'))).status).toBe(404)
+  expect(other.logText).toContain('its age is unknown')
+  const response = await other.ask(terraform.archive.replaceAll('1.9.8', '1.10.0'))
+  expect([response.status, response.json().error]).toEqual([404, expect.stringMatching(/too new.*available on/)])
 })
 
 describe('operators', () => {
