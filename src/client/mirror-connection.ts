@@ -64,10 +64,15 @@ export class MirrorConnection implements Disposable {
    * @throws MirrorError `UPSTREAM_STATUS` with the mirror's own explanation for any status but 200; as `request`
    */
   async fetch(path: string, signal?: AbortSignal, limitMs = FETCH_LIMIT_MS): Promise<Buffer> {
+    return (await this.fetchWithHeaders(path, signal, limitMs)).body
+  }
+
+  /** As `fetch`. */
+  async fetchWithHeaders(path: string, signal?: AbortSignal, limitMs = FETCH_LIMIT_MS) {
     const limit = AbortSignal.timeout(limitMs)
     const response = await this.request(path, { signal: signal ? AbortSignal.any([signal, limit]) : limit })
     if (response.statusCode !== 200) throw await this.readRejection(response)
-    return await readBody(response, this.#endpoint.url)
+    return { headers: response.headers, body: await readBody(response, this.#endpoint.url) }
   }
 
   /** For an archive that was taken from a local cache: a request for one byte keeps the mirror's usage and eviction order right. Never rejects. */

@@ -5,13 +5,14 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { installExecutable } from '../../src/client/install/executable.ts'
 import type { SignedArchive } from '../../src/client/install/signed-release.ts'
 import { readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
+import { PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import { PROGRAMS } from '../../src/terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../src/terraform/protocol/versions/version-constraint.ts'
 import { findPrograms } from '../clients.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOriginKey } from '../fixtures/origin/origin-key.ts'
-import { type PublishedRelease, type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../fixtures/release-site.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { hasPrograms } from '../prerequisites.ts'
 import { MAIN, PROGRAM } from '../programs.ts'
@@ -89,6 +90,30 @@ describe('install', () => {
     expect(summary).toContain(`warning: ${links} is not on the PATH`)
   })
 
+  test('a range gets the newest release that the mirror can deliver, and a warning if there may be a newer one', async () => {
+    await using own = await startReleaseSite()
+    const { archive } = await own.publish('terraform', '1.9.7')
+    const windows = await own.publish('terraform', '1.9.8', { platforms: ['windows_amd64', PLATFORM] })
+    own.files.delete((await own.publish('terraform', '1.9.9')).sums)
+    const config = { programs: own.programs, upstream: { retries: 0 } }
+    await using other = await startMirror({ origin, config })
+    for (const path of [archive, windows.archive]) await other.ask(path)
+    const install = async (range: string) => {
+      await using laptop = await openLaptop(other)
+      Object.assign(laptop.env, own.env)
+      const { stdout, stderr } = await laptop.install(`terraform@${range}`)
+      return stderr + stdout
+    }
+    const page = own.files.get(SITES.terraform) ?? 404
+    own.files.set(SITES.terraform, 503)
+    expect(await install('< 1.9.8')).toMatch(/newer release may be missing.*Installed terraform 1\.9\.7/s)
+    own.files.set(SITES.terraform, page)
+    await other.restart()
+    expect(await install('!= 1.9.8')).toMatch(/skipping terraform 1\.9\.9.*Installed terraform 1\.9\.7/s)
+    await other.reload({ ...config, mode: 'sealed' }).then(() => other.restart())
+    expect(await install('1.9')).toMatch(/skipping terraform 1\.9\.8.*Installed terraform 1\.9\.7/s)
+  })
+
   test('says what is wrong with the directory or the mirror', async () => {
     await using laptop = await openLaptop(mirror)
     await laptop.write({ 'bin/tofu': '', file: '' })
@@ -104,6 +129,11 @@ describe('install', () => {
       code: 1,
       summary: expect.stringMatching(/^cannot write to .*--dir/),
     })
+    await symlink('tfenv', join(laptop.bin, 'terraform'))
+    expect((await laptop.install('terraform@1.9.8')).summary).toMatch(/is a link to tfenv.*--dir/)
+    laptop.env.TERRAMIRROR_COMMAND = join(laptop.home, '_npx/node_modules/.bin/terramirror')
+    expect((await laptop.install('tofu@1.8.0')).summary).toMatch(/only while npm runs.*--dir/)
+    laptop.env.TERRAMIRROR_COMMAND = join(laptop.bin, 'terramirror')
     await using without = await startMirror({ origin })
     await laptop.use(without)
     expect((await laptop.install('tofu@1.8.0')).summary).toMatch(/does not serve tofu.*programs: \{\}/)
@@ -178,6 +208,7 @@ describe('the arguments of install', () => {
       'a/.tool-versions': 'terraform 1.6.0\n',
       'a/.terraform-version': '\ufeff1.9.8\n',
       'b/.terraform-version': 'latest:^1.9\n',
+      'clone/.git/HEAD': '',
     })
     const [a, b] = [join(laptop.home, 'a'), join(laptop.home, 'b')]
     expect(await read([], a)).toEqual(['terraform 1.9.8', 'terragrunt 1.0.6'])
@@ -187,6 +218,7 @@ describe('the arguments of install', () => {
       'tofu ~> 1.0',
     ])
     await expect(read([], b)).rejects.toThrow(/\.terraform-version:1: "latest:\^1\.9" is not an exact version/)
+    await expect(read(['terraform'], join(laptop.home, 'clone'))).rejects.toThrow(/no \.terraform-version/)
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
   })
 

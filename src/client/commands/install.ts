@@ -1,12 +1,13 @@
+import { join } from 'node:path'
 import type { Command } from 'commander'
 import { CommandError } from '../../command-line/command-error.ts'
 import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
-import { PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
+import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
 import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
 import { Session } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
-import { findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
+import { assertNotLinked, findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
 import { ProgramCache } from '../install/program-cache.ts'
 import { findSignedArchive } from '../install/signed-release.ts'
 import { readWantedPrograms, type WantedProgram } from '../install/wanted-programs.ts'
@@ -51,6 +52,7 @@ async function install(command: Command, words: readonly string[], options: Opti
   const env = (await Session.find())?.restore(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
+  for (const { program } of wanted) assertNotLinked(join(directory, executableName(program.name, platform)))
   using mirror = await openMirrorFor(command)
   assertServed(wanted, mirror)
   const { connection } = mirror

@@ -1,4 +1,4 @@
-import { constants, existsSync, realpathSync } from 'node:fs'
+import { constants, existsSync, readlinkSync, realpathSync } from 'node:fs'
 import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { attempt } from '../../base/errors.ts'
@@ -16,6 +16,8 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
   const found = given ?? findCommandDirectory(env)
   if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
   const directory = resolve(found)
+  if (given === undefined && directory.endsWith(join('node_modules', '.bin')))
+    throw new CommandError(`${directory} is on the PATH only while npm runs a command, so name a directory with --dir`)
   try {
     await mkdir(directory, { recursive: true })
     await access(directory, constants.W_OK)
@@ -24,6 +26,14 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
     const remedy = 'choose a writable directory with --dir, such as --dir ~/.local/bin'
     throw new CommandError(`cannot write to ${directory} (${describeErrno(cause)}); ${remedy}`, { cause })
   }
+}
+
+/** A link is how tfenv, tfswitch and Homebrew choose the version. @throws CommandError if `path` is one */
+export function assertNotLinked(path: string): void {
+  const target = attempt(() => readlinkSync(path))
+  if (target === undefined) return
+  const remedy = 'delete the link, or choose another directory with --dir'
+  throw new CommandError(`${path} is a link to ${target}, so another tool may manage it; ${remedy}`)
 }
 
 /** Why a shell would not start the program at `path` by its name; undefined if it would. */

@@ -1,5 +1,6 @@
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
 import {
@@ -12,11 +13,14 @@ import {
 } from '../../terraform/protocol/programs.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
-import { newestMatching } from '../../terraform/protocol/versions/version-constraint.ts'
+import { satisfies } from '../../terraform/protocol/versions/version-constraint.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { WantedProgram } from './wanted-programs.ts'
+
+/** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
+const MAX_CANDIDATES = 20
 
 /** An archive whose digest a trusted key has signed. */
 export interface SignedArchive {
@@ -41,7 +45,7 @@ export async function findSignedArchive(
 ): Promise<SignedArchive> {
   const { program } = wanted
   const site = RELEASES_PATH + program.site
-  const version = 'version' in wanted ? wanted.version : choose(wanted, await connection.fetch(site))
+  const version = 'version' in wanted ? wanted.version : await choose(wanted, connection, platform)
   const name = `${program.name} ${version}`
   const directory = site + releaseDirectory(program, version)
   const sumsPath = directory + checksumsName(program, version)
@@ -61,10 +65,29 @@ export async function findSignedArchive(
   throw new MirrorError('CHECKSUM_MISSING', message, { filename })
 }
 
-function choose({ program, constraint, source }: Extract<WantedProgram, { constraint: unknown }>, page: Buffer) {
-  const versions = sortVersions(parseVersionsPage(page.toString()))
-  const version = newestMatching(versions, constraint)
-  if (version !== undefined) return version
+/** The newest match that the mirror has for this platform. If it has none, the newest match, whose download says why. */
+async function choose(
+  { program, constraint, source }: Extract<WantedProgram, { constraint: unknown }>,
+  connection: MirrorConnection,
+  platform: Platform,
+): Promise<Version> {
+  const site = RELEASES_PATH + program.site
+  const { headers, body } = await connection.fetchWithHeaders(site)
+  if (headers['terramirror-cache'] === 'stale')
+    note(`warning: the mirror cannot get the current versions of ${program.name}, so a newer release may be missing`)
+  const versions = sortVersions(parseVersionsPage(body.toString()))
+  const matching = versions.filter((version) => satisfies(version, constraint)).reverse()
+  for (const version of matching.slice(0, MAX_CANDIDATES)) {
+    // A tag may come before its files, and a sealed mirror lists a version that it has for any platform.
+    const files = await connection.fetch(site + releaseDirectory(program, version)).catch((error: unknown) => {
+      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
+    })
+    if (files?.includes(`${archiveName(program, version, platform)}"`)) return version
+    note(
+      `warning: skipping ${program.name} ${version}, which the mirror does not offer for ${formatPlatform(platform)}`,
+    )
+  }
+  if (matching[0] !== undefined) return matching[0]
   const last = versions.at(-1)
   const newest = `its newest is ${last ?? 'unknown'}${last && isPrerelease(last) ? ', which must be named exactly' : ''}. A policy hides versions, and a sealed mirror has only cached ones`
   throw new CommandError(`the mirror offers no version of ${program.name} that matches "${source}"; ${newest}`)

@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
@@ -45,7 +46,9 @@ export async function readWantedPrograms(words: readonly string[], directory: st
         )
   if (wanted.length === 0) {
     const files = VERSION_FILES.join(', ')
-    throw wrongUse(`name a program, as in terraform@1.15.5; none is pinned in this directory or above it (${files})`)
+    throw wrongUse(
+      `name a program, as in terraform@1.15.5; none is pinned in this directory or above it in the repository (${files})`,
+    )
   }
   const twice = wanted.find(({ program }, index) => wanted.findIndex((each) => each.program === program) < index)
   if (twice !== undefined)
@@ -67,7 +70,9 @@ function findPinned(program: Program, pins: readonly Pin[]): WantedProgram {
   const pin = pins.find((each) => each.program === program)
   if (pin !== undefined) return fromPin(pin)
   const files = `${versionFileOf(program)} or .tool-versions`
-  throw wrongUse(`no ${files} in this directory or above it pins ${name}; name a version, or use ${name}@latest`)
+  throw wrongUse(
+    `no ${files} in this directory or above it in the repository pins ${name}; name a version, or use ${name}@latest`,
+  )
 }
 
 function parseWantedVersion(program: Program, text: string): WantedProgram {
@@ -86,7 +91,7 @@ function fromPin({ program, file, line, text, version }: Pin): WantedProgram {
   throw new CommandError(`${file}:${line}: "${text}" is not an exact version; ${remedy}`)
 }
 
-/** The nearest pin of each program. */
+/** The nearest pin of each program. What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
 async function findPins(start: string): Promise<Pin[]> {
   const pins: Pin[] = []
   for (let directory = start; ; directory = dirname(directory)) {
@@ -98,6 +103,7 @@ async function findPins(start: string): Promise<Pin[]> {
       const isNew = ({ program }: PinnedProgram) => !pins.some((pin) => pin.program === program)
       for (const pin of parseVersionFile(name, loaded.text).filter(isNew)) pins.push({ ...pin, file })
     }
-    if (dirname(directory) === directory) return pins
+    const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
+    if (isCheckout || dirname(directory) === directory) return pins
   }
 }
