@@ -5,11 +5,14 @@ import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
 import { keepRenewed } from './login/renewal.ts'
 import type { StoredLogin } from './login/stored-login.ts'
-import { keepValid, type Lease, RENEW_AGAIN_MS } from './token-renewal.ts'
+import { type GetToken, keepValid, type Lease, RENEW_AGAIN_MS } from './token-renewal.ts'
 
 /** A GitHub token lasts five minutes. It is renewed long before, so that an outage of GitHub can be bridged. */
 const RENEW_AFTER_MS = 60_000
 const GITHUB_LIMIT_MS = 8_000
+
+/** The `source` of a stored login. */
+export const LOGIN_SOURCE = '"terramirror login"'
 
 export interface CredentialOptions {
   /** A token from the command line. */
@@ -24,7 +27,7 @@ export interface Credentials {
   /** Where the token comes from, for messages. */
   readonly source: string
   /** @throws MirrorError `CONFIGURATION`, `TOKEN_EXPIRED`, or `CREDENTIALS_MISSING` if GitHub fails; never with a token in it */
-  readonly getToken: () => Promise<string>
+  readonly getToken: GetToken
 }
 
 /**
@@ -42,7 +45,7 @@ export function findCredentials(
   if (tokenFile !== undefined) return { source: tokenFile, getToken: () => readTokenFile(tokenFile) }
   const token = env[TOKEN_VARIABLE]?.trim()
   if (token) return { source: TOKEN_VARIABLE, getToken: async () => checkToken(token, TOKEN_VARIABLE) }
-  if (login !== undefined) return { source: '"terramirror login"', getToken: keepRenewed(mirror, login) }
+  if (login !== undefined) return { source: LOGIN_SOURCE, getToken: keepRenewed(mirror, login) }
   return findGitHubCredentials(audience)
 }
 

@@ -6,6 +6,7 @@ import { createAgent } from '../base/net/http-transport.ts'
 import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../terraform/protocol/client-profile.ts'
 import { type HttpRequest, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
+import type { GetToken } from './token-renewal.ts'
 
 /** A mirror that has evicted an archive fetches it again before it responds, and counts the use without us. */
 const REPORT_USE_LIMIT_MS = 1_000
@@ -24,7 +25,7 @@ export interface MirrorEndpoint {
   /** The only CA certificates to trust, as PEM. Undefined for those of Node.js. */
   readonly ca?: string[] | undefined
   /** Called for every request, so that a token can be renewed. */
-  readonly getToken?: (() => Promise<string | undefined>) | undefined
+  readonly getToken?: GetToken | undefined
 }
 
 /** The public API of one mirror, with the caller's credentials. Disposing of it closes all connections. */
@@ -44,8 +45,9 @@ export class MirrorConnection implements Disposable {
 
   /**
    * Sends a request for a path below the base URL, and resolves at the response headers, whatever the status. The caller
-   * reads or destroys the response. A request without a body is repeated once if the connection is reset. With `findAgain`,
-   * any request continues with the next process of the mirror, also in the middle of the response.
+   * reads or destroys the response. A request without a body is repeated once if the connection is reset, or if its token
+   * is rejected and there is a new one. With `findAgain`, any request continues with the next process of the mirror, also in
+   * the middle of the response.
    * @throws MirrorError `UPSTREAM_TLS`, `UPSTREAM_UNREACHABLE`; what getting the token or `findAgain` throws
    */
   async request(path: string, request: HttpRequest = {}): Promise<MirrorResponse> {
@@ -144,15 +146,23 @@ export class MirrorConnection implements Disposable {
     const { url, ca, getToken } = endpoint
     const agent = this.#agents.get(endpoint) ?? createAgent(url, { ca })
     this.#agents.set(endpoint, agent)
-    const token = await getToken?.()
-    const headers = {
-      'user-agent': OWN_USER_AGENT,
-      ...request.headers,
-      [RELATIVE_LINKS_HEADER]: 'true',
-      ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
+    const send = (token: string | undefined): Promise<IncomingMessage> => {
+      const headers = {
+        'user-agent': OWN_USER_AGENT,
+        ...request.headers,
+        [RELATIVE_LINKS_HEADER]: 'true',
+        ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
+      }
+      // Joined as text, so that no path can lead to another host.
+      return sendRequest(new URL(url.href + path), agent, { ...request, headers })
     }
-    // Joined as text, so that no path can lead to another host.
-    return await sendRequest(new URL(url.href + path), agent, { ...request, headers })
+    const token = await getToken?.()
+    const response = await send(token)
+    if (response.statusCode !== 401 || request.body !== undefined) return response
+    const next = await getToken?.(token).catch(() => token)
+    if (next === token) return response
+    response.destroy()
+    return await send(next)
   }
 }
 

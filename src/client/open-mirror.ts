@@ -5,8 +5,9 @@ import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
 import { note } from '../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
+import { LOGIN_PATH } from '../terraform/protocol/login.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
-import { type CredentialOptions, findCredentials } from './credentials.ts'
+import { type CredentialOptions, findCredentials, LOGIN_SOURCE } from './credentials.ts'
 import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
@@ -34,8 +35,13 @@ export interface OpenMirror extends Disposable {
  */
 export async function openMirror({ url, ...options }: MirrorOptions): Promise<OpenMirror> {
   if (url === undefined) return await openConnection(await connectToLocalMirror(), true)
-  const login = await new LoginFile(url).read()
+  const file = new LoginFile(url)
+  const login = await file.read()
   const credentials = findCredentials(url, options, login)
+  if (credentials === undefined && file.exists()) {
+    const message = `your login in ${file.path} is damaged or cannot be read\nRun: terramirror login ${url}`
+    throw new MirrorError('CONFIGURATION', message, {})
+  }
   if (credentials !== undefined) assertEncrypted(url)
   const ca = (await findPrivateCa(url, options)) ?? login?.ca
   // A job may have the permission for a token only because of its cloud, so the mirror may do without.
@@ -45,13 +51,32 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
   )
   const { getToken, source } = missing ? {} : (credentials ?? {})
   const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
-    openConnection(new MirrorConnection(endpoint), false),
+    source === LOGIN_SOURCE ? openWithLogin(endpoint) : openConnection(new MirrorConnection(endpoint), false),
   ).catch((error: unknown) => {
     throw (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500 && missing) || error
   })
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
+  if (mirror.profile.ignoresToken)
+    note(`The token from ${source} matches no identity of ${url.host}. Continuing as an anonymous client.`)
   const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined }
+}
+
+/** A mirror with `auth.anonymous` does not reject a login that matches no identity. It applies another policy. */
+async function openWithLogin(endpoint: MirrorEndpoint): Promise<OpenMirror> {
+  const { url, getToken } = endpoint
+  const first = await openConnection(new MirrorConnection(endpoint), false)
+  // A mirror that no longer offers a login may have no identities at all.
+  if (first.profile.identity !== undefined || !(await first.connection.fetch(LOGIN_PATH).catch(() => false)))
+    return first
+  first[Symbol.dispose]()
+  // A new token has the person's current groups.
+  await getToken?.(await getToken())
+  const second = await openConnection(new MirrorConnection(endpoint), false)
+  if (second.profile.identity !== undefined) return second
+  second[Symbol.dispose]()
+  const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`
+  throw new MirrorError('TOKEN_REFUSED', message, { reason: 'it matches no identity' })
 }
 
 /** @throws MirrorError `CONFIGURATION` if a token for this mirror would cross the network in plain text */
@@ -78,7 +103,7 @@ export async function reachMirror<T>(
     })
   } catch (error) {
     if (!isMirrorError(error) || !error.is(...MIRROR_FAILURES)) throw error
-    const message = `cannot use the mirror ${endpoint.url}: ${explain(error, source)}`
+    const message = `cannot use the mirror ${endpoint.url}: ${explain(error, endpoint, source)}`
     throw new MirrorError(error.code, message, error.fields, error)
   }
 }
@@ -91,14 +116,18 @@ export async function openConnection(connection: MirrorConnection, isBuiltIn: bo
   return { connection, profile, isBuiltIn, [Symbol.dispose]: () => resources.dispose() }
 }
 
-function explain(error: MirrorError, source: string | undefined): string {
+function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string | undefined): string {
   if (error.is('UPSTREAM_TLS')) {
-    return `${error.message}. If it has a private CA, get the CA from the mirror's operator and pass --ca-file or --ca-fingerprint`
+    const forget = ca
+      ? '. If it no longer has one, omit these options. "terramirror logout" forgets the CA of a login'
+      : ''
+    return `${error.message}. If it has a private CA, get the CA from the mirror's operator and pass --ca-file or --ca-fingerprint${forget}`
   }
   if (!error.is('UPSTREAM_STATUS')) return `${error.message}. Check --mirror or TERRAMIRROR_URL`
   const { upstreamStatus } = error.fields
   if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
   if (upstreamStatus !== 401) return error.message
+  if (source === LOGIN_SOURCE) return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
   if (source !== undefined) return `${error.message}. The token came from ${source}`
   return `it requires credentials. Set ${TOKEN_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`
 }

@@ -16,8 +16,11 @@ export interface Lease {
   readonly expiresAt: number
 }
 
+/** Gives a token. With a token that the mirror has `rejected`, it tries to get another, whatever this machine's clock says. */
+export type GetToken = (rejected?: string) => Promise<string>
+
 export interface TokenSource {
-  readonly renew: () => Promise<Lease>
+  readonly renew: (rejected: string | undefined) => Promise<Lease>
   /** Called if the token has expired and cannot be renewed. Throws, or returns what to use instead. */
   readonly giveUp: (error: Error, expired: Lease) => Lease
 }
@@ -26,13 +29,14 @@ export interface TokenSource {
  * Returns a function that gives a valid token. A valid token bridges an outage of its source. Only without one are
  * transient failures retried at once. Concurrent calls share a renewal.
  */
-export function keepValid(first: Lease, { renew, giveUp }: TokenSource): () => Promise<string> {
+export function keepValid(first: Lease, { renew, giveUp }: TokenSource): GetToken {
   let lease = first
+  let replaceAfter = 0
   let running: { readonly done: Promise<void>; readonly patience: Promise<unknown> } | undefined
   const isValid = (): boolean => Date.now() < lease.expiresAt
-  const update = async (): Promise<void> => {
+  const update = async (rejected: string | undefined): Promise<void> => {
     try {
-      lease = await (isValid() ? renew() : retryTransient(renew))
+      lease = await (isValid() ? renew(rejected) : retryTransient(() => renew(rejected)))
     } catch (error) {
       const renewAt = Math.min(Date.now() + RENEW_AGAIN_MS, lease.expiresAt)
       lease = isValid() ? { ...lease, renewAt } : giveUp(error as Error, lease)
@@ -40,14 +44,17 @@ export function keepValid(first: Lease, { renew, giveUp }: TokenSource): () => P
       running = undefined
     }
   }
-  return async () => {
-    if (running === undefined && Date.now() >= lease.renewAt) {
-      const done = update()
+  return async (rejected) => {
+    const isRejected = rejected === lease.token
+    if (running === undefined && Date.now() >= Math.min(lease.renewAt, isRejected ? replaceAfter : Infinity)) {
+      // The mirror may reject the next token too.
+      if (isRejected) replaceAfter = Date.now() + RENEW_AGAIN_MS
+      const done = update(rejected)
       running = { done, patience: settledWithin(done, PATIENCE_MS) }
     }
     const renewal = running
     await renewal?.patience
-    if (!isValid()) await renewal?.done
+    if (isRejected || !isValid()) await renewal?.done
     return lease.token
   }
 }
@@ -68,7 +75,7 @@ export async function retryTransient<T>(request: () => Promise<T>): Promise<T> {
 }
 
 /** Also looks at the causes of an error, where openid-client puts the response or the error of `fetch`. */
-function isTransient(error: unknown): boolean {
+export function isTransient(error: unknown): boolean {
   if (isMirrorError(error) && !error.is('UPSTREAM_STATUS')) return error.is('UPSTREAM_UNREACHABLE')
   const { fields, status = fields?.upstreamStatus, cause } = Object(error)
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429

@@ -1,24 +1,27 @@
+import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { writeFile } from 'node:fs/promises'
+import { chown, mkdir, rm, stat, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { join } from 'node:path'
+import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
-import { afterAll, beforeAll, beforeEach, expect, test, vi } from 'vitest'
+import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
 import { logIn, logOut } from '../../src/client/login/login.ts'
 import { keepRenewed } from '../../src/client/login/renewal.ts'
 import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
+import { openMirror } from '../../src/client/open-mirror.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { sharedAuthority } from '../fixtures/tls-fixture.ts'
+import { PROGRAM } from '../programs.ts'
 
 /* Habits of providers that cannot run here, from their documentation and from public bug reports. */
 
 type Form = Record<string, string>
-/** Members that replace those of the usual response of an endpoint. With `error`, the status is 400. */
+/** Members that replace those of the usual response of an endpoint. With `error`, the status is `status` or 400. */
 type Habit = (form: Form) => object | Promise<object>
 
 const V1_ISSUER = 'https://sts.example.test/tenant/'
@@ -27,12 +30,16 @@ const keys = await generateKeyPair('ES256')
 let habits: Partial<Record<'discovery' | 'device' | 'token', Habit>>
 let mirror: LocalMirror
 let issuer: string
+let anonymous: string | undefined
+
+function issuedAgo(hours: number) {
+  const iat = Math.floor(Date.now() / 1000) - hours * 3600
+  return { iat, exp: iat + 3600 }
+}
 
 const sign = (claims = {}) =>
-  new SignJWT({ iss: issuer, aud: 'cli', sub: 'alice', groups: ['staff'], ...claims })
+  new SignJWT({ iss: issuer, aud: 'cli', sub: 'alice', groups: ['staff'], ...issuedAgo(0), ...claims })
     .setProtectedHeader({ alg: 'ES256' })
-    .setIssuedAt()
-    .setExpirationTime('1h')
     .sign(keys.privateKey)
 
 async function respond(path: string | undefined, form: Form): Promise<object> {
@@ -51,7 +58,10 @@ async function respond(path: string | undefined, form: Form): Promise<object> {
 function configure(...identities: object[]): Promise<void> {
   const staff = { name: 'staff', issuer, audience: 'cli', claims: { groups: 'staff' }, keys: 'keys.json' }
   const login = { identity: 'staff', clientId: 'cli' }
-  return mirror.reload({ auth: { identities: identities.map((each) => ({ ...staff, ...each })), login } })
+  return mirror.reload({
+    auth: { identities: identities.map((each) => ({ ...staff, ...each })), login, anonymous },
+    policies: { guests: {} },
+  })
 }
 
 const signIn = (tell = (_: string) => {}) =>
@@ -67,7 +77,9 @@ beforeAll(async () => {
   const authority = await sharedAuthority()
   const server = createServer(await authority.issue(['localhost']), async (request, response) => {
     const body = await respond(request.url, Object.fromEntries(new URLSearchParams(await text(request))))
-    response.writeHead('error' in body ? 400 : 200, { 'content-type': 'application/json' }).end(JSON.stringify(body))
+    response
+      .writeHead('error' in body ? (Object(body).status ?? 400) : 200, { 'content-type': 'application/json' })
+      .end(JSON.stringify(body))
   })
   await once(opened.use(server).listen(0, '127.0.0.1'), 'listening')
   issuer = `https://localhost:${(server.address() as AddressInfo).port}`
@@ -79,6 +91,7 @@ beforeAll(async () => {
 })
 beforeEach(() => {
   habits = {}
+  anonymous = undefined
   return configure({})
 })
 afterAll(() => opened.disposeAsync())
@@ -163,11 +176,92 @@ test('a rejection names the issuer of the token if the identity differs by a sla
 
 test.each<[string, Habit]>([
   ['too many groups', async () => ({ id_token: await sign({ groups: undefined, _claim_names: { groups: 'src1' } }) })],
+  ['limit for headers', async () => ({ id_token: await sign({ groups: ['x'.repeat(8_000)] }) })],
   ['publicClientSecret', () => ({ error: 'invalid_request', error_description: 'client_secret is missing.' })],
   ['remove offline_access', () => ({ error: 'not_allowed', error_description: 'Offline tokens not allowed for the…' })],
 ])('a failed login mentions "%s" where that helps', async (remedy, habit) => {
   habits.token = habit
   await expect(signIn()).rejects.toThrow(remedy)
+})
+
+async function findIdentity(): Promise<string | undefined> {
+  using opened = await openMirror({ url: new URL(mirror.url) })
+  return opened.profile.identity
+}
+
+test.each([undefined, 'guests'])(
+  'a login that no longer matches is renewed or fails, with anonymous: %s',
+  async (policy) => {
+    anonymous = policy
+    await signIn()
+    await configure({ claims: { groups: 'renamed' } })
+    await expect(findIdentity()).rejects.toThrow(`Run: terramirror login ${mirror.url}`)
+    habits.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
+    expect(await findIdentity()).toBe('staff')
+    await mirror.reload({ auth: { anonymous: 'guests' }, policies: { guests: {} } })
+    expect(await findIdentity()).toBeUndefined()
+  },
+)
+
+test('a command says when the mirror ignores the token of a job', async () => {
+  anonymous = 'guests'
+  await configure({})
+  const flags = ['--mirror', mirror.url, '--ca-file', join(mirror.folder, 'all.pem')]
+  const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.folder, 'user'), TERRAMIRROR_TOKEN: await sign({ groups: [] }) }
+  const { stderr } = await runCommand(['client-config', ...flags], env)
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', env.TERRAMIRROR_CONFIG_DIR).stubEnv('TERRAMIRROR_TOKEN', '')
+  expect(stderr).toContain('matches no identity')
+})
+
+test('a token that has expired only by the clock of the mirror is renewed', async () => {
+  const login = await signIn()
+  await new LoginFile(new URL(mirror.url)).write({ ...login, token: await sign(issuedAgo(2)) })
+  expect(await findIdentity()).toBe('staff')
+})
+
+test('a login is renewed on a machine whose clock is hours ahead', async () => {
+  const login = await signIn()
+  const id_token = await sign(issuedAgo(2))
+  habits.token = () => ({ id_token })
+  expect(await renew(login)).toBe(id_token)
+})
+
+test('a damaged login says to log in again', async () => {
+  await writeFile((await signIn()).file, '{')
+  await expect(findIdentity()).rejects.toThrow(/is damaged.*Run: terramirror login/s)
+})
+
+test('a refresh token is not used up if its successor cannot be stored', async () => {
+  const login = { ...(await signIn()), renewAt: 0, expiresAt: 0 }
+  await writeFile(login.file, JSON.stringify(login))
+  await mkdir(`${login.file}.partial`)
+  onTestFinished(() => rm(`${login.file}.partial`, { recursive: true }))
+  habits.token = vi.fn(() => ({}))
+  await expect(findIdentity()).rejects.toThrow('Cannot write')
+  expect(habits.token).not.toHaveBeenCalled()
+})
+
+test('Ctrl-C during a renewal ends the command, and keeps the rotated refresh token', async () => {
+  const file = new LoginFile(new URL(mirror.url))
+  await file.write({ ...(await signIn()), renewAt: 0 })
+  const [program = '', ...args] = PROGRAM
+  const child = spawn(program, [...args, 'client-config', '--mirror', mirror.url], { stdio: 'ignore' })
+  habits.token = () => ({ refresh_token: child.kill('SIGINT') && 'second' })
+  expect(await once(child, 'exit')).toEqual([null, 'SIGINT'])
+  expect(await file.read()).toMatchObject({ refreshToken: 'second' })
+})
+
+test.runIf(process.geteuid?.() === 0)('a login that root renews still belongs to its user', async () => {
+  const login = await signIn()
+  await chown(dirname(login.file), 65_534, 65_534)
+  await renew(login)
+  expect(await stat(login.file)).toMatchObject({ uid: 65_534 })
+})
+
+test('the device flow outlasts any number of failed polls', async () => {
+  let polls = 0
+  habits.token = () => (++polls < 10 ? { error: 'server_error', status: 502 } : {})
+  expect(await signIn()).toMatchObject({ user: 'alice' })
 })
 
 test('logout does not warn at a provider without a revocation endpoint', async () => {

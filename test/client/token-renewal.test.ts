@@ -48,6 +48,14 @@ test('a valid token bridges an outage, and its source gets a pause', async () =>
   expect(await getToken()).toBe('new')
 })
 
+test('a rejected token is replaced, but a mirror that rejects every token causes no flood of renewals', async () => {
+  const renew = vi.fn().mockResolvedValue(NEW)
+  const getToken = keepValid({ ...NEW, token: 'old' }, { renew, giveUp: () => NEW })
+  expect(await Promise.all([getToken('old'), getToken('old')])).toEqual(['new', 'new'])
+  await getToken('new')
+  expect(renew).toHaveBeenCalledExactlyOnceWith('old')
+})
+
 test('a valid token is used while its source hangs', async () => {
   const { promise, resolve } = Promise.withResolvers<Lease>()
   const getToken = keep(600_000, () => promise)

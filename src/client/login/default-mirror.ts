@@ -2,10 +2,10 @@ import { readFileSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { attempt } from '../../base/errors.ts'
-import { writeAtomically } from '../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { readInstalledUrl } from '../../base/runtime/installed-mirror.ts'
 import { findConfigDirectory } from '../user-directories.ts'
+import { writePrivately } from './stored-login.ts'
 
 /** The base URL of the mirror to use if no flag or variable names one. Undefined for the built-in mirror. */
 export function findDefaultUrl(): string | undefined {
@@ -22,7 +22,7 @@ export function readLoginUrl(): string | undefined {
 export function writeLoginUrl(url: URL | undefined): Promise<void> {
   const file = findFile()
   return withStorageErrors('write', file, () =>
-    url === undefined ? rm(file, { force: true }) : writeAtomically(file, `${url}\n`, { mode: 0o600 }),
+    url === undefined ? rm(file, { force: true }) : writePrivately(file, `${url}\n`),
   )
 }
 

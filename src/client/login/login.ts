@@ -18,6 +18,9 @@ const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   win32: ['rundll32', 'url.dll,FileProtocolHandler'],
 }
 
+/** By default, nginx and Apache reject a header of about this size. */
+const USUAL_HEADER_LIMIT = 8_000
+
 export interface LoginOptions extends TrustOptions {
   /** False for the device flow. */
   readonly browser: boolean
@@ -57,7 +60,7 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
 export async function logOut(url: URL, warn: (text: string) => void): Promise<boolean> {
   const file = new LoginFile(url)
   const isDefault = readLoginUrl() === url.href
-  if (!isDefault && (await file.read()) === undefined) return false
+  if (!isDefault && !file.exists()) return false
   await using _lock = await file.lock()
   const login = await file.read()
   await file.remove()
@@ -115,6 +118,9 @@ async function fetchRank(token: Token, mirror: MirrorEndpoint): Promise<number> 
 function explainRejection({ token }: Token, issuer: string): string {
   const { iss, hasgroups, _claim_names: omitted } = readJwtClaims(token)
   if (iss !== issuer) return `\nThe token's issuer is ${iss}, but the identity has ${issuer}. They must be identical.`
+  if (token.length > USUAL_HEADER_LIMIT) {
+    return `\nYour token has ${token.length} bytes. A reverse proxy may need a higher limit for headers, such as large_client_header_buffers in nginx.`
+  }
   if (!hasgroups && !Object(omitted).groups) return ''
   return "\nYou are in too many groups for the provider to list them. The mirror's operator can use app roles instead."
 }

@@ -4,10 +4,10 @@ import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
+import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import { fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
-import { retryTransient } from '../token-renewal.ts'
+import { isTransient } from '../token-renewal.ts'
 import type { Redirect } from './redirect-listener.ts'
 import type { StoredLogin, Token } from './stored-login.ts'
 
@@ -57,7 +57,8 @@ export class OidcProvider {
     const discovering = oidc.discovery(
       new URL(issuer),
       clientId,
-      { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS },
+      // The mirror checks the times of a token. This machine's clock may be hours off.
+      { [oidc.clockTolerance]: Number.MAX_SAFE_INTEGER },
       authentication,
       options,
     )
@@ -101,9 +102,14 @@ export class OidcProvider {
     const request = { ...this.#client.parameters, ...this.#scope, ...(verifier && (await createChallenge(verifier))) }
     const device = await explained(this.#client, oidc.initiateDeviceAuthorization(this.#config, request))
     const proof = { ...this.#resource, ...(verifier && { code_verifier: verifier }) }
-    const poll = () => oidc.pollDeviceAuthorizationGrant(this.#config, device, proof)
+    const signal = AbortSignal.timeout(device.expires_in * 1000)
+    // Each call begins with the provider's polling interval.
+    const poll = (): Promise<oidc.TokenEndpointResponse> =>
+      oidc
+        .pollDeviceAuthorizationGrant(this.#config, device, proof, { signal })
+        .catch((error: unknown) => (isTransient(error) && !signal.aborted ? poll() : Promise.reject(error)))
     const url = device.verification_uri_complete ?? device.verification_uri
-    return { url, code: device.user_code, finish: () => this.#readGrant(retryTransient(poll)) }
+    return { url, code: device.user_code, finish: () => this.#readGrant(poll()) }
   }
 
   /** Entra ID needs the scopes again. Other providers reject them if they did not grant all of them. */

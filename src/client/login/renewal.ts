@@ -1,33 +1,37 @@
 import { MirrorError } from '../../base/errors.ts'
-import { keepValid } from '../token-renewal.ts'
+import { type GetToken, keepValid } from '../token-renewal.ts'
+import { holdSignals, waitIfEnding } from './held-signals.ts'
 import { LoginFile, type StoredLogin } from './stored-login.ts'
 
 /**
  * Returns a function that gives a valid token of a stored login. It renews the token when half of its life is over.
  * That function throws MirrorError `TOKEN_EXPIRED` if the token has expired and cannot be renewed.
  */
-export function keepRenewed(mirror: URL, stored: StoredLogin): () => Promise<string> {
-  return keepValid(stored, {
-    renew: () => renew(new LoginFile(mirror)),
+export function keepRenewed(mirror: URL, stored: StoredLogin): GetToken {
+  const getToken = keepValid(stored, {
+    renew: (rejected) => renew(new LoginFile(mirror), rejected),
     giveUp(error) {
       const message = `your login has expired, and cannot be renewed: ${error.message}\nRun: terramirror login ${mirror}`
       throw new MirrorError('TOKEN_EXPIRED', message, {}, error)
     },
   })
+  return (rejected) => getToken(rejected).finally(waitIfEnding)
 }
 
 /** A provider that rotates refresh tokens ends the whole login if one is used twice, so one process renews at a time. */
-async function renew(file: LoginFile): Promise<StoredLogin> {
+async function renew(file: LoginFile, rejected: string | undefined): Promise<StoredLogin> {
   await using _lock = await file.lock()
   const login = await file.read()
   if (login === undefined) throw new Error('you have logged out')
-  if (Date.now() < login.renewAt) return login
+  if (Date.now() < login.renewAt && login.token !== rejected) return login
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
   // Loaded here because most commands find a valid token, and should start fast.
   const { OidcProvider } = await import('./oidc-provider.ts')
-  const { tokens, refreshToken = login.refreshToken } = await (await OidcProvider.discover(login)).refresh(
-    login.refreshToken,
-  )
+  const provider = await OidcProvider.discover(login)
+  // The request uses up the refresh token, so neither a full disk nor Ctrl-C may keep its successor from being stored.
+  await file.write(login)
+  using _signals = holdSignals()
+  const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)
   const token = tokens.find(({ kind }) => kind === (login.kind ?? kind))
   // Without a token too, because the old refresh token may be used up.
   const renewed = { ...login, ...(token ?? { renewAt: login.expiresAt }), refreshToken }

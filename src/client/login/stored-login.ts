@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
-import { globSync } from 'node:fs'
-import { readFile, rm } from 'node:fs/promises'
-import { join } from 'node:path'
+import { existsSync, globSync } from 'node:fs'
+import { lchown, readFile, rm, stat } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
@@ -56,6 +56,11 @@ export class LoginFile {
     return StoredLogin.safeParse(parseJsonObject(text)).data
   }
 
+  /** Also true for a file that `read` cannot use. */
+  exists(): boolean {
+    return existsSync(this.path)
+  }
+
   /** Keeps other processes from changing the login. Required for `write` and `remove`. */
   lock(): Promise<AsyncDisposable> {
     const signal = AbortSignal.timeout(LOCK_LIMIT_MS)
@@ -63,14 +68,21 @@ export class LoginFile {
   }
 
   write(login: StoredLogin): Promise<void> {
-    return withStorageErrors('write', this.path, () =>
-      writeAtomically(this.path, JSON.stringify(login), { mode: 0o600 }),
-    )
+    return withStorageErrors('write', this.path, () => writePrivately(this.path, JSON.stringify(login)))
   }
 
   remove(): Promise<void> {
     return withStorageErrors('remove', this.path, () => rm(this.path, { force: true }))
   }
+}
+
+/** Writes a file that only the owner of its directory can read, even under `sudo` or in a container that mounts it. */
+export async function writePrivately(path: string, text: string): Promise<void> {
+  await writeAtomically(path, text, { mode: 0o600 })
+  if (process.geteuid?.() !== 0) return
+  const { uid, gid } = await stat(dirname(path))
+  // Some file systems have no owners to change.
+  await lchown(path, uid, gid).catch(() => undefined)
 }
 
 function toFileName(host: string): string {

@@ -59,7 +59,13 @@ export function createServiceDiscoveryRoutes(parts: ServiceDiscoveryParts): Hono
   routes.get(`/${CLIENT_PROFILE_PATH}`, (context) => {
     accountForRoute(context)
     const { fields, identityRank } = exchangeOf(context.env.incoming).caller ?? {}
-    const value = { ...parts.profileOf(viewOf(context)), identity: fields?.issuer && fields.caller, identityRank }
+    const ignoresToken = fields?.ignoredToken ? true : undefined
+    const value = {
+      ...parts.profileOf(viewOf(context)),
+      identity: fields?.issuer && fields.caller,
+      identityRank,
+      ignoresToken,
+    }
     return sendDocument(context, { value, outcome: 'hit' })
   })
   routes.get(`/${DIRECT_DOWNLOAD_PATH}`, async (context) => {

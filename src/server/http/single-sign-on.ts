@@ -8,6 +8,8 @@ import { accountForRoute, type HttpEnv } from './exchange.ts'
 
 /** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in at once. */
 const PENDING_COOKIE = 'terramirror-sso-'
+/** More of these cookies could exceed a reverse proxy's limit for headers, which would block every page. */
+const MAX_PENDING = 8
 const PENDING_MS = 15 * 60_000
 /** A relative URL that stays in the current directory: it has no scheme, no leading slash and no dot segment. */
 const NEXT = /^(?!sign-|sso|callback)(?!.*(?:\.|%2e){2}(?:[/?]|$))[a-z][\w./%+~-]*(?:\?[!-~]*)?$/i
@@ -36,6 +38,9 @@ export async function beginSignIn<Env extends HttpEnv>(
     'base64url',
   )
   const isSecure = directory.protocol === 'https:'
+  // Browsers send the oldest cookies first.
+  const earlier = Object.keys(getCookie(context)).filter((name) => name.startsWith(PENDING_COOKIE))
+  for (const name of earlier.slice(0, 1 - MAX_PENDING)) setCookie(context, name, '', { lifetimeMs: 0, isSecure })
   setCookie(context, PENDING_COOKIE + pending.state, value, { lifetimeMs: PENDING_MS, isSecure })
   return redirect(context, url.href)
 }

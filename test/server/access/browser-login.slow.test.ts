@@ -145,6 +145,12 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(mirror.logText).not.toContain(new URL(own.callback).searchParams.get('code'))
   })
 
+  test('abandoned sign-ins do not pile up cookies', async () => {
+    const cookies = Array.from({ length: 8 }, (_, index) => `terramirror-sso-${index}=x`)
+    const { headers } = await open(`${mirror.url}sso`, ['other=x', ...cookies].join('; '))
+    expect(headers.getSetCookie().slice(0, -1)).toEqual([expect.stringContaining('terramirror-sso-0=; Max-Age=0')])
+  })
+
   test('a person who matches no identity is told so, and only the log has the claim', async () => {
     const { status, text, cookie } = await signIn('eve')
     expect([status, cookie.includes('session'), text.includes('groups')]).toEqual([401, false, false])
