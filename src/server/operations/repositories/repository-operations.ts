@@ -1,8 +1,9 @@
 import type { PurgeResult } from '../../../admin-api/changes.ts'
-import { isMirrorError } from '../../../base/errors.ts'
+import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { GitHosts } from '../../../terraform/protocol/git-rules.ts'
 import {
   formatRepositoryAddress,
+  isFullCommitId,
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
@@ -51,6 +52,7 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     export: exportRepository.bind(undefined, parts),
     import: anySpelling(importRepository),
     warm: anySpelling(warmRepository),
+    findOutage: anySpelling(findOutage, { isLookup: true }),
     openFiles: anySpelling(openCommitFiles),
   }
 }
@@ -70,6 +72,17 @@ async function purgeRepository(
   if (!isCached && !(forget && (await tags.read(address)).size > 0)) throw repositoryNotFound(address)
   if (isCached && pins.isPinned(name)) return { removed: [], pinned: [name], bytes: 0 }
   return { removed: isCached ? [name] : [], pinned: [], bytes: await updates.purge(address, { forget }) }
+}
+
+/** Why the last update failed, unless the ref cannot move or the mirror is sealed. */
+async function findOutage(
+  { updates, tags }: RepositoryParts,
+  address: RepositoryAddress,
+  ref = 'HEAD',
+): Promise<MirrorError | undefined> {
+  const failure = updates.last(address)?.failure
+  if (failure === undefined || failure.is('NOT_CACHED') || isFullCommitId(ref)) return undefined
+  return (await tags.read(address)).has(ref) ? undefined : failure
 }
 
 /** Caches or updates a repository. If the origin cannot be queried, the cached copy counts, as it does for clients. */

@@ -1,3 +1,4 @@
+import type { MirrorError } from '../../../base/errors.ts'
 import type { Origin, Problem, ProblemKind } from '../../../terraform/hcl/needs.ts'
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import type { JobCoverage, JobResult, NotCovered } from '../jobs/job.ts'
@@ -11,6 +12,7 @@ export const NAMED: Origin = { file: '', line: 0, optional: false }
 const MAX_LISTED = 500
 const MAX_TEXT_LENGTH = 600
 
+const RETRY = 'Fix the cause, and run warm again.'
 const FIX_FILE = 'Correct the file, or skip its root with --exclude.'
 const PROBLEM_REMEDIES: Readonly<Record<ProblemKind, string>> = {
   syntax: FIX_FILE,
@@ -69,6 +71,13 @@ export class Coverage {
     this.add({ file, line, reason, remedy, ...(item === undefined ? {} : { item }) })
   }
 
+  /** Reports that the origin could not be checked for something newer than what is cached. */
+  addOutdated(item: string, { code, message }: MirrorError): void {
+    const { file, line } = this.#origins.get(item) ?? NAMED
+    const reason = `${item}: the cached state may be outdated: ${message} (${code})`
+    this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY })
+  }
+
   add(gap: NotCovered): void {
     const key = `${gap.file}:${gap.line} ${gap.reason}`
     if (this.#gaps.has(key) && gap.item === undefined) return
@@ -101,7 +110,7 @@ export class Coverage {
   }
 
   #addFailure(item: string, { file, line }: Origin, { outcome, reason = outcome, code = '' }: JobResult): void {
-    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? 'Fix the cause, and run warm again.'
+    const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
     this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy })
   }
 }

@@ -33,7 +33,7 @@ export interface ModuleWalkParts {
   readonly choice: VersionChoice
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
-  readonly repositories?: Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'openFiles'> | undefined
+  readonly repositories?: Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'openFiles' | 'findOutage'> | undefined
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
 }
@@ -121,7 +121,7 @@ export class ModuleWalk {
     const { choice, calls } = this.#parts
     const work = this.#work
     const request = work.coverage.need(nameOf(module), step.origin)
-    const choose = () => orRefuse(work, request, () => choice.module(address, wanted, work.signal))
+    const choose = () => orRefuse(work, request, () => choice.module(address, wanted, work))
     const version = await once(this.#chosen, request, choose)
     if (version === undefined) return []
     const name = work.coverage.need(formatModuleName({ address, version }), step.origin)
@@ -163,6 +163,8 @@ export class ModuleWalk {
         if (isMirrorError(error) && error.code.startsWith('UPSTREAM_')) this.#commits.delete(key)
         throw error
       })
+      const outage = await repositories.findOutage(address, ref)
+      if (outage !== undefined) work.coverage.addOutdated(place, outage)
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
       if (!this.#follows || subfolder === undefined) return steps

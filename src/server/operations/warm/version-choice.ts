@@ -4,15 +4,23 @@ import { formatProviderAddress, type ProviderAddress } from '../../../terraform/
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   ANY_VERSION,
+  findExactVersion,
   newestMatching,
   newestMatchingModule,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { type CacheResult, originCall } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
+import { waitForOrigin } from '../../mirror/patience.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
 import { notCached, type Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
 import { LATEST, type WantedVersion } from './wanted-version.ts'
+import type { WarmWork } from './warm-work.ts'
+
+/** How long a slow origin gets before its last list is used. */
+const SLOW_MS = 5_000
+
+type Work = Pick<WarmWork, 'signal' | 'coverage'>
 
 export interface VersionChoiceParts {
   readonly providers: Pick<Providers, 'listVersions'>
@@ -41,15 +49,15 @@ export class VersionChoice {
    * The version of a provider that Terraform would choose.
    * @throws MirrorError `VERSION_NOT_FOUND`, whose message names the newest version; `NOT_CACHED` if sealed; as `Providers.listVersions`
    */
-  async provider(address: ProviderAddress, wanted: WantedVersion, signal: AbortSignal): Promise<Version> {
-    const list: ListVersions = (view) => this.#parts.providers.listVersions(view, address, originCall(signal))
-    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching)
+  async provider(address: ProviderAddress, wanted: WantedVersion, work: Work): Promise<Version> {
+    const list: ListVersions = (view) => this.#parts.providers.listVersions(view, address, originCall(work.signal))
+    return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching, work)
   }
 
   /** The same for a module. @throws MirrorError likewise; as `Modules.listVersions` */
-  async module(address: ModuleAddress, wanted: WantedVersion, signal: AbortSignal): Promise<Version> {
-    const list: ListVersions = (view) => this.#parts.modules.listVersions(view, address, originCall(signal))
-    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule)
+  async module(address: ModuleAddress, wanted: WantedVersion, work: Work): Promise<Version> {
+    const list: ListVersions = (view) => this.#parts.modules.listVersions(view, address, originCall(work.signal))
+    return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule, work)
   }
 
   async #choose(
@@ -57,8 +65,18 @@ export class VersionChoice {
     list: ListVersions,
     wanted: WantedVersion,
     choose: typeof newestMatching,
+    { signal, coverage }: Work,
   ): Promise<Version> {
-    const { value: versions } = await list(this.#parts.view)
+    let listed = await list(this.#parts.view)
+    if (isOutage(listed.reason) && findExactVersion(wanted.constraint) === undefined) {
+      const listAgain = async (): Promise<void> => {
+        listed = await list(this.#parts.view)
+        if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
+      }
+      await waitForOrigin(listAgain, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() => signal.throwIfAborted())
+      if (isOutage(listed.reason)) coverage.addOutdated(`${name} ${wanted.text}`, listed.reason)
+    }
+    const versions = listed.value
     const chosen = choose(versions, wanted.constraint)
     if (chosen !== undefined) return choose(await this.#listForClients(list), wanted.constraint) ?? chosen
     // Only the origin knows whether such a version exists.
@@ -80,4 +98,8 @@ export class VersionChoice {
       throw error
     }
   }
+}
+
+function isOutage(reason: MirrorError | undefined): reason is MirrorError {
+  return reason?.code.startsWith('UPSTREAM_') ?? false
 }

@@ -92,13 +92,13 @@ class WarmWalk {
     const all = wantedByAll(wanted)
     const separately = separable && wanted.length > 1
     if (separately) {
-      const version = await choice.provider(address, all, signal).catch(() => undefined)
+      const version = await choice.provider(address, all, this.#work).catch(() => undefined)
       signal.throwIfAborted()
       if (version !== undefined) return await this.#want({ ...provider, version })
     }
     for (const each of separately ? wanted : [all]) {
       const name = coverage.need(`${formatProviderAddress(address)} ${each.text}`, origin)
-      const version = await orRefuse(this.#work, name, () => choice.provider(address, each, signal))
+      const version = await orRefuse(this.#work, name, () => choice.provider(address, each, this.#work))
       if (version !== undefined) await this.#want({ ...provider, version })
     }
   }

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
-import { failureOf } from '../../mirror/parts-fixture.ts'
+import { failureOf, freshness } from '../../mirror/parts-fixture.ts'
 import { hang, outage, PLATFORMS } from '../../mirror/scripted-upstream.ts'
 import { ended } from '../jobs/jobs-fixture.ts'
 import { createWarm, planned, request, type WarmParts, warmed } from './warm-fixture.ts'
@@ -135,6 +135,17 @@ describe('providers', () => {
       [`acme/widget 1.0.0 ${linux}`]: 'done',
     })
     expect(items[0]).toMatchObject({ code: 'UPSTREAM_UNREACHABLE', reason: 'no route' })
+  })
+
+  it('whose range was resolved from an old list are not covered, unlike an exact version', async () => {
+    const parts = createWarm()
+    const upstream = await parts.providersUpstream.publish('acme/widget', '1.0.0')
+    const providers = ['~> 1.0', '1.0.0'].map((version) => ({ source: 'acme/widget', version }))
+    await warmed(parts, { providers })
+    parts.clock.advance(freshness.freshForMs + 1)
+    upstream.beforeVersions = () => Promise.reject(outage())
+    const { job } = await warmed(parts, { providers })
+    expect(job.coverage?.notCovered).toMatchObject([{ reason: expect.stringMatching(/~> 1\.0: .*outdated: no route/) }])
   })
 
   it('of hidden hosts are refused, without a request to them', async () => {
