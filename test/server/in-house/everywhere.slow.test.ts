@@ -1,4 +1,4 @@
-import { rm, symlink } from 'node:fs/promises'
+import { rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { askAdmin } from '../../fixtures/admin-client.ts'
@@ -76,6 +76,11 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
 
   await operate(mirror, 'purge', NETWORK, '--yes')
   expect(await operate(mirror, 'export', `${file}.2`, 'team/network/aws', '1.1.0')).toMatch(/^0 exported 1 item/)
+
+  // As after `rsync -a`.
+  await write(directory, { [`${MODULES}/0.7.0.zip`]: zipOf({ 'main.tf': '# old' }) })
+  await utimes(join(directory, MODULES, '0.7.0.zip'), 1e9, 1e9)
+  expect(await operate(mirror, 'export', `${file}.3`, '--since', '14d', NETWORK, '0.7.0')).toMatch(/^0 exported 1 item/)
 }
 
 test('list, show, the catalog and export have what was published, copied or evicted', async () => {

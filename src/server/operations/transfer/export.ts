@@ -7,6 +7,7 @@ import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { asPackage, parseItemName } from '../../cache/item-name.ts'
+import { pinKey, pinnableForms } from '../../cache/pins/pinned-item.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
@@ -38,7 +39,10 @@ export interface ExportSelection {
   readonly scope?: 'fleet' | 'replica' | undefined
   /** Only items in this set of pins. */
   readonly pins?: string | undefined
-  /** Only items cached at this time or later, or else published then. Milliseconds since 1970. */
+  /**
+   * Only items cached at this time or later, in milliseconds since 1970. An uncached in-house item always counts: the export caches
+   * it, and a copied file can have any date.
+   */
   readonly since?: number | undefined
 }
 
@@ -47,7 +51,7 @@ export interface PreparedExport {
   readonly items: number
   /** The size of all archives. Their evidence adds a little. */
   readonly bytes: number
-  /** One sentence for each in-house item or origin that had to be left out. */
+  /** One sentence for each pinned item, in-house item or origin that had to be left out. */
   readonly warnings: readonly string[]
   /**
    * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
@@ -124,7 +128,8 @@ export class Export {
         warnings.push(`${name} is left out: ${error.message}`)
       }
     }
-    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks in-house items')
+    warnings.push(...(await this.#explainMissingPins(selection, [...all, ...(shared?.copies ?? [])])))
+    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks items')
     const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
     return {
       items: items.length + copies.length,
@@ -147,10 +152,24 @@ export class Export {
     }
     return all.flatMap((item) => {
       const { name } = item
-      const isChosen = name.startsWith(prefix) && ('cachedAt' in item ? item.cachedAt : item.publishedAt) >= since
+      const isChosen = name.startsWith(prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
       const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
       return id === undefined ? [] : [{ ...item, id }]
     })
+  }
+
+  /** A pin set can name items that were never fetched, such as those of a lock file. */
+  async #explainMissingPins(
+    { prefix, pins: set }: ExportSelection,
+    items: readonly { readonly name: string }[],
+  ): Promise<string[]> {
+    if (set === undefined) return []
+    const { pins, repositories } = this.#parts
+    const all = [...items, ...((await repositories?.all()) ?? [])]
+    const cached = new Set(all.flatMap(({ name }) => pinnableForms(name)))
+    return (pins.get(set)?.items ?? [])
+      .filter((item) => `${item} `.startsWith(prefix) && !cached.has(pinKey(item)))
+      .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
   }
 
   async #selectRepositories(

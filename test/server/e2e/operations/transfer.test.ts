@@ -173,7 +173,9 @@ describe('what one mirror exports', () => {
   })
 
   test('is what was chosen: by name, by a set of pins, by age', async () => {
-    await run(online, 'pin', 'set', 'release', `${HOST}/acme/gadget 2.0.0`)
+    await run(online, 'pin', 'set', 'release', `${HOST}/acme/gadget 2.0.0`, `${HOST}/acme/absent 1.0.0`)
+    const { stderr } = await run(online, 'export', join(folder, 'part.tar'), '--pins', 'release')
+    expect(stderr.match(/\S+ \S+ is left out/g)).toEqual([`${HOST}/acme/absent 1.0.0 is left out`])
     const count = async (...args: string[]) => {
       const { code, stdout, stderr } = await run(online, 'export', join(folder, 'part.tar'), ...args, '--json')
       expect(code, stderr).toBe(0)
