@@ -104,13 +104,13 @@ function formatResult(items: readonly ImportedItem[]): string {
   const counts = Object.fromEntries(JobOutcome.options.map((outcome) => [outcome, 0])) as Record<JobOutcome, number>
   for (const { outcome } of items) counts[outcome] += 1
   const alike = Map.groupBy(
-    items.filter(({ outcome }) => isBad(outcome)),
+    items.filter(({ outcome, reason }) => isBad(outcome) || reason !== undefined),
     ({ outcome, reason }) => `${outcome} ${reason}`,
   )
   // A host that is not among the origins is the same trouble for thousands.
-  const bad = Array.from(alike.values(), ([first, ...others]) => {
+  const notes = Array.from(alike.values(), ([first, ...others]) => {
     const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
     return first === undefined ? '' : formatItemResult('import', { ...first, item: String(item) })
   })
-  return [...bad, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
+  return [...notes, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
 }

@@ -37,6 +37,8 @@ export interface UpdatedCopy {
   readonly overruled: readonly string[]
   /** Tags that followed a move at the origin, such as `v1` and `latest`. */
   readonly followed: readonly MovedTag[]
+  /** For an import: the branches and tags that stay, because the bundle has them at an earlier commit. */
+  readonly ahead?: readonly string[]
 }
 
 /** All branches and tags of a repository as one file. Unlike a directory, it cannot carry configuration or hooks. */

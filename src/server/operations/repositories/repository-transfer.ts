@@ -3,8 +3,10 @@ import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraf
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
 import type { CreatedBundle, IncomingBundle } from '../../upstream/repository-copies.ts'
-import type { JobOutcome } from '../jobs/job.ts'
+import type { JobResult } from '../jobs/job.ts'
 import { verifyRepository } from './repository-verification.ts'
+
+const MAX_NAMED = 5
 
 /** A repository to export. With `isNewerInBucket`, this replica's copy is missing or may lack something. */
 export type ExportedCopy = NamedCopy & { readonly isNewerInBucket?: boolean }
@@ -39,10 +41,15 @@ export async function importRepository(
   { updates }: RepositoryParts,
   address: RepositoryAddress,
   bundle: IncomingBundle,
-): Promise<JobOutcome> {
-  const { isChanged, moved } = await updates.import(address, bundle)
+): Promise<JobResult> {
+  const { isChanged, moved, ahead = [] } = await updates.import(address, bundle)
   const [first, ...others] = moved.filter(({ offered }) => offered !== undefined)
-  if (first === undefined) return isChanged ? 'done' : 'held'
+  if (first === undefined) {
+    const reason =
+      `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because this export has an earlier commit. ` +
+      'If the origin was rolled back, purge the repository and import it again'
+    return { outcome: isChanged ? 'done' : 'held', ...(ahead.length > 0 && { reason }) }
+  }
   const { tag, cached = 'another commit', offered = '' } = first
   const more = others.length === 0 ? '' : ` (and ${others.length} more)`
   const message =

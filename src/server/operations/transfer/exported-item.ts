@@ -5,7 +5,7 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { type DirectoryEntry, invalidExport } from '../../store/directory-entry.ts'
 import type { RecordKey } from '../../store/record-store.ts'
-import type { JobOutcome } from '../jobs/job.ts'
+import type { JobOutcome, JobResult } from '../jobs/job.ts'
 
 /*
  * The order of entries in an export: each record comes before its blobs, and a release before its first archive. The key of
@@ -39,7 +39,7 @@ export interface IncomingItem {
   readonly platform?: string
   readonly digest: Sha256
   /** Verifies and caches the archive. @throws MirrorError why this item is rejected */
-  take(archive: BlobEntry): Promise<JobOutcome>
+  take(archive: BlobEntry): Promise<JobOutcome | JobResult>
 }
 
 /** A record that is followed by evidence instead of an archive. `collect` returns false for a blob that it does not name. */

@@ -59,11 +59,11 @@ export class Import {
           await this.#parts.assertImportable?.(id)
           await this.#parts.fleet?.exchange(id)
         }
-        const outcome = await item.take(item.archive)
+        const result = await item.take(item.archive)
         if (item.version !== undefined && item.releasedAt !== undefined) {
           await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)
         }
-        taken.push({ item: name, outcome })
+        taken.push({ item: name, ...(typeof result === 'string' ? { outcome: result } : result) })
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error

@@ -137,8 +137,9 @@ export class BareCopies implements RepositoryCopies {
       const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
       const copy = this.#directoryOf(address)
       // This is the only way to repair a copy of a sealed mirror.
-      const updated = (await this.isIntact(address, options))
-        ? await this.#follow(address, { ...remote, refs: await withNewerRefs(remote, copy) }, options)
+      const merged = (await this.isIntact(address, options)) ? await withNewerRefs(remote, copy) : undefined
+      const updated = merged
+        ? { ...(await this.#follow(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
         : await cloneCopy(remote, copy, options)
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }

@@ -29,12 +29,10 @@ export async function createBundle(
   if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
   const file = join(git.directory, FILE)
   await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
-  const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
-  const head = branch === '' ? undefined : `refs/heads/${branch}`
   return {
     digest: await digestOf(createReadStream(file)),
     size: (await stat(file)).size,
-    head,
+    head: await readHead(git, cwd),
     read: () => createReadStream(file),
   }
 }
@@ -71,8 +69,12 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
 }
 
 /** The refs of a bundle, together with those that only the copy has or that are further ahead there. @throws GitFailed */
-export async function withNewerRefs({ git, refs: bundled }: Remote, cwd: string): Promise<Refs> {
+export async function withNewerRefs(
+  { git, refs: bundled }: Remote,
+  cwd: string,
+): Promise<{ refs: Refs; ahead: string[] }> {
   const cached = await readRefs(git, cwd)
+  const ahead: string[] = []
   const isAhead = async (own: string, other: string): Promise<boolean> =>
     own !== other && (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd })))
   const merge = async <T>(own: Iterable<[string, T]>, others: ReadonlyMap<string, T>, commitOf: (ref: T) => string) => {
@@ -82,16 +84,28 @@ export async function withNewerRefs({ git, refs: bundled }: Remote, cwd: string)
       const other = others.get(name)
       const stays = other === undefined ? !collides(name) : await isAhead(commitOf(ref), commitOf(other))
       if (stays) merged.set(name, ref)
+      if (stays && other !== undefined) ahead.push(name)
     }
     return merged
   }
   const releases = releasesOf(cached)
   const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
-  return {
-    head: bundled.head,
+  const commitOf = ({ branches }: Refs, head = '') => branches.get(head.replace('refs/heads/', ''))
+  const head = await readHead(git, cwd)
+  const [own, other] = [commitOf(cached, head), commitOf(bundled, bundled.head)]
+  // A bundle from before the default branch was renamed, such as from `master` to `main`.
+  const isOlder = own && other && commitOf(bundled, head) === undefined && (await isAhead(own, other))
+  const refs = {
+    head: isOlder ? head : bundled.head,
     branches: await merge(cached.branches, bundled.branches, (commit) => commit),
     tags: await merge(movingTags, bundled.tags, ({ commit }) => commit),
   }
+  return { refs, ahead }
+}
+
+async function readHead(git: ConnectedGit, cwd: string): Promise<string | undefined> {
+  const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
+  return branch === '' ? undefined : `refs/heads/${branch}`
 }
 
 /** Turns errors of git and of the disk into `MirrorError`. */

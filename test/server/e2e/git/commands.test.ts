@@ -146,6 +146,7 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     const recent = await exportOf('carried')
     expect(await run('export', stage.newPath(), '--since', since)).toContain('exported 1 item,')
     expect([await take(sealed, recent), await take(sealed, old)]).toEqual(['done', 'held'])
+    expect((await operate(sealed, 'import', old)).stdout).toContain('trunk did not move')
     expect(await stage.clone(sealed, 'carried')).toBe('# two')
 
     await damage(sealed, 'carried')
@@ -158,6 +159,27 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
     expect(await stage.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
     expect(await stage.clone(sealed, 'carried')).toBe('# moved')
+  })
+
+  test('an export from before the default branch was renamed does not bring the old one back', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('rebranded')
+    const old = await exportOf('rebranded')
+    repository.git('branch', '--move', 'trunk')
+    await repository.commit({ 'main.tf': '# two' })
+    await operate(sealed, 'import', await exportOf('rebranded'), old)
+    expect(await stage.clone(sealed, 'rebranded')).toBe('# two')
+  })
+
+  test('while its host is down, warm --strict fails for a branch, but not for a release tag', async () => {
+    await stage.publish('unchecked')
+    await run('warm', '--module', itemOf('unchecked'))
+    using _down = stage.origin.fault({ kind: 'git' }, { status: 403 })
+    await run('warm', '--strict', '--module', `${itemOf('unchecked')}?ref=v1.0.0`)
+    expect(await operate(mirror, 'warm', '--strict', '--module', itemOf('unchecked'))).toMatchObject({
+      code: 1,
+      stdout: expect.stringContaining('may be outdated'),
+    })
   })
 
   test('refuses bundles that are damaged, dangerous, too large or not included, and keeps nothing of them', async () => {
