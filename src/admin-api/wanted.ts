@@ -13,3 +13,6 @@ export type WantedItem = z.infer<typeof WantedItem>
 
 /** `GET /wanted`. The list is bounded, so it has no pages. */
 export const WantedList = z.object({ items: z.array(WantedItem) })
+
+/** `DELETE /wanted`. Without `lines`, all entries are removed. */
+export const ClearWantedRequest = z.strictObject({ lines: z.array(z.string()).optional() })

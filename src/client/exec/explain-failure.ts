@@ -46,15 +46,21 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
   const limit = new ConcurrencyLimit(AT_ONCE)
   const needs = traffic.listNeeds()
   const results = await Promise.allSettled(needs.map((need) => limit.run(() => findCause(need, get))))
-  for (const [index, { address, places = [] }] of needs.entries()) {
+  const causes = needs.flatMap((need, index) => {
     const result = results[index]
-    if (result?.status !== 'fulfilled' || result.value === undefined) continue
-    const where = places.map((place) => relative('.', place)).join(', ')
+    return result?.status === 'fulfilled' && result.value !== undefined ? { ...need, cause: result.value } : []
+  })
+  // A constraint and the version that the client chose for it can have the same cause.
+  for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
+    if (first === undefined) continue
+    const { address, cause } = first
+    const places = new Set([first, ...others].flatMap((each) => each.places ?? []))
+    const where = Array.from(places, (place) => relative('.', place)).join(', ')
     const remedy =
-      where.includes(LOCK_FILE) && result.value.includes('VERSION_NOT_FOUND')
+      where.includes(LOCK_FILE) && cause.includes('VERSION_NOT_FOUND')
         ? '; "init -upgrade" selects another version'
         : ''
-    traffic.explain(address, where === '' ? result.value : `${result.value}\n  required by ${where}${remedy}`)
+    traffic.explain(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
   }
   const failure = results.find((result) => result.status === 'rejected')
   if (failure === undefined || interrupted.aborted) return

@@ -13,13 +13,15 @@ const EXAMPLES = [
 
 /** `terramirror wanted`: what callers needed and the mirror does not have, as a list for `warm --from-file`. */
 export function defineWanted(command: Command): void {
-  command.option('--clear', 'empty the list after printing it', false)
+  command.option('--clear', 'remove the printed entries from the list', false)
   addAdminOptions(command, EXAMPLES).action(async (options: AdminOptions & { clear: boolean }) => {
     const client = await openAdminClient(command, options)
     const list = await client.request({ path: ['wanted'], schema: WantedList })
+    const lines = list.items.map(({ line }) => line)
     if (options.json) await printJson(list)
-    else if (list.items.length === 0) note('nothing is wanted')
-    else await print(list.items.map(({ line }) => `${line}\n`).join(''))
-    if (options.clear) await client.request({ method: 'DELETE', path: ['wanted'], schema: z.unknown() })
+    else if (lines.length === 0) note('nothing is wanted')
+    else await print(lines.map((line) => `${line}\n`).join(''))
+    if (options.clear)
+      await client.request({ method: 'DELETE', path: ['wanted'], body: { lines }, schema: z.unknown() })
   })
 }

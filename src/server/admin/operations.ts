@@ -93,7 +93,7 @@ export interface Operations {
   readonly activity: Pick<Activity, 'recordsCallers' | 'read' | 'listFetches'>
   readonly origins: { list(): Awaitable<OriginState[]> }
   /** What callers needed and the mirror does not have; in a fleet, of all replicas. */
-  readonly wanted: { list(signal: AbortSignal): Promise<WantedItem[]>; clear(): Promise<void> }
+  readonly wanted: { list(signal: AbortSignal): Promise<WantedItem[]>; clear(lines?: readonly string[]): Promise<void> }
   readonly pins: {
     list(page: PageRequest): Awaitable<ListPage<PinSet>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */

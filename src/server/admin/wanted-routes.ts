@@ -1,8 +1,8 @@
 import type { OpenAPIHono } from '@hono/zod-openapi'
-import { WantedList } from '../../admin-api/wanted.ts'
+import { ClearWantedRequest, WantedList } from '../../admin-api/wanted.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
-import { createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
+import { body, createRoute, createRoutes, failure, jsonResponse, noQuery } from './route.ts'
 
 const list = createRoute({
   method: 'get',
@@ -18,10 +18,10 @@ const clear = createRoute({
   method: 'delete',
   path: '/wanted',
   operationId: 'clearWanted',
-  summary: 'Empties the wanted list. What is still needed returns with its next request.',
+  summary: 'Removes the given lines, or all, from the wanted list. What is still needed returns with its next request.',
   tags: ['stock'],
-  request: { query: noQuery },
-  responses: { 204: { description: 'The list is empty.' }, default: failure },
+  request: { query: noQuery, body: { ...body(ClearWantedRequest), required: false } },
+  responses: { 204: { description: 'The entries are removed.' }, default: failure },
 })
 
 /** The wanted list: `/wanted`. */
@@ -29,7 +29,7 @@ export function createWantedRoutes({ wanted }: Pick<Operations, 'wanted'>): Open
   const routes = createRoutes()
   routes.openapi(list, async (context) => context.json({ items: await wanted.list(context.req.raw.signal) }, 200))
   routes.openapi(clear, async (context) => {
-    await wanted.clear()
+    await wanted.clear(context.req.valid('json').lines)
     return context.body(null, 204)
   })
   return routes

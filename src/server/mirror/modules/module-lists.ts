@@ -93,6 +93,11 @@ export class ModuleLists {
     return this.#lists.getVersion(address, version, call)
   }
 
+  /** As `CachedModules.spellings`. */
+  spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
+    return this.#cachedModules.spellings(address)
+  }
+
   /** See `ModuleRecord.tieOrder`. Does not query the origin. */
   async tieOrder({ address, version }: ModuleId): Promise<Version[] | undefined> {
     const tied = (await this.#lastListed(address)).filter((other) => comparePrecedence(other, version) === 0)

@@ -38,6 +38,11 @@ export class Modules {
     })
   }
 
+  /** The recorded addresses that equal this one except for letter case. Not filtered for any caller. */
+  spellings(address: ModuleAddress): Promise<ModuleAddress[]> {
+    return this.#parts.lists.spellings(address)
+  }
+
   /** The same versions, with the source that the origin names. @throws MirrorError as `ModuleLists.list` */
   async describeVersions(view: View, address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     return await listVisible(view, { kind: 'module', address }, call, {

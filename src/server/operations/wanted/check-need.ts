@@ -1,10 +1,12 @@
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { LOCK_FILE } from '../../../terraform/hcl/lock-file.ts'
+import { DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
 import {
   formatItemAddress,
   formatItemName,
   type ItemAddress,
   type ItemVersion,
+  parseFullAddress,
 } from '../../../terraform/protocol/item-address.ts'
 import { nameNearestVersions } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
@@ -67,10 +69,11 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
   const address = formatItemAddress(item)
   const wanted = formatVersionConstraint(constraint) || '(any release)'
   const name = `${address} ${wanted}`
-  const offered = await listVersions(view, item, call, parts).catch((error: unknown) => {
+  const offered = await listVersions(view, item, call, parts).catch(async (error: unknown) => {
     // If all versions are too new, the error names the next one, which may not be the one that is needed.
     if (isWaitingNotice(error)) return { value: [], reason: undefined }
-    throw isMirrorError(error) ? withAdvice(error, name, view) : error
+    if (!isMirrorError(error)) throw error
+    throw withAdvice(error, name, view, error.code === 'NOT_CACHED' ? await suggestTwin(view, need, call, parts) : '')
   })
   const version = newestMatching(offered.value, constraint)
   if (version !== undefined) {
@@ -89,7 +92,7 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
     throw new MirrorError('VERSION_NOT_FOUND', message, { address, version: wanted })
   }
   if (isSealed) {
-    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}`
+    const message = `${name} is not on this sealed mirror, which has ${nearest}. ${ASK_FOR_IMPORT}${await suggestTwin(view, need, call, parts)}`
     throw new MirrorError('NOT_CACHED', message, { item: name })
   }
   const message = `${name} is not listed by its registry; this mirror offers ${nearest}. Check the version, or try again later if it was just released.`
@@ -119,15 +122,37 @@ export async function checkRef(
 }
 
 /** Rewords the error of a version list for a developer. It looks only at the code, so that hidden and missing items stay alike. */
-function withAdvice(error: MirrorError, name: string, { filter }: View): MirrorError {
+function withAdvice(error: MirrorError, name: string, { filter }: View, hint = ''): MirrorError {
   const { code, fields, cause } = error
   if (code === 'NOT_CACHED') {
-    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. Check its name, or ask the mirror's operator to import it.`
+    const message = `${name} is not on this sealed mirror${filter?.isEnforced ? ', or is not allowed for you' : ''}. Check its name, or ask the mirror's operator to import it.${hint}`
     return new MirrorError(code, message, { item: name }, cause)
   }
   if (!code.startsWith('UPSTREAM_')) return error
   const message = `the mirror cannot look up ${name} at its registry: ${error.message}. Try again later, or ask the mirror's operator.`
   return new MirrorError(code, message, fields, cause)
+}
+
+/** A sentence if the caller can get the item from the other client's registry, or a module in another letter case. Else empty. */
+async function suggestTwin(view: View, { item, constraint }: Need, call: Call, parts: NeedParts): Promise<string> {
+  const { hostname } = item.address
+  const registries = Object.values(DEFAULT_REGISTRIES)
+  const hosts = registries.includes(hostname) ? registries.filter((host) => host !== hostname) : []
+  const spellings = item.kind === 'module' ? await parts.modules.spellings(item.address) : []
+  const twins = [
+    ...spellings.map((address): ItemAddress => ({ kind: 'module', address })),
+    ...hosts.map((host) => parseFullAddress(formatItemAddress(item).replace(hostname, host))),
+  ]
+  for (const twin of twins.filter(({ address }) => parts.sources.isSealed(address.hostname))) {
+    const { value = [] } = (await listVersions(view, twin, call, parts).catch(() => undefined)) ?? {}
+    if (newestMatching(value, constraint) === undefined) continue
+    const why =
+      twin.address.hostname === hostname
+        ? 'which differs in letter case; write the source that way'
+        : 'but Terraform and OpenTofu use different registries; "warm --for" selects the client'
+    return ` The mirror has ${formatItemAddress(twin)}, ${why}.`
+  }
+  return ''
 }
 
 function listVersions(

@@ -66,8 +66,8 @@ export class Wanted {
 
   /** What is still missing, sorted by line. Forgets what has arrived. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
   async list(signal: AbortSignal): Promise<WantedItem[]> {
-    const { store, clientView, now } = this.#parts
-    const all = await this.#serial.run('', async () => [...(await store(() => undefined)), ...this.#pending])
+    const { clientView, now } = this.#parts
+    const all = await this.#read()
     const view = clientView()
     const valid = mergeWants(
       all.map((want) => this.#withoutNames(want)),
@@ -86,9 +86,15 @@ export class Wanted {
     })).sort((a, b) => (a.line < b.line ? -1 : 1))
   }
 
-  /** Forgets all entries, such as those for misspelled names. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
-  clear(): Promise<void> {
-    return this.#update(() => true)
+  /** Forgets the entries behind these lines, or all entries. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+  async clear(lines?: readonly string[]): Promise<void> {
+    if (lines === undefined) return await this.#update(() => true)
+    const named = new Set(lines)
+    const listed = (await this.#read()).filter((want) => named.has(formatWant(want)))
+    const byAddress = Map.groupBy(listed, ({ address }) => address)
+    await this.#update(
+      (want) => named.has(formatWant(want)) || !!byAddress.get(want.address)?.some((other) => saysMore(other, want)),
+    )
   }
 
   /** Saves for the last time. Never rejects. */
@@ -96,6 +102,10 @@ export class Wanted {
     this.#isClosed = true
     clearTimeout(this.#timer)
     await (this.#pending.length > 0 ? this.#save() : this.#serial.run('', async () => undefined))
+  }
+
+  #read(): Promise<Want[]> {
+    return this.#serial.run('', async () => [...(await this.#parts.store(() => undefined)), ...this.#pending])
   }
 
   #saveSoon(): void {
@@ -122,7 +132,7 @@ export class Wanted {
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
       const isThere = isRepositoryName(address)
-        ? version === LATEST.text || (await hasRef(names[0] ?? address, version, signal))
+        ? want.isVague || (await hasRef(names[0] ?? address, version, signal))
         : hasVersion(want, names)
       if (isThere) arrived.add(keyOf(want))
     }

@@ -7,6 +7,7 @@ import { askAdmin } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
+import { publishFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { HOST } from '../../access/two-teams.ts'
 import { operate } from '../../in-house/in-house-fixture.ts'
 
@@ -148,6 +149,29 @@ test('a typo stays until the list is cleared', async () => {
   await mirror.index('acme/widgett')
   expect(await operate(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
   expect(await listLines(mirror)).toEqual([])
+})
+
+test('clearing printed lines keeps the entries that arrived later', async () => {
+  await using mirror = await start({ mode: 'sealed' })
+  await mirror.index('acme/widget')
+  await report(mirror, WIDGET, '1.0.0')
+  const lines = await listLines(mirror)
+  await report(mirror, WIDGET, '1.1.0')
+  await askAdmin(mirror, '/wanted', { method: 'DELETE', body: { lines } })
+  expect(await listLines(mirror)).toEqual([`${WIDGET} 1.1.0 linux_amd64`])
+  await askAdmin(mirror, '/wanted', { method: 'DELETE' })
+  expect(await listLines(mirror)).toEqual([])
+})
+
+test('a sealed mirror names a module that it has in another letter case', async () => {
+  publishFiles(origin, 'Acme/net/aws', '1.0.0', { 'main.tf': '# net' })
+  await using online = await start({})
+  await operate(online, 'warm', `${HOST}/Acme/net/aws`)
+  await online.stop()
+  await using mirror = await startMirror({ origin, folder: online.folder, config: { mode: 'sealed' } })
+  const explain = async (version: string) => (await report(mirror, `${HOST}/acme/net/aws`, version)).json().error
+  expect(await explain('1.0.0')).toContain(`The mirror has ${HOST}/Acme/net/aws, which differs in letter case`)
+  expect(await explain('2.0.0')).not.toContain('Acme')
 })
 
 test('if all versions are too new, the explanation names the one that is needed', async () => {
