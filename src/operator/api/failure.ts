@@ -121,7 +121,7 @@ export function explainForeignResponse({ name }: Endpoint, status: number, body:
   }
   if (status >= 502 && status <= 504) {
     const advice = "check that the mirror is running, and the proxy's log and timeouts"
-    return new CommandError(`a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`)
+    return new Unreachable(`a reverse proxy at ${name} got no response from the mirror (status ${status}); ${advice}`)
   }
   const problem = Object(body) as { code?: unknown; base_url?: unknown }
   if (problem.code !== 'ROUTE_NOT_FOUND' && problem.code !== 'METHOD_NOT_ALLOWED') {

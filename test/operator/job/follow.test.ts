@@ -60,17 +60,18 @@ describe('following a job', () => {
     expect([streams, lost]).toEqual([2, []])
   })
 
-  test('that was started just now goes on through a restart before its first event', async () => {
+  test('that was started just now goes on through a restart before its first event, also behind a reverse proxy', async () => {
     let refused = 0
     api.route('GET jobs/job-1/events', () => {
       refused += 1
+      if (refused === 1) return { status: 502, body: '<html>Bad Gateway</html>' }
       if (refused < 3) return { status: 503, body: problem('SHUTTING_DOWN', 'the mirror is stopping') }
       return (async function* () {
         yield done
       })()
     })
     expect(await follow({ isStarted: true })).toEqual([done])
-    refused = 0
+    refused = 1
     await expect(follow()).rejects.toThrow('the mirror is stopping')
   })
 
