@@ -37,7 +37,7 @@ const exporting = createRoute({
         'Terramirror-Warning': z
           .string()
           .optional()
-          .meta({ description: 'Which in-house items are left out and why, percent-encoded.' }),
+          .meta({ description: 'Which items are left out and why, percent-encoded.' }),
       }),
     },
     default: failure,

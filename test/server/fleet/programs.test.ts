@@ -1,10 +1,11 @@
 import { expect, test } from 'vitest'
+import { askAdmin } from '../../fixtures/admin-client.ts'
 import { SITES, startReleaseSite } from '../../fixtures/release-site.ts'
 import { useEngine } from './fleet.suite.ts'
 
 const openFleet = useEngine('memory')
 
-test('a program that one replica has fetched is served by a sealed one', async () => {
+test('a program that one replica has fetched is served by a sealed one, and does not break the export of one without programs', async () => {
   await using fleet = await openFleet()
   await using site = await startReleaseSite()
   const { programs } = site
@@ -15,4 +16,7 @@ test('a program that one replica has fetched is served by a sealed one', async (
   await expect.poll(async () => (await sealed.ask(SITES.terragrunt)).body.toString()).toContain('"v1.0.6/"')
   for (const path of [release.sums, release.signature, release.archive])
     await expect.poll(async () => (await sealed.ask(path)).body).toEqual(site.files.get(path))
+  const { headers } = await askAdmin(await fleet.start(), '/export')
+  expect(headers['terramirror-items']).toBe('0')
+  expect(decodeURIComponent(String(headers['terramirror-warning']))).toMatch(/terragrunt 1\.0\.6 \w+ is left out/)
 })

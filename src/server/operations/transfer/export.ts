@@ -10,6 +10,7 @@ import { asPackage, parseItemName } from '../../cache/item-name.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
+import type { UpstreamFor } from '../../mirror/upstreams.ts'
 import { type BlobStore, blobBytes } from '../../store/blob-store.ts'
 import type { DirectoryEntry } from '../../store/directory-entry.ts'
 import type { Kinds } from '../kinds/kind.ts'
@@ -47,7 +48,7 @@ export interface PreparedExport {
   readonly items: number
   /** The size of all archives. Their evidence adds a little. */
   readonly bytes: number
-  /** One sentence for each in-house item or origin that had to be left out. */
+  /** One sentence for each item or origin that had to be left out. */
   readonly warnings: readonly string[]
   /**
    * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
@@ -67,6 +68,7 @@ export interface ExportParts {
   readonly fleet?: { contents(signal: AbortSignal): Promise<FleetContents> } | undefined
   readonly listPublished: ListPublished
   readonly kinds: Kinds
+  readonly sources: { readonly providers: UpstreamFor }
   readonly inventory: Inventory
   readonly pins: Pick<PinnedSets, 'get' | 'setsOf'>
   readonly blobs: BlobStore
@@ -97,7 +99,7 @@ export class Export {
    *   `signal`
    */
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
-    const { inventory, fleet, listPublished, blobs, restoration, pack, hashes, log } = this.#parts
+    const { inventory, fleet, listPublished, blobs, sources, restoration, pack, hashes, log } = this.#parts
     const isMirror = selection.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -115,16 +117,19 @@ export class Export {
       const { id, name, size } = item
       signal.throwIfAborted()
       try {
+        // The bucket keeps items whose origin was removed from the configuration. This throws for those.
+        if (!inventory.has(name)) sources.providers(id.address.hostname)
         const isLost = 'digest' in item && inventory.has(name) && (await blobs.stat(item.digest))?.size !== size
         if (isLost || !('digest' in item)) await restoration.fetch(id, signal)
         items.push(item)
       } catch (error) {
         // A broken file that someone copied into an in-house directory must not prevent the export of all others.
-        if ('digest' in item || signal.aborted || !isMirrorError(error)) throw error
+        if (signal.aborted || !isMirrorError(error) || ('digest' in item && !error.is('ORIGIN_NOT_ALLOWED')))
+          throw error
         warnings.push(`${name} is left out: ${error.message}`)
       }
     }
-    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks in-house items')
+    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks items')
     const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
     return {
       items: items.length + copies.length,
