@@ -21,7 +21,7 @@ const EXAMPLES = [
 ]
 
 const OTHER_REPLICAS =
-  'the other replicas delete their copies within seconds, or when they start; one without this command keeps pinned copies and those in its directory until it is upgraded'
+  'the other replicas delete their copies within seconds, or when they start; one without this command keeps serving pinned providers and the files in its directory until it is upgraded'
 const FORGET_AT_ONCE =
   'other replicas and mirrors may keep their copies once the number is free; to delete those too, first unpublish without --forget'
 const OUT_OF_REACH =

@@ -25,6 +25,8 @@ export interface FleetParts {
   readonly leases: BlobLeases
   /** A replica keeps what it knows as pinned, even if one that lacked the pin has purged it. */
   readonly pins: { isPinned(item: string): boolean }
+  /** By item name. An older replica can put such a version into the bucket again, from its directory or an import. */
+  readonly isUnpublished: (name: string) => Promise<boolean>
   readonly removal: ItemRemoval
   /** Deletes a blob from the bucket in the background, unless a record needs it. For an upload that ended after a purge. */
   readonly releaseBlob: (digest: string) => void
@@ -38,6 +40,8 @@ export interface FleetParts {
 
 export interface VersionPurge {
   readonly forget: boolean
+  /** With `forget`: replicas give up pinned copies too. */
+  readonly overrulesPins?: boolean
   /** Called with each item, possibly several times. Returns false if it stays. */
   readonly claim: (item: Pick<CachedItem, 'name' | 'digest' | 'size'>) => boolean
 }

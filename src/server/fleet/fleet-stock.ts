@@ -9,10 +9,11 @@ import { TOP_ITEMS } from '../operations/statistics.ts'
 import { describeUse, type FleetPage, type StockQuery } from '../operations/stock.ts'
 import type { FleetContents } from '../operations/transfer/export.ts'
 import type { BucketIndex } from './bucket-index.ts'
+import type { FleetParts } from './fleet-parts.ts'
 import type { IndexCache } from './index-cache.ts'
 import type { SharedUsage } from './shared-usage.ts'
 
-export interface FleetStockParts {
+export interface FleetStockParts extends Pick<FleetParts, 'isUnpublished'> {
   readonly indexCache: IndexCache
   readonly usage: SharedUsage
   readonly pins: Pick<PinnedSets, 'setsOf'>
@@ -70,10 +71,12 @@ export class FleetStock {
     return { items: index.items.all(), copies: copiesIn(index) }
   }
 
-  /** Unlike the listings, it is never out of date. */
+  /** Unlike the listings, it is never out of date, and has no unpublished version. */
   async contents(signal: AbortSignal): Promise<FleetContents> {
     const { index } = await untilAborted(this.#parts.indexCache.current(), signal)
-    return { items: index.items.all(), copies: copiesIn(index) }
+    const items = []
+    for (const item of index.items.all()) if (!(await this.#parts.isUnpublished(item.name))) items.push(item)
+    return { items, copies: copiesIn(index) }
   }
 
   async #recent(signal: AbortSignal) {

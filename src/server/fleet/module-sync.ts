@@ -46,9 +46,12 @@ export class ModuleSync implements ChangeFollower {
     parts.store.changes.follow('module', this)
   }
 
-  /** The record in the bucket. Changes nothing. */
-  read(id: ModuleId): Promise<SharedModule | undefined> {
-    return this.#parts.store.records.read(keyOf(id), SharedModule)
+  /** The record in the bucket, in which an unpublished version counts as forgotten. Changes nothing. */
+  async read(id: ModuleId): Promise<SharedModule | undefined> {
+    const { store, isUnpublished } = this.#parts
+    const shared = await store.records.read(keyOf(id), SharedModule)
+    const isGone = shared && (shared.record === null || (await isUnpublished(formatModuleName(id))))
+    return isGone ? { ...shared, ...FORGOTTEN_MODULE } : shared
   }
 
   /** Caches the fleet's copy, and also the earlier archive `digest` of a branch. Undefined if there is none to take. */
@@ -121,7 +124,7 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** Purges a version in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
-  purge(id: ModuleId, { forget, claim }: VersionPurge): Promise<boolean> {
+  purge(id: ModuleId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
     const { store, cachedModules } = this.#parts
     return this.#inTurn(id, async () => {
       const own = (await cachedModules.find(id)) ?? null
@@ -130,7 +133,8 @@ export class ModuleSync implements ChangeFollower {
         const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
         if (!states.every((state) => claim({ name: formatModuleName(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
-        return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
+        // In every release, a pin protects a copy from `purged`, but not from `overrules`.
+        return { ...(forget ? FORGOTTEN_MODULE : shared), purged: !overrulesPins, purgedAt }
       }
       const shared = await store.records.update(keyOf(id), SharedModule, change, { repair: forget })
       if (shared !== undefined) await this.#follow(id, shared)

@@ -139,7 +139,7 @@ export class ReleaseSync implements ChangeFollower {
   }
 
   /** Purges archives in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
-  async purge(id: ReleaseId, { forget, claim }: VersionPurge): Promise<boolean> {
+  async purge(id: ReleaseId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
     const { store, cachedProviders } = this.#parts
     if (
       (await store.records.etag(sharedReleaseKey(id))) === undefined &&
@@ -157,7 +157,8 @@ export class ReleaseSync implements ChangeFollower {
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
       const purgedAt = isDeepStrictEqual(archives, shared.archives) ? shared.purgedAt : store.bucket.now()
-      return { ...(forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
+      const forgotten = { ...FORGOTTEN_RELEASE, ...(overrulesPins && { overrulesPins }) }
+      return { ...(forget && isEmpty ? forgotten : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
     }
     await this.#update(id, change, { repair: forget })
     return true
@@ -214,17 +215,17 @@ export class ReleaseSync implements ChangeFollower {
     return own
   }
 
-  /** Makes the directory of this replica follow a record. A missing record changes nothing. */
+  /** Makes the directory of this replica follow a record. A missing record changes nothing, nor does an unpublished release. */
   async #apply(id: ReleaseId, shared: SharedRelease | undefined): Promise<void> {
     const { cachedProviders, releases, removal, observer, log } = this.#parts
     const name = formatReleaseName(id)
     this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
-    if (shared === undefined) return
+    if (shared === undefined || (shared.release && (await this.#parts.isUnpublished(name)))) return
     await releases().adopt(id, (cached) => planAdoption(cached, shared))
     const cached = await cachedProviders.find(id)
     const isPinned = (platform: string): boolean => this.#parts.pins.isPinned(`${name} ${platform}`)
-    const isForgotten =
-      shared.release === null && ![...cached.archives.keys()].some(isPinned) && isOverruled(cached, shared)
+    const isProtected = !shared.overrulesPins && [...cached.archives.keys()].some(isPinned)
+    const isForgotten = shared.release === null && !isProtected && isOverruled(cached, shared)
     for (const [platform, archive] of cached.archives) {
       if (isForgotten || (shared.archives[platform]?.state === 'purged' && !isPinned(platform)))
         await removal.remove(packageItem(`${name} ${platform}`, archive))

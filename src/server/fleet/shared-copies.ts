@@ -39,7 +39,8 @@ export class SharedCopies {
     const stored = new Set<string>()
     for (const { address, digests: recorded } of await this.#findRecords(item)) {
       for (const digest of recorded) stored.add(digest)
-      await forAddress(kinds, parseFullAddress(address)).purge(version, { forget: true, claim: () => true })
+      const purge = { forget: true, overrulesPins: true, claim: () => true }
+      await forAddress(kinds, parseFullAddress(address)).purge(version, purge)
       await store.changes.announce(kinds[item.kind].topic, [`${address} ${version}`])
     }
     for (const digest of digests) if (await store.blobs.has(digest)) stored.add(digest)

@@ -28,6 +28,8 @@ export const SharedRelease = z.object({
   ),
   /** True once an operator has decided about this version: replicas then give up other copies of it. */
   overrules: z.boolean(),
+  /** While `release` is null, replicas give up pinned copies too. Older replicas ignore it. */
+  overrulesPins: z.boolean().optional(),
   purgedAt: PurgedAt,
 })
 export type SharedRelease = z.infer<typeof SharedRelease>

@@ -46,13 +46,13 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
   }
 
   async unlisted(address: Address, listed: readonly { version: Version }[], { deadline }: Call): Promise<Entry[]> {
-    const { records, waits } = this.#parts.store
+    const { waits } = this.#parts.store
     const key = this.#source.keyOf(address)
     const name = key.join('/')
     const list = () =>
       this.#listings.run(
         name,
-        async () => void this.#names.set(name, { at: performance.now(), names: await records.list(key) }),
+        async () => void this.#names.set(name, { at: performance.now(), names: await this.#list(key) }),
       ).done
     const skipped = new Set<string | undefined>(listed.map(({ version }) => version))
     const findOthers = () => this.#names.get(name)?.names.filter(({ key }) => !skipped.has(key.at(-1))) ?? []
@@ -101,14 +101,22 @@ export class SharedVersions<Address extends { readonly hostname: string }, Entry
   }
 
   #load(key: RecordKey): Promise<Entry[]> {
-    const { store, metadata } = this.#parts
+    const { metadata } = this.#parts
     return this.#loads.run(key.join('/'), async () => {
-      const entries = await this.#describe(await store.records.list(key))
+      const entries = await this.#describe(await this.#list(key))
       const before = await this.#findLast(key)
       this.#lists.set(key.join('/'), { at: performance.now(), entries })
       if (!isDeepStrictEqual(entries, before ?? [])) await metadata.set(savedName(key), entries)
       return entries
     }).done
+  }
+
+  async #list(key: RecordKey): Promise<ListedRecord[]> {
+    const { store, isUnpublished } = this.#parts
+    const [address, listed] = [key.slice(1).join('/'), [] as ListedRecord[]]
+    for (const record of await store.records.list(key))
+      if (!(await isUnpublished(`${address} ${record.key.at(-1)}`))) listed.push(record)
+    return listed
   }
 
   async #describe(records: readonly ListedRecord[]): Promise<Entry[]> {

@@ -80,6 +80,13 @@ export class InHouseOrigins {
     await withStorageErrors('read', hostname, async () => await this.find(hostname)?.tombstones.assertUnused(item))
   }
 
+  /** For the name of a version or package, as of the last time that the tombstones were read. */
+  async isUnpublished(name: string): Promise<boolean> {
+    const [address = '', version] = name.split(' ')
+    const tombstones = await this.find(address.slice(0, address.indexOf('/')) as Hostname)?.tombstones.recent()
+    return tombstones?.has(`${address.toLowerCase()} ${version}`) === true
+  }
+
   /** Signs digests, by file name, with the mirror's own key. */
   readonly sign = async (digests: ReadonlyMap<string, string>): Promise<SignedChecksums> =>
     await signChecksums(digests, await this.#openOwnKey())

@@ -60,6 +60,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     pending: inventory.pending,
     leases: space.leases,
     pins,
+    isUnpublished: (name) => foundation.inHouse.isUnpublished(name),
     removal,
     releaseBlob,
     rememberVersions,
@@ -109,7 +110,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     now: () => store.bucket.now(),
     pins: sharedPins,
     usage,
-    stock: new FleetStock({ indexCache, usage, pins, maxSize: limits?.maxSize }),
+    stock: new FleetStock({ ...parts, indexCache, usage, pins, maxSize: limits?.maxSize }),
     jobs: new SharedJobs(store, { clientWork, observer: metrics.jobs, log }),
     copies: new SharedCopies(operatorParts),
     shareRepositories: (local: Omit<FleetSourceParts, 'store' | 'records' | 'shutdown'>) =>

@@ -84,7 +84,7 @@ export class TestFleet implements AsyncDisposable {
   }
 
   /** Writes an object as somebody without the key can. */
-  async overwrite(name: string, text: string): Promise<void> {
+  async overwrite(name: string, text: string | Buffer): Promise<void> {
     await this.bucket.upload(name, { size: Buffer.byteLength(text), read: () => Readable.from([Buffer.from(text)]) })
   }
 

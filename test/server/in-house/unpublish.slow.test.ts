@@ -2,8 +2,11 @@ import { execFileSync } from 'node:child_process'
 import { hash, randomBytes } from 'node:crypto'
 import { glob, readdir, readFile, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
+import { z } from 'zod'
 import { BucketRemoval } from '../../../src/server/in-house/bucket-removal.ts'
+import { readObject } from '../../../src/server/store/bucket/read-object.ts'
 import { askAdmin } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
@@ -203,7 +206,43 @@ describe('a fleet', () => {
     expect(await operate(first, 'unpublish', NETWORK, '1.0.0', '--yes', '--forget')).toMatch(/^0 /)
     expect(await publish(second, { 'main.tf': '# fixed' }, NETWORK, '1.0.0')).toMatch(/^0 /)
     await expect.poll(() => moduleFiles(down, '1.0.0'), SOON).toEqual({ 'main.tf': '# fixed' })
+
+    // Once the number is free, only the records in the bucket can tell a replica to give up its pinned copies.
+    await publish(first, await release('2.0.0', { sums: key, program: randomBytes(300_000) }), TOOL)
+    await publish(first, leaky(), NETWORK, '2.0.0')
+    await moduleFiles(down, '2.0.0')
+    await down.archive(TOOL, '2.0.0', 'linux_amd64')
+    await expect.poll(() => fleet.objects('blobs/'), SOON).toHaveLength(3)
+    await down.kill()
+    for (const address of [NETWORK, TOOL]) await operate(first, 'unpublish', address, '2.0.0', '--yes', '--forget')
+    await down.start()
+    await expect.poll(() => largeFilesIn(down.dataDir), SOON).toEqual([])
   }, 90_000)
+
+  test('does not take a version from the bucket that an older replica has put there again', async () => {
+    await using fleet = await openFleet()
+    const replica = await fleet.start(await configWith())
+    await publish(replica, { 'main.tf': '# leaky' }, NETWORK, '1.0.0')
+    await publish(replica, await release('1.0.0', { sums: key }), TOOL)
+    await moduleFiles(replica, '1.0.0')
+    await replica.archive(TOOL, '1.0.0', 'linux_amd64')
+    await expect
+      .poll(async () => (await askAdmin(replica, '/stats?scope=fleet')).json.fleet.packages.count, SOON)
+      .toBe(1)
+    const { records } = openStore(fleet.bucket)
+    const keys = [`modules/${NETWORK}/1.0.0`, `releases/${TOOL}/1.0.0`].map((name) => name.split('/'))
+    const before = await Promise.all(keys.map((each) => records.read(each, z.unknown())))
+    const read = async (name: string) => [name, await buffer(readObject(fleet.bucket, name))] as const
+    const archives = await Promise.all((await fleet.objects('blobs/')).map(read))
+    for (const address of [NETWORK, TOOL]) await operate(replica, 'unpublish', address, '1.0.0', '--yes')
+
+    for (const [name, bytes] of archives) await fleet.overwrite(name, bytes)
+    for (const [index, each] of keys.entries()) await records.update(each, z.unknown(), () => before[index])
+    await expect(moduleFiles(replica, '1.0.0')).rejects.toThrow('NOT_FOUND')
+    expect((await replica.archive(TOOL, '1.0.0', 'linux_amd64')).status).toBe(404)
+    expect([await moduleVersions(replica), await providerVersions(replica)]).toEqual([[], []])
+    expect((await askAdmin(replica, '/export')).headers['terramirror-items']).toBe('0')
+  }, 60_000)
 
   test('deletes an old file that no version names, unless a record is invalid', async () => {
     await using fleet = await openFleet()
