@@ -146,7 +146,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
         .then((all) => console.log(all.map(({ status }) => status).join(), require('fs').statSync(process.env.TERRAMIRROR_SESSION).mode & 0o777))`
     expect((await laptop.exec(node(script))).stdout).toBe(`200,403,403 ${0o700}\n`)
     const env = { GIT_TRACE: '1' }
-    const { stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/git/acme/plain.git`, 'HEAD'], { env })
+    const { stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/git/acme/plain.git`], { env })
     expect(stderr).toMatch(/git-remote-http \S+ http:\/\/127\.0\.0\.1:\d+\/git\//)
   })
 
@@ -156,7 +156,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['git', 'config', 'user.name'], { env })).stdout).toBe('Ada\n')
     const other = `git@${HOST}:elsewhere/app.git`
     expect((await laptop.exec(['git', 'ls-remote', '--get-url', other])).stdout).toBe(`${other}\n`)
-    const { summary, stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/elsewhere/app.git`, 'HEAD'])
+    const { summary, stderr } = await laptop.exec(['git', 'ls-remote', `https://${HOST}/elsewhere/app.git`])
     expect(summary).toContain(`Bypassed the mirror: ${HOST}/elsewhere/app`)
     // The proxy that nothing listens at.
     expect(stderr).toMatch(/127\.0\.0\.1 port 1\b/)
@@ -238,7 +238,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test('reads a token file again for every request', async () => {
     await using laptop = await signedIn()
     await laptop.write({ token: `${TOKEN}\r\n` })
-    const list = `git ls-remote --tags https://${HOST}/git/acme/plain.git`
+    const list = `git ls-remote https://${HOST}/git/acme/plain.git`
     const run = await laptop.exec(['sh', '-c', `${list} && echo other > token && ${list}`], {
       flags: ['--token-file', 'token'],
     })

@@ -38,6 +38,9 @@ if (rules !== undefined) {
   const file = `${settingsFile}-${randomUUID()}`
   writeFileSync(file, rules, { mode: 0o600 })
   process.stdout.write(file)
+  // Asking the host instead would fail on a runner that reaches only the mirror.
+  if (command === 'ls-remote' && listsAllRefs())
+    process.stderr.write('terramirror: the mirror lists only branches and tags; name other refs, as in "refs/pull/*"\n')
 }
 
 /** Queries git with the options of the call. A clone does not read the configuration of the repository around it. */
@@ -48,7 +51,6 @@ function git(...query: string[]): string {
 
 /** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
 function isDownload(): boolean {
-  if (command === 'ls-remote' && listsAllRefs()) return false
   if (command === 'clone' || command === 'ls-remote')
     return !args.some((arg) => /^--(?:get-url|mirror)$/.test(arg) || OTHER_REFS.test(arg))
   if (!['fetch', 'pull', 'submodule'].includes(command)) return false

@@ -131,7 +131,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   })
 
   test('sees a tag that was just pushed', async () => {
-    const list = () => laptop.exec(['git', 'ls-remote', '--tags', `${BASE}/live.git`])
+    const list = () => laptop.exec(['git', 'ls-remote', `${BASE}/live.git`])
     await list()
     live.git('tag', 'new')
     expect((await list()).stdout).toContain('refs/tags/new')
@@ -139,10 +139,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
 
   test('lists refs other than branches and tags', async () => {
     for (const ref of ['refs/pull/1/head', 'refs/notes/commits']) live.git('update-ref', ref, 'HEAD')
-    const script = `for refs in '' pull/1/head 'refs/notes/*'; do git ls-remote ${BASE}/live.git $refs; done`
+    const script = `for refs in pull/1/head 'refs/notes/*'; do git ls-remote ${BASE}/live.git $refs; done`
     const cwd = await laptop.project({ 'README.md': '' })
     const run = await world.compare(laptop, ['sh', '-ec', script], { cwd, observe: ({ stdout }) => stdout })
-    expect(run.stdout.match(/refs\/(?:pull|notes)/g)).toHaveLength(4)
+    expect(run.stdout.match(/refs\/(?:pull|notes)/g)).toHaveLength(2)
+    expect((await laptop.exec(['git', 'ls-remote', `${BASE}/live.git`])).stderr).toContain('only branches and tags')
   })
 
   test('steps aside if git may not use http', async () => {
@@ -243,7 +244,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       const setup = `git clone -q -c core.sshCommand=~/ssh -c user.name=a -c user.email=a@example.test ${url} repository`
       await finish(laptop.start(['sh', '-c', setup], { cwd }))
       // The mirror would not have the pushed branch yet, because its clock stands still.
-      await laptop.exec(['git', 'ls-remote', url, 'HEAD'])
+      await laptop.exec(['git', 'ls-remote', url])
       const script = `${git} remote -v; ${git} config --list; ${git} push -q origin HEAD:pushed; ${git} fetch -q --prune
       ${git} pull -q origin pushed; ${git} ls-remote origin; ${git} branch --all; ${git} push -q origin :pushed`
       const run = await world.compare(laptop, ['sh', '-ec', script], {
