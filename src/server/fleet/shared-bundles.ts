@@ -99,7 +99,7 @@ export class SharedBundles {
     if (!(await copies.isIntact(address, { signal }))) return false
     await using created = await copies.export(address, signal)
     if (created === undefined) return false
-    const { digest, size, head } = created
+    const { digest, size, head, seenAt } = created
     await store.blobs.upload(digest, { source: created, renew: true })
     this.#known.set(formatRepositoryAddress(address), digest)
     const unneeded = new Set<string>([digest])
@@ -109,7 +109,7 @@ export class SharedBundles {
       const isOverruled = current.accepted.some((tag) => releases[tag] !== before.releases[tag])
       if (purged !== before.purged || isOvertaken || isOverruled) return undefined
       if (bundle !== undefined) unneeded.add(bundle.digest)
-      return { ...current, bundle: { digest, size, head, ...own, at: store.bucket.now() } }
+      return { ...current, bundle: { digest, size, head, seenAt, ...own, at: store.bucket.now() } }
     })
     const isRecorded = after?.bundle?.digest === digest
     const isLate = isRecorded && (await store.blobs.secure(digest, { source: created })) === 'uploaded'

@@ -30,6 +30,7 @@ export const SharedRepository = Purges.extend({
       digest: sha256,
       size: z.number(),
       head: z.string().optional(),
+      seenAt: z.number().optional(),
       /** A digest of its refs. Two bundles with the same refs may have different bytes. */
       refs: z.string(),
       /** How many of the release tags it has. */

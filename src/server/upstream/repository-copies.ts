@@ -37,7 +37,7 @@ export interface UpdatedCopy {
   readonly overruled: readonly string[]
   /** Tags that followed a move at the origin, such as `v1` and `latest`. */
   readonly followed: readonly MovedTag[]
-  /** For an import: the branches and tags that stay, because the bundle has them at an earlier commit. */
+  /** For an import: the branches and tags that stay, because the bundle has them in an older state. */
   readonly ahead?: readonly string[]
 }
 
@@ -48,6 +48,8 @@ export interface Bundle {
   readonly size: number
   /** The default branch, such as `refs/heads/main`. The file itself does not name it. */
   readonly head?: string | undefined
+  /** When the origin was seen with these refs, in milliseconds since 1970. Bundles of older releases have no date. */
+  readonly seenAt?: number | undefined
 }
 
 /** A bundle in a temporary file. Disposing deletes the file. */
@@ -124,7 +126,7 @@ export interface RepositoryCopies {
   update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy>
 
   /**
-   * Like `update`, but from a bundle. A bundle may be older than the copy, so refs are not deleted or moved back.
+   * Like `update`, but from a bundle. A bundle may be older than the copy, so refs are not deleted, and move only if it is newer.
    * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`; the reason of the signal
    */
   import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy>

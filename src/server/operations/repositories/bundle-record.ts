@@ -18,11 +18,12 @@ const BundleRecord = z.object({
     .string()
     .regex(/^refs\/heads\/[^\p{Cc} ]{1,1000}$/u)
     .optional(),
+  seenAt: z.int().positive().optional(),
 })
 
 /** The record of a repository's bundle in an export. */
-export function exportBundle({ name, address }: NamedCopy, { digest, head }: CreatedBundle): OutgoingItem {
-  const record = { format: 1, address: name, digest, head } satisfies z.input<typeof BundleRecord>
+export function exportBundle({ name, address }: NamedCopy, { digest, head, seenAt }: CreatedBundle): OutgoingItem {
+  const record = { format: 1, address: name, digest, head, seenAt } satisfies z.input<typeof BundleRecord>
   return { key: [BUNDLES, address.host, ...address.path.split('/')], record, digest }
 }
 
@@ -30,11 +31,11 @@ export function exportBundle({ name, address }: NamedCopy, { digest, head }: Cre
 export function startBundleImport(repositories: Pick<RepositoryOperations, 'import'> | undefined): RecordReader {
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
-    const { address: name, digest, head } = parseRecord(entry, BundleRecord)
+    const { address: name, digest, head, seenAt } = parseRecord(entry, BundleRecord)
     const take: IncomingItem['take'] = async ({ size, bytes }) => {
       const address = parseRepositoryName(name)
       if (repositories === undefined) throw repositoryNotServed(address)
-      return await repositories.import(address, { digest, head, size, receive: (save) => save(bytes) })
+      return await repositories.import(address, { digest, head, seenAt, size, receive: (save) => save(bytes) })
     }
     return { address: name, digest, take }
   }

@@ -46,8 +46,8 @@ export async function importRepository(
   const [first, ...others] = moved.filter(({ offered }) => offered !== undefined)
   if (first === undefined) {
     const reason =
-      `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because this export has an earlier commit. ` +
-      'If the origin was rolled back, purge the repository and import it again'
+      `${ahead.slice(0, MAX_NAMED).join(', ')}${ahead.length > MAX_NAMED ? ' and others' : ''} did not move, because the mirror has a newer state than this export. ` +
+      'To go back to that export, purge the repository and import it again'
     return { outcome: isChanged ? 'done' : 'held', ...(ahead.length > 0 && { reason }) }
   }
   const { tag, cached = 'another commit', offered = '' } = first

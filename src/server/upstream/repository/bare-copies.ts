@@ -28,6 +28,7 @@ import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
 import { arePacksWhole } from './pack-check.ts'
 import { RecentResponses } from './recent-responses.ts'
 import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
+import { readRefsDate, writeRefsDate } from './refs-date.ts'
 import { answerUploadPack } from './upload-pack.ts'
 import { fetchWanted, type Wanted } from './wanted-commits.ts'
 
@@ -112,9 +113,11 @@ export class BareCopies implements RepositoryCopies {
     this.#lost.set(copy, lost, { noUpdateTTL: true })
     return await repositoriesOf(address.host)
       .connect(sourceOf(address, base), signal, async (git) => {
+        const seenAt = Date.now()
         const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollow })
         const remote = { git, url, lost, refs: parseRefs(listing) }
         const updated = await this.#follow(address, remote, options)
+        if (updated.isChanged || (await readRefsDate(copy)) === undefined) await writeRefsDate(copy, seenAt)
         if (wanted.length === 0) return updated
         return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
       })
@@ -136,11 +139,16 @@ export class BareCopies implements RepositoryCopies {
     return await withBundleErrors(workspace, 'import', async () => {
       const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
       const copy = this.#directoryOf(address)
+      const seenAt = await readRefsDate(copy)
+      const isOlder = seenAt === undefined || bundle.seenAt === undefined ? undefined : bundle.seenAt < seenAt
       // This is the only way to repair a copy of a sealed mirror.
-      const merged = (await this.isIntact(address, options)) ? await withNewerRefs(remote, copy) : undefined
+      const merged = (await this.isIntact(address, options)) ? await withNewerRefs(remote, copy, isOlder) : undefined
       const updated = merged
         ? { ...(await this.#follow(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
         : await cloneCopy(remote, copy, options)
+      const hasBundledRefs =
+        !isOlder && merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
+      if (merged === undefined || hasBundledRefs) await writeRefsDate(copy, bundle.seenAt)
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
       return await this.#addWanted(updated, remote, copy, wanted)

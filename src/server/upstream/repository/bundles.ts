@@ -13,6 +13,7 @@ import type { CreatedBundle, IncomingBundle } from '../repository-copies.ts'
 import type { Remote } from './copy-update.ts'
 import { readRefs, succeeds, writeRefs } from './local-git.ts'
 import { collidesWith, KEPT_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf } from './refs.ts'
+import { readRefsDate } from './refs-date.ts'
 
 const FILE = 'repository.bundle'
 
@@ -27,12 +28,14 @@ export async function createBundle(
   cwd: string,
 ): Promise<Omit<CreatedBundle, keyof AsyncDisposable> | undefined> {
   if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
+  const seenAt = await readRefsDate(cwd)
   const file = join(git.directory, FILE)
   await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
   return {
     digest: await digestOf(createReadStream(file)),
     size: (await stat(file)).size,
     head: await readHead(git, cwd),
+    seenAt,
     read: () => createReadStream(file),
   }
 }
@@ -68,15 +71,20 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
   }
 }
 
-/** The refs of a bundle, together with those that only the copy has or that are further ahead there. @throws GitFailed */
+/**
+ * The refs of a bundle, together with those that only the copy has or that are newer there. If `isOlder` is not known, a ref
+ * of the copy is newer if it descends from that of the bundle, which misjudges rollbacks and rebases.
+ * @throws GitFailed
+ */
 export async function withNewerRefs(
   { git, refs: bundled }: Remote,
   cwd: string,
+  isOlder: boolean | undefined,
 ): Promise<{ refs: Refs; ahead: string[] }> {
   const cached = await readRefs(git, cwd)
   const ahead: string[] = []
   const isAhead = async (own: string, other: string): Promise<boolean> =>
-    own !== other && (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd })))
+    own !== other && (isOlder ?? (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
   const merge = async <T>(own: Iterable<[string, T]>, others: ReadonlyMap<string, T>, commitOf: (ref: T) => string) => {
     const merged = new Map(others)
     const collides = collidesWith(others)
@@ -90,13 +98,8 @@ export async function withNewerRefs(
   }
   const releases = releasesOf(cached)
   const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
-  const commitOf = ({ branches }: Refs, head = '') => branches.get(head.replace('refs/heads/', ''))
-  const head = await readHead(git, cwd)
-  const [own, other] = [commitOf(cached, head), commitOf(bundled, bundled.head)]
-  // A bundle from before the default branch was renamed, such as from `master` to `main`.
-  const isOlder = own && other && commitOf(bundled, head) === undefined && (await isAhead(own, other))
   const refs = {
-    head: isOlder ? head : bundled.head,
+    head: isOlder ? await readHead(git, cwd) : bundled.head,
     branches: await merge(cached.branches, bundled.branches, (commit) => commit),
     tags: await merge(movingTags, bundled.tags, ({ commit }) => commit),
   }

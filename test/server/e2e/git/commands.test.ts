@@ -134,7 +134,7 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     return file
   }
 
-  test('serves imported repositories; no export moves a release tag, or a branch back', async () => {
+  test('serves imported repositories; no export moves a release tag, and an older one moves no branch', async () => {
     await using sealed = await stage.start({ mode: 'sealed' })
     const repository = await stage.publish('carried')
     repository.git('checkout', '--quiet', '-b', 'trunk')
@@ -159,6 +159,21 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect((await operate(sealed, 'explain', itemOf('carried'), 'v1.0.0')).stdout).toMatch(/moved this tag.*import/)
     expect(await stage.clone(sealed, 'carried', 'v1.0.0')).toBe('# one')
     expect(await stage.clone(sealed, 'carried')).toBe('# moved')
+  })
+
+  test('follows a branch that was rolled back or rebased, whatever the order of the imports', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('rewritten')
+    await repository.commit({ 'main.tf': '# bad' })
+    const bad = await exportOf('rewritten')
+    repository.git('reset', '--quiet', '--hard', 'HEAD~')
+    const rolledBack = await exportOf('rewritten')
+    await repository.commit({ 'main.tf': '# rebased' })
+    const rebased = await exportOf('rewritten')
+    for (const file of [bad, rolledBack, bad]) await take(sealed, file)
+    expect(await stage.clone(sealed, 'rewritten')).toBe('# one')
+    for (const file of [rebased, bad]) await take(sealed, file)
+    expect(await stage.clone(sealed, 'rewritten')).toBe('# rebased')
   })
 
   test('an export from before the default branch was renamed does not bring the old one back', async () => {
