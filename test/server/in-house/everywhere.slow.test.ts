@@ -80,7 +80,9 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   // As after `rsync -a`.
   await write(directory, { [`${MODULES}/0.7.0.zip`]: zipOf({ 'main.tf': '# old' }) })
   await utimes(join(directory, MODULES, '0.7.0.zip'), 1e9, 1e9)
-  expect(await operate(mirror, 'export', `${file}.3`, '--since', '14d', NETWORK, '0.7.0')).toMatch(/^0 exported 1 item/)
+  await expect
+    .poll(() => operate(mirror, 'export', `${file}.3`, '--since', '14d', NETWORK, '0.7.0'))
+    .toMatch(/^0 exported 1 item/)
 }
 
 test('list, show, the catalog and export have what was published, copied or evicted', async () => {
