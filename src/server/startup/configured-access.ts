@@ -131,7 +131,11 @@ export class ConfiguredAccess {
     list: OriginList,
     findBefore: () => Promise<OriginList | undefined>,
   ): Promise<void> {
-    if (this.#countsAge) await this.#history.observe(address, list, await findBefore())
+    if (!this.#countsAge) return
+    await this.#history.observe(address, list, await findBefore())
+    // The dates of an in-house origin are those of its files, which a restore or a new checkout resets.
+    const isInHouse = this.#foundation.inHouse.has(address.slice(0, address.indexOf('/')))
+    if (isInHouse) await this.#history.keepFirstDates(address, list)
   }
 
   /** From when the age of an item counts. Undefined without any date, and unless a policy has a minimum age. */

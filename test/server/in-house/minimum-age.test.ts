@@ -1,7 +1,19 @@
+import { utimes } from 'node:fs/promises'
+import { join } from 'node:path'
 import { expect, test } from 'vitest'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { operate } from '../access/two-teams.ts'
-import { directoryWith, HOST, inHouse, moduleVersions, NETWORK, publishing, serve } from './in-house-fixture.ts'
+import {
+  directoryWith,
+  HOST,
+  inHouse,
+  moduleVersions,
+  NETWORK,
+  publishing,
+  serve,
+  write,
+  zipOf,
+} from './in-house-fixture.ts'
 
 test('publish names the policies that hide a version, and the exception that it suggests releases only that one', async () => {
   const root = await directoryWith()
@@ -23,4 +35,17 @@ test('publish names the policies that hide a version, and the exception that it 
   expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
   expect(await publish('1.0.0')).not.toContain('Warning')
   expect(await operate(mirror, 'explain', NETWORK)).toMatch(/too new until \S+ \(1\.1\.0\)/)
+})
+
+test('a version keeps its age when its files are copied again', async () => {
+  const zipName = (version: string) => `modules/team/network/aws/${version}.zip`
+  const zip = zipOf({ 'main.tf': 'locals {}' })
+  const root = await directoryWith({ [zipName('1.0.0')]: zip })
+  await utimes(join(root, zipName('1.0.0')), new Date('2020-01-01'), new Date('2020-01-01'))
+  await using mirror = await serve(root, {}, { policy: { minimumAge: '3d' } })
+  expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
+  await write(root, { [zipName('1.0.0')]: zip, [zipName('1.1.0')]: zip })
+  await mirror.restart()
+  expect(await operate(mirror, 'refresh', NETWORK)).toContain('1.1.0')
+  expect(await moduleVersions(mirror)).toEqual(['1.0.0'])
 })

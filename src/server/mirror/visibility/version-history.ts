@@ -84,6 +84,12 @@ export class VersionHistory {
     })
   }
 
+  /** Notes the dates in a list, unless a version has one already. @throws MirrorError `STORAGE_FAILED` */
+  keepFirstDates(address: string, { versions }: OriginList): Promise<void> {
+    const dates = Object.fromEntries(versions.map(({ version, publishedAt }) => [version, publishedAt ?? null]))
+    return this.#change(address, (history) => ({ ...history, published: { ...dates, ...history.published } }))
+  }
+
   /** Notes the date that the registry gives, or that it gives none. @throws MirrorError `STORAGE_FAILED` */
   setPublished(address: string, version: Version, at: number | null): Promise<void> {
     return this.#change(address, (history) => ({ ...history, published: { ...history.published, [version]: at } }))

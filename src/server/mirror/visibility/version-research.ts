@@ -157,7 +157,11 @@ export class VersionResearch {
     const listed = found !== undefined && 'list' in found ? found.list.versions : []
     const stated = new Map(listed.map(({ version, publishedAt }) => [version, publishedAt]))
     const { appeared = {}, published } = await history.get(formatItemAddress(item))
-    return { appeared, publishedAt: (version) => stated.get(version) ?? published[version] }
+    const publishedAt = (version: Version) => {
+      const [current, first] = [stated.get(version), published[version]]
+      return current === undefined ? first : Math.min(current, first ?? current)
+    }
+    return { appeared, publishedAt }
   }
 }
 
