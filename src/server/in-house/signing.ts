@@ -25,14 +25,19 @@ export async function readPublisherKeys(file: string, key: string): Promise<Sign
 }
 
 /**
- * Reads a private key that can sign, or could until it expired or was revoked. `key` names the setting.
+ * Reads the first private key that can sign, or else one that could until it expired or was revoked. `key` names the setting.
  * @throws MirrorError `CONFIGURATION`
  */
 export async function readSigningKeyFile(file: string, key: string): Promise<PrivateKey> {
   const armoredKey = await readKeyFile(file, key)
+  const blocks = armoredKey.split(/(?=-----BEGIN PGP PRIVATE KEY)/)
   const { openpgp } = await loadOpenPgp()
   try {
-    const privateKey = await openpgp.readPrivateKey({ armoredKey })
+    // After a rotation, gpg exports the old key before the new one.
+    const reading = await Promise.allSettled(blocks.map((armoredKeys) => openpgp.readPrivateKeys({ armoredKeys })))
+    const keys = reading.flatMap((each) => (each.status === 'fulfilled' ? each.value : []))
+    const ends = await Promise.all(keys.map((each) => signsUntil(each).catch(() => 0)))
+    const privateKey = keys[ends.findIndex((end) => end > Date.now())] ?? (await openpgp.readPrivateKey({ armoredKey }))
     if ((await signsUntil(privateKey)) > 0) await sign(Buffer.from('test'), privateKey, Date.now())
     return privateKey
   } catch (error) {

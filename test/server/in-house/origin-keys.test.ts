@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import * as openpgp from 'openpgp'
 import { expect, test } from 'vitest'
 import { examine } from '../../../src/doctor/examination.ts'
-import { signChecksums, signsUntil } from '../../../src/server/in-house/signing.ts'
+import { readSigningKeyFile, signChecksums, signsUntil } from '../../../src/server/in-house/signing.ts'
 import { readToken } from '../../fixtures/admin-client.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
@@ -145,6 +145,16 @@ test('a renewed key signs earlier releases as of its renewal, so that the bytes 
 test('a key signs as long as any of its parts can', async () => {
   const { privateKey } = await keyFor(200, { subkeys: [{ sign: true, keyExpirationTime: 86_400 }] })
   expect(await signsUntil(privateKey)).toBe(Number(await privateKey.getExpirationTime()))
+})
+
+test('of several keys in a file, the first that has not expired signs', async () => {
+  const keys = [await keyFor(1), await keyFor(200), await keyFor(300)].map(({ privateKey }) => privateKey)
+  const exported = openpgp.armor(openpgp.enums.armor.privateKey, Buffer.concat(keys.map((key) => key.write())))
+  const files = { exported, appended: keys.map((key) => key.armor()).join('') }
+  const root = await directoryWith(files)
+  for (const name of Object.keys(files)) {
+    expect((await readSigningKeyFile(join(root, name), 'key')).getFingerprint()).toBe(keys[1]?.getFingerprint())
+  }
 })
 
 async function signedAt(binarySignature: Uint8Array): Promise<number> {
