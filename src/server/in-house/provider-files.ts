@@ -219,7 +219,7 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
       if (!isProgram(fileNameRaw.toString().replace(/^\.\//, ''))) continue
       if (platform.os === 'windows' || ((externalFileAttributes >>> 16) & 0o111) !== 0) return []
       const remedy = 'Run chmod +x on the program before you pack it.'
-      return [{ level: 'advice', text: 'has a program that is not marked as executable', remedy }]
+      return [{ level: 'unusable', text: 'has a program that is not marked as executable', remedy }]
     }
   } finally {
     zip.close()

@@ -20,7 +20,13 @@ import { Directory } from './directory.ts'
 import { type ModuleParts, openModuleArchive } from './module-trees.ts'
 import { readProviderReleases } from './provider-files.ts'
 import { checkModuleTree, checkProviderRelease, findSignatureFault, type ReleaseRules } from './release-check.ts'
-import { type FileProblem, formatProblem, type ProviderRelease, type ReleaseStore } from './releases.ts'
+import {
+  type FileProblem,
+  formatProblem,
+  type ProviderRelease,
+  type ReleaseSource,
+  type ReleaseStore,
+} from './releases.ts'
 
 const MAX_FILES = 100
 /** All packages of a release together may be this many times as large as `archives.maxArchiveSize`. */
@@ -31,6 +37,8 @@ export type Digests = ReadonlyMap<string, string>
 
 export interface PublisherParts extends ModuleParts, ReleaseRules {
   readonly store: ReleaseStore
+  /** In a fleet, the part of `store` that all replicas have. */
+  readonly bucket: ReleaseSource | undefined
 }
 
 /** One request to publish. */
@@ -52,8 +60,8 @@ export interface Upload {
 interface Candidate {
   readonly item: ItemVersion
   readonly digests: Digests
-  /** Undefined if the origin does not have the version. */
-  findPublished(): Promise<Digests | undefined>
+  /** Undefined if the source does not have the version. */
+  findPublished(source: ReleaseSource): Promise<Digests | undefined>
   add(): Promise<boolean>
 }
 
@@ -91,20 +99,18 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     const found = releases.map((each) => each.version).join(' and ')
     throw invalid([`the files belong to ${found}; upload only the files of ${upload.item.version ?? 'one version'}`])
   }
-  const overridden = assertWorks(
-    checkPlatforms(
-      files.map(({ name }) => name),
-      listedFiles(release.sums?.toString() ?? ''),
-    ),
-    upload,
+  const misnamed = checkPlatforms(
+    files.map(({ name }) => name),
+    listedFiles(release.sums?.toString() ?? ''),
   )
+  assertWorks([...misnamed, ...problems.filter(({ level }) => level === 'unusable').map(formatProblem)], upload)
   const paths = files.map(({ absolutePath }) => absolutePath)
   const digests = await packageDigests(release)
-  const result = await addOnce(upload, {
+  const result = await addOnce(upload, parts, {
     item: { kind: 'provider', address, version },
     digests,
-    async findPublished() {
-      const published = findRelease(await store.providers(address), upload, version)
+    async findPublished(source) {
+      const published = findRelease(await source.providers(address), upload, version)
       const fault = published && (await findSignatureFault(published, parts))
       if (fault === undefined) return published && (await packageDigests(published))
       const subject = { address: formatItemAddress(upload.item), version }
@@ -112,7 +118,7 @@ async function publishProvider(address: ProviderAddress, upload: Staging, parts:
     },
     add: () => store.addProvider(address, release, paths),
   })
-  return { ...result, platforms: [...digests.keys()], warnings: [...overridden, ...problems.map(formatProblem)] }
+  return { ...result, platforms: [...digests.keys()], warnings: [...misnamed, ...problems.map(formatProblem)] }
 }
 
 async function publishModule(address: ModuleAddress, upload: Staging, parts: PublisherParts) {
@@ -128,11 +134,11 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
   const warnings = [...assertWorks(findings.errors, upload), ...findings.warnings, ...tree.changes]
   const archive = join(path, 'module.tar.gz')
   await pipeline(packTar(tarFilesOf(tree)), createGzip(), createWriteStream(archive), { signal })
-  const result = await addOnce(upload, {
+  const result = await addOnce(upload, parts, {
     item: { kind: 'module', address, version },
     digests: moduleDigests(tree),
-    async findPublished() {
-      const published = findRelease(await store.modules(address), upload, version)
+    async findPublished(source) {
+      const published = findRelease(await source.modules(address), upload, version)
       if (!published?.isComplete) return published && new Map()
       await using files = await published.open(signal)
       return moduleDigests(files)
@@ -152,19 +158,26 @@ function findRelease<T extends { version: Version }>(releases: readonly T[], { i
 }
 
 /** @throws MirrorError `VERSION_EXISTS` */
-function addOnce({ findInstalled, signal }: Upload, { item, digests, findPublished, add }: Candidate) {
+function addOnce(
+  { findInstalled, signal }: Upload,
+  { store, bucket }: PublisherParts,
+  { item, digests, findPublished, add }: Candidate,
+) {
   const subject = { address: formatItemAddress(item), version: item.version }
   const isContained = (other: Digests): boolean => [...other].every(([name, digest]) => digests.get(name) === digest)
+  const isSame = (other: Digests | undefined): boolean => other?.size === digests.size && isContained(other)
   return addresses.run(subject.address.toLowerCase(), async () => {
-    let published = await findPublished()
+    let published = await findPublished(store)
+    // Other replicas may lack what is in this one's directory.
+    if (bucket !== undefined && isSame(published)) published = await findPublished(bucket)
     if (published === undefined) {
       if (!isContained(await findInstalled(item)))
         throw versionExists(subject, 'clients have installed different files')
       signal.throwIfAborted()
       if (await add()) return { ...subject, outcome: 'published' as const }
-      published = await findPublished()
+      published = await findPublished(store)
     }
-    if (published?.size === digests.size && isContained(published)) return { ...subject, outcome: 'unchanged' as const }
+    if (isSame(published)) return { ...subject, outcome: 'unchanged' as const }
     throw versionExists(subject, 'it has different files')
   })
 }
@@ -210,7 +223,7 @@ async function* tarFilesOf({ files }: ModuleTree): AsyncGenerator<TarFile> {
 
 /** A published version can never be completed, so a missing part is an error too. */
 function assertAcceptable(problems: readonly FileProblem[]): void {
-  const errors = problems.filter(({ level }) => level !== 'advice')
+  const errors = problems.filter(({ level }) => level === 'rejected' || level === 'partial')
   if (errors.length > 0) throw invalid(errors.map(formatProblem))
 }
 

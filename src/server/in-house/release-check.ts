@@ -29,7 +29,14 @@ export async function checkProviderRelease(release: ProviderRelease, rules: Rele
     const remedy = 'Sign SHA256SUMS with gpg --detach-sign, without --armor, and add the public key to the "keys" file.'
     problems.push({ path: first.filename, level: 'rejected', text, remedy })
   }
+  // Clients compare the second word of a line with the file's name. The mirror's own SHA256SUMS is always in that form.
+  const plain = new Set(Array.from(sums.toString().matchAll(/^[ \t]*[0-9a-f]{64}[ \t]+(\S+)/gim), ([, name]) => name))
   for (const { filename: path, digest, read } of packages) {
+    if (rules.keys !== undefined && !plain.has(path)) {
+      const text = 'is listed in SHA256SUMS in a form that clients cannot read'
+      const remedy = 'Write each line as "DIGEST  NAME", without "./", "*" or a byte order mark, and sign it again.'
+      problems.push({ path, level: 'unusable', text, remedy })
+    }
     if ((await digestOf(read())) === (await digest())) continue
     const remedy = 'Copy the original file again, or release a new version.'
     problems.push({ path, level: 'rejected', text: 'does not have the digest that SHA256SUMS lists', remedy })

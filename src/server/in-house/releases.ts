@@ -79,8 +79,11 @@ export interface ReleaseRemover {
 export interface FileProblem {
   /** Relative to the origin's directory. */
   readonly path: string
-  /** `rejected`: the file is not served. `partial`: its version is served without some part. `advice`: all is served. */
-  readonly level: 'rejected' | 'partial' | 'advice'
+  /**
+   * `rejected`: the file is not served. `partial`: its version is served without some part. `unusable`: it is served, but fails
+   * in clients. `advice`: all is served.
+   */
+  readonly level: 'rejected' | 'partial' | 'unusable' | 'advice'
   /** Continues a sentence that begins with the path. */
   readonly text: string
   /** A complete sentence. */

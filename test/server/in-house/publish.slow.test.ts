@@ -4,6 +4,7 @@ import { glob, mkdir, readdir, rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { json } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { zipSync } from 'fflate'
 import { describe, expect, test } from 'vitest'
 import { packTar } from '../../../src/base/files/tar.ts'
 import { askAdmin, readToken, targetOf } from '../../fixtures/admin-client.ts'
@@ -126,7 +127,17 @@ test('an upload that is not valid says why, and leaves nothing', async () => {
   await using mirror = await serve(root, await trusting(key))
   const good = await release('1.0.0', { sums: key })
   const { 'terraform-provider-tool_1.0.0_linux_arm64.zip': _, ...partial } = good
+  const [zip, sums] = ['terraform-provider-tool_1.0.0_linux_amd64.zip', 'terraform-provider-tool_1.0.0_SHA256SUMS']
+  const signed = async (content: Uint8Array, before = '', separator = '  '): Promise<Files> => {
+    const line = Buffer.from(`${before}${hash('sha256', content)}${separator}${zip}\n`)
+    return { [zip]: content, [sums]: line, [`${sums}.sig`]: await key.sign(line) }
+  }
+  const usable = zipOf({ 'terraform-provider-tool': 'program' })
   const rejected: [Files, string[], string][] = [
+    [await signed(zipSync({ 'terraform-provider-tool': Buffer.from('program') })), [TOOL], 'not marked as executable'],
+    [await signed(usable, '', '  ./'), [TOOL], 'in a form that clients cannot read'],
+    [await signed(usable, '', ' *'), [TOOL], 'in a form that clients cannot read'],
+    [await signed(usable, '\ufeff'), [TOOL], 'in a form that clients cannot read'],
     [await release('1.0.0'), [TOOL], 'has no SHA256SUMS'],
     [await release('1.0.0', { sums: await createOriginKey() }), [TOOL], 'invalid signature'],
     [{ ...good, ...(await release('1.0.0', { program: 'changed' })) }, [TOOL], 'does not have the digest'],
@@ -351,6 +362,17 @@ describe('a fleet', () => {
 
     const rotated = await fleet.start({ config, shared: { key: ['the-next-key-of-the-fleet-0123456789abcdef', KEY] } })
     await expect.poll(() => keysAt(rotated, '3.0.0')).toEqual(keys)
+  })
+
+  test("publishes a version that is only in one replica's directory, if it has the same files", async () => {
+    await using fleet = await openFleet()
+    const filesystem = await directoryWith()
+    await write(join(filesystem, TOOL), await release('1.0.0'))
+    const first = await fleet.start({ config: { ...config, origins: { [HOST]: { filesystem } } } })
+    expect(await publish(first, await release('1.0.0', { program: 'other' }), TOOL)).toMatch(/^1 .*different files/)
+    expect(await publish(first, await release('1.0.0'), TOOL)).toMatch(/^0 Published/)
+    expect(await publish(first, await release('1.0.0'), TOOL)).toMatch(/^0 .*already published/)
+    expect(await providerVersions(await fleet.start({ config }))).toEqual(['1.0.0'])
   })
 
   test('lists a new version while the bucket is slow, and does not call anything unpublished while it is down', async () => {
