@@ -1,5 +1,10 @@
+import { mkdtempDisposable, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { expect, test, vi } from 'vitest'
 import { redirectCliConfiguration } from '../../src/client/exec/cli-configuration.ts'
+import { readUserCliConfiguration } from '../../src/client/exec/user-cli-configuration.ts'
+import { withoutAutomaticCache } from '../../src/client/prepare/provider-sources.ts'
 import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
 
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
@@ -8,4 +13,18 @@ test('HCP Terraform keeps its other services even if its token is not in the CLI
   const session = { settings, recall: async () => '{"tfe.v2": "/api/v2/"}', remember: async () => undefined }
   const redirection = { client: 'terraform', session, env: {}, warn: vi.fn() } as const
   expect(formatHcl1(await redirectCliConfiguration([], redirection))).toContain('"tfe.v2" = "/api/v2/"')
+})
+
+test('a copy of the CLI configuration names the same files with OCI credentials', async () => {
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'cli-configuration-'))
+  const file = join(directory.path, 'tofurc')
+  await writeFile(file, 'oci_default_credentials {\n  docker_style_config_files = ["auth.json", "/etc/auth.json"]\n}\n')
+  const items = await readUserCliConfiguration('tofu', { TF_CLI_CONFIG_FILE: file }, vi.fn())
+  expect(formatHcl1(items)).toContain(`["${directory.path}/auth.json", "/etc/auth.json"]`)
+})
+
+test("a plugin cache stays if its name only resembles that of Terragrunt's own", () => {
+  const env = { TF_PLUGIN_CACHE_DIR: '/repo/.terragrunt-cache/providers' }
+  expect(withoutAutomaticCache(env)).toEqual(env)
+  expect(withoutAutomaticCache({ TF_PLUGIN_CACHE_DIR: '/home/a/.cache/terragrunt/providers' })).toEqual({})
 })

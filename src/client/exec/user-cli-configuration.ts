@@ -1,13 +1,16 @@
 import { existsSync } from 'node:fs'
 import { readdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
+import { unlessInvalid } from '../../base/errors.ts'
 import { errnoOf } from '../../base/files/storage-error.ts'
 import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
 import { FileFault } from '../../terraform/hcl/file-fault.ts'
+import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import type { Hcl1Item } from '../../terraform/hcl/hcl1-tree.ts'
 import type { Client } from '../../terraform/protocol/client-configuration.ts'
+import { type Hostname, parseHostname } from '../../terraform/protocol/hostname.ts'
 import { findHome } from '../user-directories.ts'
 
 /**
@@ -26,7 +29,8 @@ export async function readUserCliConfiguration(
       readClientSettings(text, client)
       // For an argument such as plugin_cache_dir, the first file wins. For blocks, the last one does.
       const isSet = (item: Hcl1Item) => 'text' in item.value && merged.some((each) => nameOf(each) === nameOf(item))
-      merged.push(...parseHcl1(text).root.items.filter((item) => !isSet(item)))
+      const items = parseHcl1(text).root.items.filter((item) => !isSet(item))
+      merged.push(...items.map((item) => resolvePaths(item, dirname(file))))
     } catch (error) {
       const reason = error instanceof FileFault ? `line ${error.line ?? 1} is not valid` : errnoOf(error)
       if (reason === undefined) throw error
@@ -49,6 +53,37 @@ export async function readSharedCliConfiguration(
   const other = await readUserCliConfiguration(likely === 'tofu' ? 'terraform' : 'tofu', env, () => undefined)
   const isNew = (item: Hcl1Item): boolean => !own.some((each) => isDeepStrictEqual(each, item))
   return [...other.filter((item) => nameOf(item) === 'credentials' && isNew(item)), ...own]
+}
+
+/**
+ * The tokens in the `credentials` blocks of both clients, by registry. A registry with a `host` block is left out, because
+ * its token may be meant for the server that the block names.
+ */
+export async function readConfiguredTokens(env: NodeJS.ProcessEnv): Promise<Map<Hostname, string>> {
+  const tokens = new Map<Hostname, string>()
+  const toHostname = (label: string) => unlessInvalid(() => parseHostname(label))
+  for (const client of ['tofu', 'terraform'] as const) {
+    const items = await readUserCliConfiguration(client, env, () => undefined)
+    const { credentials, hosts } = readClientSettings(formatHcl1(items), client)
+    const redirected = hosts.map(({ label }) => toHostname(label))
+    for (const { label, token } of credentials) {
+      const hostname = toHostname(label)
+      if (hostname && token && !redirected.includes(hostname)) tokens.set(hostname, token)
+    }
+  }
+  return tokens
+}
+
+/** OpenTofu looks for these files from the directory of the configuration, and the client gets a copy in another one. */
+function resolvePaths(item: Hcl1Item, directory: string): Hcl1Item {
+  const { value } = item
+  if (value.kind === 'object')
+    return { ...item, value: { ...value, items: value.items.map((each) => resolvePaths(each, directory)) } }
+  if (value.kind !== 'list' || item.keys.at(-1) !== 'docker_style_config_files') return item
+  const values = value.values.map((each) =>
+    each.kind === 'text' ? { ...each, text: resolve(directory, each.text) } : each,
+  )
+  return { ...item, value: { ...value, values } }
 }
 
 function nameOf({ keys }: Hcl1Item): string | undefined {

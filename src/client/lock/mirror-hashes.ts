@@ -7,6 +7,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { findLocalConfigFile } from '../built-in-mirror/local-files.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
+import { readConfiguredTokens } from '../exec/user-cli-configuration.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
@@ -22,9 +23,9 @@ type Release = Pick<LockedProvider, 'address' | 'version'>
 /** The hashes of providers at a mirror. Each is requested once, however many lock files need it. Methods throw MirrorError. */
 export class MirrorHashes implements AsyncDisposable {
   readonly #mirror: OpenMirror
-  readonly #tokens = readRegistryTokens(process.env)
   readonly #limit = new ConcurrencyLimit(AT_ONCE)
   readonly #responses = new Map<string, Promise<Buffer>>()
+  #configuredTokens: Promise<Map<Hostname, string>> | undefined
   #withTokens: Promise<MirrorConnection> | undefined
 
   constructor(mirror: OpenMirror) {
@@ -49,9 +50,12 @@ export class MirrorHashes implements AsyncDisposable {
 
   /** The built-in mirror gets the user's tokens only if a lock file needs one, and then in a process of its own. */
   async #connectFor(hostname: Hostname): Promise<MirrorConnection> {
-    if (!this.#mirror.isBuiltIn || !this.#tokens.has(hostname)) return this.#mirror.connection
+    if (!this.#mirror.isBuiltIn) return this.#mirror.connection
+    this.#configuredTokens ??= readConfiguredTokens(process.env)
+    const tokens = new Map([...(await this.#configuredTokens), ...readRegistryTokens(process.env)])
+    if (!tokens.has(hostname)) return this.#mirror.connection
     this.#withTokens ??= connectToLocalMirror(
-      Object.fromEntries([...this.#tokens].map(([host, token]) => [nameTokenVariable(host), token])),
+      Object.fromEntries([...tokens].map(([host, token]) => [nameTokenVariable(host), token])),
     )
     return await this.#withTokens
   }

@@ -91,7 +91,7 @@ export class ProviderSources {
  */
 export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { TF_PLUGIN_CACHE_DIR: directory = '', ...rest } = env
-  return /terragrunt(?:-cache)?[\\/]providers$/.test(directory) ? rest : env
+  return /[\\/]terragrunt(?:-cache)?[\\/]providers$/.test(directory) ? rest : env
 }
 
 /** The text of a program that is a script. Empty for any other. */
