@@ -11,6 +11,8 @@ export interface WalkOptions {
   readonly recursive: boolean
   /** Globs for paths from the top. One without a slash matches a name at any depth. */
   readonly exclude: readonly string[]
+  /** Skips further directories, by their path from the top. */
+  readonly isExcluded?: (path: string) => boolean
   /** Told about each directory that could not be visited. */
   readonly onSkipped: (skipped: NotCovered) => void
 }
@@ -21,7 +23,7 @@ export interface WalkOptions {
  */
 export function* walkDirectories(
   local: LocalDirectory,
-  { recursive, exclude, onSkipped }: WalkOptions,
+  { recursive, exclude, isExcluded, onSkipped }: WalkOptions,
 ): Generator<{ readonly path: string; readonly entries: readonly Entry[] }> {
   const paths = new Set([''])
   // The loop also visits the paths that it adds.
@@ -38,6 +40,7 @@ export function* walkDirectories(
     for (const { name, kind, isLink, isDirectory } of recursive ? entries : []) {
       const file = posix.join(path, name)
       if (!isDirectory || TOOL_DIRECTORIES.test(name) || exclude.some((glob) => matches(file, glob))) continue
+      if (isExcluded?.(file)) continue
       if (kind === 'outside') {
         const reason = 'the symbolic link points outside the directory and its git work tree, so it is not followed'
         onSkipped({ file, reason, remedy: 'Warm its target separately, or skip it with --exclude.' })

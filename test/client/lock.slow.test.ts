@@ -93,8 +93,14 @@ describe('lock', () => {
 
   test('completes a tree with one request for each package and no archive, and --check tells whether it must', async () => {
     const text = entry('widget', [h1('linux_amd64')])
-    const names = [...Array.from({ length: 100 }, (_, index) => `env/${index}`), '.terraform/modules/x', 'examples']
-    const cwd = await laptop.project(Object.fromEntries(names.map((name) => [`${name}/${LOCK_FILE}`, text])))
+    const ofTerragrunt = 'downloads/FMjFmLn3wwSYF3RhY-_TFlvc-S0/gIZwwpp97mFiJzv3sIgCzoah5tc'
+    const skipped = ['.terraform/modules/x', 'data/modules/x', ofTerragrunt, 'examples']
+    const names = [...Array.from({ length: 100 }, (_, index) => `env/${index}`), ...skipped]
+    const cwd = await laptop.project({
+      ...Object.fromEntries(names.map((name) => [`${name}/${LOCK_FILE}`, text])),
+      'data/modules/modules.json': '{"Modules":[{"Key":"","Source":"","Dir":"."}]}',
+      'env/modules.json': '{"modules": ["a list of our own"]}',
+    })
     await symlink(join('env', '0', LOCK_FILE), join(cwd, LOCK_FILE))
     await chmod(join(cwd, 'env/0', LOCK_FILE), 0o664)
     const checked = await lock(cwd, '--check', '--exclude', 'examples')
@@ -175,7 +181,7 @@ describe('lock', () => {
     expect(await read(cwd)).toBe(complete)
   })
 
-  test('gives the built-in mirror the TF_TOKEN_* of a private registry, and names that variable if it is missing', async () => {
+  test('gives the built-in mirror the token of a private registry, and names its variable if it is missing', async () => {
     const provider = `${PRIVATE_HOST}/acme/secret`
     const release = await origin.publish({ provider, version: '1.0.0' })
     await using own = await Laptop.create()
@@ -190,6 +196,10 @@ describe('lock', () => {
     const env = { TF_TOKEN_private__tf_example_test: 'for-the-origin' }
     expect(await own.terramirror(args, { cwd, env })).toMatchObject({ code: 0 })
     expect(await read(cwd)).toContain(h1('linux_amd64', release))
+    const credentials = { [PRIVATE_HOST]: { token: 'for-the-origin' } }
+    await own.write({ '.terraform.d/credentials.tfrc.json': JSON.stringify({ credentials }) })
+    expect(await own.terramirror(args, { cwd })).toMatchObject({ code: 0 })
+    await own.write({ '.terraformrc': hostConfig(PRIVATE_HOST, origin.services(HOST)) })
     expect((await own.terramirror(args, { cwd })).summary).toContain(`set ${Object.keys(env)}`)
   })
 
@@ -200,6 +210,15 @@ describe('lock', () => {
     const cwd = await laptop.project({ [LOCK_FILE]: entry(provider, []) })
     await lock(cwd)
     expect((await read(cwd)).match(/h1:[^"]+/g)).toEqual(PLATFORMS.map((each) => h1(each, release)).sort())
+  })
+
+  test('takes a lock file of any name, but never reports a .tf file as complete', async () => {
+    const cwd = await laptop.project({ 'main.tf': 'module "a" {}\n', 'shared.hcl': entry('widget', []) })
+    expect(await lock(cwd, 'main.tf', 'shared.hcl')).toMatchObject({
+      code: 1,
+      stdout: expect.stringContaining('1 failed, 1 updated'),
+      stderr: expect.stringContaining('main.tf is not a lock file'),
+    })
   })
 
   test('fails where there is no lock file, and on a platform that is none', async () => {

@@ -2,6 +2,7 @@ import { realpathSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
+import { attempt } from '../../base/errors.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { walkDirectories } from '../../command-line/directory-walk.ts'
@@ -12,10 +13,13 @@ import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import { parsePlatformName } from '../../terraform/protocol/platform.ts'
 import { completeLockFile, type LockResult } from '../lock/complete-lock-file.ts'
 import { MirrorHashes } from '../lock/mirror-hashes.ts'
+import { readText } from '../prepare/declared-providers.ts'
 import { PLATFORM } from '../prepare/prepare-provider.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
 
 const FILES_AT_ONCE = 32
+/** Terragrunt keeps a source below two SHA-1 hashes in base64url. */
+const TERRAGRUNT_DOWNLOAD = /(?:(?:^|\/)[\w-]{26}[AEIMQUYcgkosw048]){2}$/
 
 const HELP = `
 Examples:
@@ -81,7 +85,8 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
   const found = paths.flatMap((top) => {
     if (statSync(top, { throwIfNoEntry: false })?.isFile()) return [top]
     const onSkipped = ({ file, reason }: { file: string; reason: string }) => note(`${join(top, file)}: ${reason}`)
-    return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, onSkipped })].flatMap(
+    const isExcluded = (path: string) => isDownload(top, path)
+    return [...walkDirectories(new LocalDirectory(top), { recursive: true, exclude, isExcluded, onSkipped })].flatMap(
       ({ path, entries }) => {
         const file = join(path, LOCK_FILE)
         const kind = entries.find(({ name }) => name === LOCK_FILE)?.kind
@@ -94,6 +99,12 @@ function findLockFiles(paths: readonly string[], exclude: readonly string[]): st
   if (found.length === 0)
     throw new CommandError(`no ${LOCK_FILE} in or below ${paths.join(', ')}; "terraform init" creates it`)
   return [...new Map(found.map((file) => [realpathSync(file), file])).values()].sort()
+}
+
+/** Whether a tool keeps modules in this directory. The name does not tell, because of `TF_DATA_DIR` and `TG_DOWNLOAD_DIR`. */
+function isDownload(top: string, path: string): boolean {
+  const manifest = attempt(() => readText(join(top, path, 'modules.json'))) ?? ''
+  return TERRAGRUNT_DOWNLOAD.test(path) || manifest.startsWith('{"Modules":[{"Key":')
 }
 
 async function printResults(results: readonly LockResult[], platforms: readonly string[]): Promise<void> {

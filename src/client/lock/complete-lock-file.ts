@@ -1,14 +1,18 @@
 import { readFile, realpath } from 'node:fs/promises'
+import { basename, dirname, join } from 'node:path'
 import { isMirrorError } from '../../base/errors.ts'
 import { errnoOf } from '../../base/files/storage-error.ts'
 import { decodeText } from '../../base/files/text-file.ts'
-import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import { LOCK_FILE, readLockFile } from '../../terraform/hcl/lock-file.ts'
 import { findWriter, formatLockFile } from '../../terraform/hcl/lock-file-format.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { PENDING } from '../prepare/lock-entries.ts'
 import { rewriteLockFile } from '../rewrite-lock-file.ts'
 import { type CompletionOptions, completeEntry } from './complete-entry.ts'
 import type { MirrorHashes } from './mirror-hashes.ts'
+
+/** The clients' header, or an entry. It tells a lock file of another name from a `.tf` file, which may parse as an empty one. */
+const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m
 
 /** What happened to one lock file. Messages name the file. */
 export interface LockResult {
@@ -40,6 +44,8 @@ export async function completeLockFile(
     const bytes = await readFile(file)
     const decoded = decodeText(bytes)
     if ('problem' in decoded) return fail(`${file} ${decoded.problem}`)
+    if (basename(file) !== LOCK_FILE && !LOCK_CONTENT.test(decoded.text))
+      return fail(`${file} is not a lock file; name a directory, or a file such as ${join(dirname(file), LOCK_FILE)}`)
     const entries = await readLockFile(decoded.text, file)
     const completions = await Promise.all(
       entries.map(async (entry) => {
