@@ -27,7 +27,10 @@ export async function downloadPackage(mirror: URL, options: DownloadOptions): Re
       return await downloadOnce(url, options)
     } catch (error) {
       if (isMirrorError(error) && error.is('UPSTREAM_TLS')) {
-        throw new Error(`${error.message}. If it has a private CA, set ca-file or ca-fingerprint`)
+        const remedy = options.ca
+          ? "Only the given CA is trusted. Check that it is the mirror's current one; behind a proxy that inspects TLS, give the proxy's CA"
+          : 'If it has a private CA, set ca-file or ca-fingerprint'
+        throw new Error(`${error.message}. ${remedy}`)
       }
       if (attempt === RETRY_PAUSES_MS.length) throw error
       await sleep(RETRY_PAUSES_MS[attempt])

@@ -10,13 +10,18 @@ import { unpackCommand } from './unpack-command.ts'
 /* The GitHub Action. A runner starts these sources as they are, so they and their imports use no npm package. */
 
 const { env } = process
-const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
+/** Each with the inputs that choose its version in other actions. A runner only warns about an input that it does not know. */
+const PROGRAMS = {
+  terraform: ['terraform_version', 'tf_version'],
+  tofu: ['tofu_version', 'tofu_version_file'],
+  terragrunt: ['terragrunt_version', 'tg_version'],
+}
 /** The setup actions use npm's syntax, in which `~> 1.9` ends before 1.10, and `<= 1.9` includes 1.9.8. */
 const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
 
 async function run(): Promise<void> {
   const url = readUrl()
-  const wanted = PROGRAMS.flatMap(readWantedProgram)
+  const wanted = Object.entries(PROGRAMS).flatMap(readWantedProgram)
   const ca = await findPrivateCa(url, {
     caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
@@ -43,9 +48,13 @@ function readInput(name: string): string | undefined {
   return env[`INPUT_${name.toUpperCase()}`]?.trim() || undefined
 }
 
-function readWantedProgram(name: string): string[] {
+function readWantedProgram([name, foreignInputs]: [string, string[]]): string[] {
   const version = readInput(`${name}-version`)
-  if (version === undefined) return []
+  if (version === undefined) {
+    const foreign = foreignInputs.find(readInput)
+    if (foreign === undefined) return []
+    throw new Error(`${foreign} is the input of another action, so ${name} would not be installed; use ${name}-version`)
+  }
   if (!AMBIGUOUS_RANGE.test(version)) return [version === 'file' ? name : `${name}@${version}`]
   const remedy = 'write all three numbers, as in "~> 1.9.0" or ">= 1.9.0, < 2.0.0"'
   throw new Error(`${name}-version: Terraform and the setup actions read "${version}" differently; ${remedy}`)

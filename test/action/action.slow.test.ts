@@ -99,3 +99,16 @@ test.each([
     path: '',
   })
 })
+
+test.each(['terraform_version', 'tofu_version_file', 'tg_version'])(
+  'does not ignore %s, the input of a setup action',
+  async (name) => {
+    const run = await runAction({ url: mirror.url, 'ca-file': 'ca.pem' }, { [`INPUT_${name.toUpperCase()}`]: '1.9.8' })
+    expect(run).toMatchObject({ code: 1, stdout: expect.stringMatching(`^::error::${name} .* use \\w+-version`) })
+  },
+)
+
+test('does not ask for a CA that it was given', async () => {
+  await writeFile(join(directory, 'other.pem'), site.caPem)
+  expect((await runAction({ url: mirror.url, 'ca-file': 'other.pem' })).stdout).toContain('a proxy that inspects TLS')
+})
