@@ -14,7 +14,11 @@ function setProxy(proxy: string, noProxy = 'other.test'): void {
 }
 
 describe('the proxy to a mirror', () => {
-  test.each(['http://', ''])('is used with the scheme "%s", and its password is in no error', async (scheme) => {
+  test.each([
+    ['http://ada:secret', 'ada:secret'],
+    ['ada:secret', 'ada:secret'],
+    ['http://ada%40corp:50%secret', 'ada@corp:50%secret'],
+  ])('is used with the login %s, and its password is in no error', async (start, login) => {
     await using proxy = createServer()
     const seen: unknown[] = []
     proxy.on('connect', ({ url, headers }, socket) => {
@@ -22,9 +26,9 @@ describe('the proxy to a mirror', () => {
       socket.end('HTTP/1.1 407 No\r\n\r\n')
     })
     await once(proxy.listen(0, '127.0.0.1'), 'listening')
-    setProxy(`${scheme}ada:secret@127.0.0.1:${(proxy.address() as AddressInfo).port}`)
+    setProxy(`${start}@127.0.0.1:${(proxy.address() as AddressInfo).port}`)
     await expect(sendRequest(MIRROR, createAgent(MIRROR))).rejects.toThrow(/^(?!.*secret).* 407 /)
-    expect(seen).toEqual(['mirror.corp.test:443', `Basic ${btoa('ada:secret')}`])
+    expect(seen).toEqual(['mirror.corp.test:443', `Basic ${btoa(login)}`])
   })
 
   test.each([

@@ -3,6 +3,7 @@ import { type AgentOptions, Agent as HttpsAgent, request as httpsRequest, type R
 import { finished, type Readable } from 'node:stream'
 import { urlToHttpOptions } from 'node:url'
 import { MirrorError } from '../errors.ts'
+import { decodePercent } from './basic-login.ts'
 import { isLoopbackUrl } from './loopback.ts'
 import { createProxySelector } from './proxy.ts'
 
@@ -52,7 +53,12 @@ export function selectProxy(url: URL): NodeJS.ProcessEnv | undefined {
   const noProxy = env.NO_PROXY || env.no_proxy || ''
   const proxy = createProxySelector({ httpProxy: text, httpsProxy: text, noProxy }).find(url)
   if (proxy === undefined) return undefined
-  if (proxy.kind === 'http') return { [name]: text.includes('://') ? text : `http://${text}` }
+  if (proxy.kind === 'http') {
+    const named = new URL(text.includes('://') ? text : `http://${text}`)
+    // Node.js throws for a login with a "%" that starts no escape.
+    for (const part of ['username', 'password'] as const) named[part] = encodeURIComponent(decodePercent(named[part]))
+    return { [name]: named.href }
+  }
   const message = `${name} names a SOCKS proxy, which this command cannot use; name an HTTP proxy, or add ${url.hostname} to NO_PROXY`
   throw new MirrorError('CONFIGURATION', message, {})
 }
