@@ -208,6 +208,8 @@ activate_release() {
   mv -f "$work/url" "$work/ca.pem" "$releases/$release/lib/mirror/"
   printf '%s\n' "$default_mirror" >"$work/default-mirror"
   mv -f "$work/default-mirror" "$work/given-ca.pem" "$releases/$release/"
+  other=$(readlink "$directory/terramirror") || true
+  case $other in '' | .terramirror/*) ;; *) say "replacing the link to $other; upgrades of that copy will no longer change this command" ;; esac
   ln -s ".terramirror/$release/terramirror" "$work/terramirror"
   mv -f "$work/terramirror" "$directory/terramirror"
   # A release stays for two days after it was replaced, because commands may still be running from it.

@@ -225,6 +225,17 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect((await finish(startInstall(script, 'tools'))).stderr).toContain(`${home}/bin/terramirror comes first`)
   })
 
+  test('says so if it replaces the link of another installation, and a copy of its own link says what is missing', async () => {
+    await mkdir(join(home, 'bin'))
+    await symlink('/opt/terramirror/terramirror', join(home, 'bin/terramirror'))
+    expect((await install()).stderr).toContain('replacing the link to /opt/terramirror/terramirror')
+    await addTool('copy', await readFile(join(home, 'bin/terramirror'), 'utf8'))
+    expect(await finish(start('copy', []))).toMatchObject({
+      code: 127,
+      stderr: expect.stringContaining('.terramirror'),
+    })
+  })
+
   test('behind a reverse proxy with a path and a company CA, remembers the given URL and CA, also in an upgrade', async () => {
     await using plain = await spawnMirror({ origin, config: { listen: { port: 0, tls: 'off' } } })
     await using front = await startTlsFront({ prefix: '/mirror', target: plain.url })
