@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { chmod, mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
+import { chmod, chown, mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { installExecutable } from '../../src/client/install/executable.ts'
@@ -14,7 +14,7 @@ import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOriginKey } from '../fixtures/origin/origin-key.ts'
 import { type PublishedRelease, type ReleaseSite, SITES, startReleaseSite } from '../fixtures/release-site.ts'
 import { runCommand } from '../fixtures/run-command.ts'
-import { hasPrograms } from '../prerequisites.ts'
+import { hasPrograms, runsAsRoot } from '../prerequisites.ts'
 import { MAIN, PROGRAM } from '../programs.ts'
 import { makeZip, patch } from '../terraform/verify/zip-fixture.ts'
 import { finish, Laptop } from './laptop.ts'
@@ -114,6 +114,25 @@ describe('install', () => {
     expect(await install('1.9')).toMatch(/skipping terraform 1\.9\.8.*Installed terraform 1\.9\.7/s)
   })
 
+  test('outlasts a 502 of a load balancer', async () => {
+    await using laptop = await openLaptop(site)
+    const { archive } = await site.publish('tofu', '1.6.0')
+    const bytes = site.files.get(archive) ?? 404
+    site.files.set(archive, 502)
+    const installing = laptop.install('tofu@1.6.0')
+    await expect.poll(() => site.requests, { timeout: 30_000 }).toContain(archive)
+    site.files.set(archive, bytes)
+    expect(await installing).toMatchObject({ code: 0, stderr: expect.stringMatching(/HTTP 502; trying again/) })
+  })
+
+  test.runIf(runsAsRoot())("as root, leaves no cache in another user's home", async () => {
+    await using laptop = await openLaptop(site)
+    laptop.env.TERRAMIRROR_CACHE_DIR = ''
+    await chown(laptop.home, 65_534, 65_534)
+    expect(await laptop.install('tofu@1.8.0')).toMatchObject({ code: 0, stderr: '' })
+    expect(await readdir(laptop.home)).not.toContain('.cache')
+  })
+
   test('says what is wrong with the directory or the mirror', async () => {
     await using laptop = await openLaptop(mirror)
     await laptop.write({ 'bin/tofu': '', file: '' })
@@ -129,6 +148,7 @@ describe('install', () => {
       code: 1,
       summary: expect.stringMatching(/^cannot write to .*--dir/),
     })
+    expect((await laptop.install('tofu@1.8.0', '--dir', '')).summary).toContain('--dir is empty')
     await symlink('tfenv', join(laptop.bin, 'terraform'))
     expect((await laptop.install('terraform@1.9.8')).summary).toMatch(/is a link to tfenv.*--dir/)
     laptop.env.TERRAMIRROR_COMMAND = join(laptop.home, '_npx/node_modules/.bin/terramirror')
@@ -209,6 +229,9 @@ describe('the arguments of install', () => {
       'a/.terraform-version': '\ufeff1.9.8\n',
       'b/.terraform-version': 'latest:^1.9\n',
       'clone/.git/HEAD': '',
+      'mise/.tool-versions': 'terraform 1.6.0\naqua:gruntwork-io/terragrunt 1.0.7\n',
+      'mise/mise.toml': `[tasks]\nopentofu = "tofu plan"\n[tools]\nterraform-docs = "1"\nterraform = '1.9.7' # LTS\n`,
+      'table/.mise.toml': '[tools]\n"aqua:hashicorp/terraform" = { version = "1.9.7" }\n',
     })
     const [a, b] = [join(laptop.home, 'a'), join(laptop.home, 'b')]
     expect(await read([], a)).toEqual(['terraform 1.9.8', 'terragrunt 1.0.6'])
@@ -219,6 +242,8 @@ describe('the arguments of install', () => {
     ])
     await expect(read([], b)).rejects.toThrow(/\.terraform-version:1: "latest:\^1\.9" is not an exact version/)
     await expect(read(['terraform'], join(laptop.home, 'clone'))).rejects.toThrow(/no \.terraform-version/)
+    expect(await read([], join(laptop.home, 'mise'))).toEqual(['terraform 1.9.7', 'terragrunt 1.0.7'])
+    await expect(read([], join(laptop.home, 'table'))).rejects.toThrow(/\.mise\.toml:2: .* is not an exact version/)
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
   })
 

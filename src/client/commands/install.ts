@@ -1,5 +1,7 @@
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
+import { isMirrorError } from '../../base/errors.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
@@ -16,9 +18,11 @@ import { PLATFORM } from '../prepare/prepare-provider.ts'
 import { addVariableOption } from './connection-options.ts'
 import { addMirrorOptions, openMirrorFor } from './mirror-options.ts'
 
+const RETRY_PAUSES_MS = [500, 1_000, 2_000]
+
 const HELP = `
 A version is exact, a series such as 1.15, a range in Terraform's syntax, or latest. Without one, the nearest
-.terraform-version, .opentofu-version, .terragrunt-version or .tool-versions must name an exact version.
+.terraform-version, .opentofu-version, .terragrunt-version, mise.toml or .tool-versions must name an exact version.
 
 Examples:
   terramirror install terraform@1.15.5 terragrunt@1.0.6
@@ -53,7 +57,7 @@ async function install(command: Command, words: readonly string[], options: Opti
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
   for (const { program } of wanted) assertNotLinked(join(directory, executableName(program.name, platform)))
-  using mirror = await openMirrorFor(command)
+  using mirror = await retryGatewayErrors(() => openMirrorFor(command))
   assertServed(wanted, mirror)
   const { connection } = mirror
   await using cache = await ProgramCache.open()
@@ -62,8 +66,9 @@ async function install(command: Command, words: readonly string[], options: Opti
   for (const each of wanted) {
     const { name } = each.program
     const keys = await readProgramKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
-    const archive = await findSignedArchive(each, { connection, keys, platform })
-    verified.push({ archive, source: each.source, ...(await cache.get(archive, connection, options)) })
+    const archive = await retryGatewayErrors(() => findSignedArchive(each, { connection, keys, platform }))
+    const cached = await retryGatewayErrors(() => cache.get(archive, connection, options))
+    verified.push({ archive, source: each.source, ...cached })
   }
   const programs = []
   for (const { archive, source, file, isCached } of verified) {
@@ -77,6 +82,21 @@ async function install(command: Command, words: readonly string[], options: Opti
   for (const problem of new Set(programs.flatMap(({ path }) => findPathProblem(path, env) ?? [])))
     note(`warning: ${problem}`)
   if (options.json) await printJson({ programs })
+}
+
+/** A load balancer responds with these errors while a replica restarts. The mirror's own errors, which have a code, are final. */
+async function retryGatewayErrors<T>(work: () => Promise<T>): Promise<T> {
+  for (const pauseMs of RETRY_PAUSES_MS) {
+    try {
+      return await work()
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
+      if (error.fields.detail !== undefined || ![502, 503, 504].includes(error.fields.upstreamStatus)) throw error
+      note(`warning: ${error.message}; trying again`)
+    }
+    await sleep(pauseMs)
+  }
+  return await work()
 }
 
 function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {

@@ -3,7 +3,7 @@ import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { attempt } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
-import { CommandError } from '../../command-line/command-error.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { findOnPath } from '../exec/child-process.ts'
 
 const COMMAND = 'terramirror'
@@ -13,6 +13,7 @@ const COMMAND = 'terramirror'
  * @throws CommandError if there is none that is writable
  */
 export async function openInstallDirectory(given: string | undefined, env: NodeJS.ProcessEnv): Promise<string> {
+  if (given === '') throw wrongUse('--dir is empty; name a directory, or omit the option')
   const found = given ?? findCommandDirectory(env)
   if (!found) throw new CommandError(`${COMMAND} is not on the PATH, so name a directory with --dir`)
   const directory = resolve(found)

@@ -9,7 +9,7 @@ import { note } from '../../command-line/terminal/output.ts'
 import { withProgress } from '../../command-line/transfer-progress.ts'
 import { parseSha256 } from '../../terraform/protocol/package-hash.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
+import { findCacheDirectory, findCacheLimit, findHome } from '../user-directories.ts'
 import { writeSharedFile } from './shared-file.ts'
 import type { SignedArchive } from './signed-release.ts'
 
@@ -33,14 +33,16 @@ export class ProgramCache implements AsyncDisposable {
   static async open(): Promise<ProgramCache> {
     const [directory, limit] = [join(findCacheDirectory(), 'programs'), findCacheLimit()]
     try {
-      await mkdir(directory, { recursive: true, mode: 0o700 })
-      await access(directory, constants.W_OK)
-      return new ProgramCache(directory, limit * SHARE)
+      if (!(await isRootInOthersHome())) {
+        await mkdir(directory, { recursive: true, mode: 0o700 })
+        await access(directory, constants.W_OK)
+        return new ProgramCache(directory, limit * SHARE)
+      }
     } catch (error) {
       note(`warning: cannot cache programs in ${directory} (${describeErrno(error)}); set TERRAMIRROR_CACHE_DIR`)
-      const create = () => mkdtemp(join(tmpdir(), 'terramirror-programs-'))
-      return new ProgramCache(await withStorageErrors('write to', 'the temporary directory', create))
     }
+    const create = () => mkdtemp(join(tmpdir(), 'terramirror-programs-'))
+    return new ProgramCache(await withStorageErrors('write to', 'the temporary directory', create))
   }
 
   /**
@@ -80,6 +82,12 @@ export class ProgramCache implements AsyncDisposable {
       if (remaining < 0) await rm(file).catch(() => undefined)
     }
   }
+}
+
+/** As with `sudo -E`, or in a Dockerfile before `USER`. A `~/.cache` that root creates would lock out its user. */
+async function isRootInOthersHome(): Promise<boolean> {
+  if (process.geteuid?.() !== 0 || process.env.TERRAMIRROR_CACHE_DIR) return false
+  return (await unlessMissing(stat(findHome()), { uid: 0 })).uid !== 0
 }
 
 async function hashFile(file: string): Promise<string> {

@@ -10,9 +10,9 @@ import {
   parseExactVersion,
 } from '../../terraform/protocol/programs.ts'
 import {
+  LOCAL_VERSION_FILES,
   type PinnedProgram,
   parseVersionFile,
-  VERSION_FILES,
   versionFileOf,
 } from '../../terraform/protocol/version-files.ts'
 import type { Version } from '../../terraform/protocol/versions/version.ts'
@@ -45,7 +45,7 @@ export async function readWantedPrograms(words: readonly string[], directory: st
           text === undefined ? findPinned(program, pins) : parseWantedVersion(program, text),
         )
   if (wanted.length === 0) {
-    const files = VERSION_FILES.join(', ')
+    const files = LOCAL_VERSION_FILES.join(', ')
     throw wrongUse(
       `name a program, as in terraform@1.15.5; none is pinned in this directory or above it in the repository (${files})`,
     )
@@ -69,7 +69,7 @@ function findPinned(program: Program, pins: readonly Pin[]): WantedProgram {
   const { name } = program
   const pin = pins.find((each) => each.program === program)
   if (pin !== undefined) return fromPin(pin)
-  const files = `${versionFileOf(program)} or .tool-versions`
+  const files = `${versionFileOf(program)}, mise.toml or .tool-versions`
   throw wrongUse(
     `no ${files} in this directory or above it in the repository pins ${name}; name a version, or use ${name}@latest`,
   )
@@ -95,7 +95,7 @@ function fromPin({ program, file, line, text, version }: Pin): WantedProgram {
 async function findPins(start: string): Promise<Pin[]> {
   const pins: Pin[] = []
   for (let directory = start; ; directory = dirname(directory)) {
-    for (const name of VERSION_FILES) {
+    for (const name of LOCAL_VERSION_FILES) {
       const file = join(directory, name)
       const loaded = await loadText(file)
       if (loaded.errno === 'ENOENT') continue
