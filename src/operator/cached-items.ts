@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import { COLLECTIONS, ItemPage, type UncachedItem } from '../admin-api/stock.ts'
-import { CommandError } from '../command-line/command-error.ts'
+import { CommandError, wrongUse } from '../command-line/command-error.ts'
 import { note } from '../command-line/terminal/output.ts'
 import { SYNTAX } from '../terraform/protocol/item-address.ts'
 import type { AdminClient, Page, Query } from './api/client.ts'
@@ -94,7 +94,7 @@ export function nothingCached(item: Item, replica?: string): CommandError {
  * How the names of cached items begin that these words mean. Words with a host are the beginning itself, so that
  * `registry.acme.example/` means all of a registry; others name one provider or module, as in `hashicorp/aws 5.100.0`.
  * A `git::` name means one repository, unless it ends with a slash or colon.
- * @throws CommandError if nothing is cached under a name without a host, or in several origins
+ * @throws CommandError if nothing is cached under a name without a host, or in several origins; for several names
  */
 export async function findPrefix(
   client: AdminClient,
@@ -104,6 +104,7 @@ export async function findPrefix(
   const text = words.join(' ').replace('@', ' ').trim()
   const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(words)
   if (repository !== undefined) return `${repository} `
+  if (/ .*\//.test(text)) throw wrongUse('name one item or one name prefix at a time')
   const [host = ''] = text.split(/[/ ]/, 1)
   if (text === '' || /[.:]/.test(host)) return text
   const item = parseItem(words)

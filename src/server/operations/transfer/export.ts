@@ -26,10 +26,14 @@ import { toMirrorDirectory } from './mirror-directory-export.ts'
 /** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
 const ORIGIN_WAIT_MS = 60_000
+const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)?$/
 
 /** Which items to export. All given conditions must match. */
 export interface ExportSelection {
-  /** Only items whose name starts with this; empty for all. */
+  /**
+   * Only items whose name starts with this; empty for all. A complete version or platform at its end must match exactly, so `1.2.1`
+   * does not select 1.2.10.
+   */
   readonly prefix: string
   /**
    * `mirror`: provider packages as `terraform providers mirror` lays them out, without modules. By default, the layout that
@@ -157,7 +161,7 @@ export class Export {
     }
     return all.flatMap((item) => {
       const { name } = item
-      const isChosen = name.startsWith(prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
+      const isChosen = hasPrefix(name, prefix) && (!('cachedAt' in item) || item.cachedAt >= since)
       const id = isChosen && (set === undefined || pins.setsOf(name).includes(set)) ? parseItemName(name) : undefined
       return id === undefined ? [] : [{ ...item, id }]
     })
@@ -173,7 +177,7 @@ export class Export {
     const all = [...items, ...((await repositories?.all()) ?? [])]
     const cached = new Set(all.flatMap(({ name }) => pinnableForms(name)))
     return (pins.get(set)?.items ?? [])
-      .filter((item) => `${item} `.startsWith(prefix) && !cached.has(pinKey(item)))
+      .filter((item) => hasPrefix(item, prefix) && !cached.has(pinKey(item)))
       .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
   }
 
@@ -185,7 +189,7 @@ export class Export {
     if (repositories === undefined) return []
     const own = new Map((await repositories.all(prefix)).map((copy) => [copy.name, copy]))
     const newer = shared.filter(
-      ({ name, changedAt }) => `${name} `.startsWith(prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
+      ({ name, changedAt }) => hasPrefix(name, prefix) && changedAt > (own.get(name)?.changedAt ?? 0),
     )
     return unite<ExportedCopy>(
       [...own.values()],
@@ -234,6 +238,10 @@ export class Export {
 }
 
 type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
+
+function hasPrefix(name: string, prefix: string): boolean {
+  return `${name} `.startsWith(ENDS_WITH_VERSION_OR_PLATFORM.test(prefix) ? `${prefix} ` : prefix)
+}
 
 /** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
 function unite<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {

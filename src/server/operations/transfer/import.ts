@@ -26,6 +26,7 @@ export interface ImportParts {
 
 /** Longer than any valid address, version and platform. */
 const MAX_NAME_LENGTH = 1_000
+const ACCEPT_CHANGE = '. To accept the change, purge this version with --forget and import it again'
 
 /** Imports what another mirror has exported. The same rules apply as to a response of an origin. Contacts no origin. */
 export class Import {
@@ -67,7 +68,10 @@ export class Import {
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error
-        taken.push({ item: name, ...refusalOf(error) })
+        const refusal = refusalOf(error)
+        // `refresh --accept` needs the origin. The error of a repository has its own advice.
+        const advice = error.is('RELEASE_CHANGED') && item.version !== undefined ? ACCEPT_CHANGE : ''
+        taken.push({ item: name, ...refusal, reason: `${refusal.reason}${advice}` })
       }
     }
     return taken

@@ -193,6 +193,20 @@ describe('what one mirror exports', () => {
     expect(await run(online, 'export', join(folder, 'none.tar'), '--since', '05/12/2026')).toMatchObject({ code: 2 })
   })
 
+  test('has only the version or platform that was named, not those that begin alike', async () => {
+    await using mirror = await startMirror({ origin })
+    const platforms = ['linux_arm', 'linux_arm64']
+    const versions = ['1.2.1', '1.2.10', '1.2.1-rc1']
+    for (const version of versions) await origin.publish({ provider: 'acme/alike', version, platforms })
+    for (const version of versions)
+      for (const platform of platforms) expect((await mirror.archive('acme/alike', version, platform)).status).toBe(200)
+    const exportOf = (...words: string[]) => run(mirror, 'export', join(folder, 'alike.tar'), ...words)
+    expect((await exportOf('acme/alike', '1.2.1')).stdout).toContain('exported 2 items')
+    expect((await exportOf('acme/alike', '1.2.1', 'linux_arm')).stdout).toContain('exported 1 item')
+    expect((await exportOf(`${HOST}/acme/alike`, '1.2.')).stdout).toContain('exported 6 items')
+    expect((await exportOf('acme/alike', 'acme/widget')).stderr).toContain('name one item')
+  })
+
   test('is whole, also where files of it were lost: they are fetched again', async () => {
     await using mirror = await startMirror({ origin })
     await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
@@ -377,6 +391,9 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
     const first = await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)
     expect(await importInto(mirror)).toMatchObject({ [ITEM]: 'RELEASE_CHANGED', [OTHER_ITEM]: 'done' })
     expect((await mirror.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).body).toEqual(first.body)
+    expect((await run(mirror, 'import', file)).stdout).toContain('purge this version with --forget and import it again')
+    await run(mirror, 'purge', WIDGET, '1.0.0', '--forget', '--yes')
+    expect(await importInto(mirror)).toMatchObject({ [ITEM]: 'done' })
   })
 
   test('files of a module that are not those that were exported are refused', async () => {
