@@ -165,6 +165,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
         code: 'NOT_CACHED',
       },
       {
+        name: 'provider without a constraint',
+        isSealed: true,
+        files: () => ({
+          'main.tf': `module "child" { source = "./child" }`,
+          'child/main.tf': `terraform {\n  required_providers {\n    typo = { source = "${HOST}/acme/typo" }\n  }\n}\n`,
+        }),
+        says: /acme\/typo \(any release\) is not on this sealed mirror.*\n +required by child\/main\.tf:3/,
+        code: 'NOT_CACHED',
+      },
+      {
         name: 'bad signature',
         files: () => providers({ forged: '1.0.0' }),
         says: /acme\/forged.*SIGNATURE_INVALID.*request \S+/,

@@ -88,7 +88,8 @@ function listProviders({ providers, locked }: Needs): Need[] {
   const required = Map.groupBy(providers, ({ source }) => formatProviderAddress(source))
   const entries = new Map(locked.map((entry) => [formatProviderAddress(entry.address), entry]))
   return [...new Set([...required.keys(), ...entries.keys()])].flatMap((address) => {
-    const limiting = required.get(address)?.filter(({ constraint }) => constraint !== undefined) ?? []
+    const uses = required.get(address) ?? []
+    const limiting = uses.filter(({ constraint }) => constraint !== undefined)
     const text = [...new Set(limiting.map(({ constraint }) => constraint))].join(', ')
     const constraint = attempt(() => parseVersionConstraint(text))
     // OpenTofu keeps the versions that Terraform locked for HashiCorp's providers, but not their hashes.
@@ -99,7 +100,7 @@ function listProviders({ providers, locked }: Needs): Need[] {
     const need = { address, platform: PLATFORM }
     if (entry === undefined) {
       const version = constraint === undefined ? '' : formatVersionConstraint(constraint)
-      return { ...need, version, ...placesOf(limiting) }
+      return { ...need, version, ...placesOf(limiting.length > 0 ? limiting : uses) }
     }
     // The client itself explains a lock file that is outdated.
     if (constraint !== undefined && !satisfies(entry.version, constraint)) return []

@@ -66,6 +66,7 @@ async function readSelection(selection: WarmSelection): Promise<WarmRequest> {
   }
   const isEmpty = [request.providers, request.modules, request.lockFiles].every((list) => list.length === 0)
   if (isEmpty && directory === undefined) {
+    if (fromFile.length > 0) throw wrongUse(`nothing to warm: there are no items in ${fromFile.join(', ')}`)
     throw wrongUse('nothing to warm: name providers, a directory (./), --module, --lock-file or --from-file')
   }
   const parsed = WarmRequest.safeParse(request)

@@ -95,6 +95,8 @@ describe('providers and modules', () => {
     await expect(readWarmRequest({ ...nothing, fromFile: [file] })).rejects.toThrow(
       wrong(`${file}:2: "null": expected`),
     )
+    await writeFile(file, '')
+    await expect(readWarmRequest({ ...nothing, fromFile: [file] })).rejects.toThrow(wrong(`no items in ${file}`))
   })
 
   test('nothing at all, a file that is not there and a bad platform are wrong use', async () => {

@@ -152,7 +152,7 @@ describe('keys judged at signing time', () => {
     const keys = [listed(acme.publicKey)]
     await verify(await forge(sums, acme.privateKey, { date: day(0.5) }), keys)
     const future = await forge(sums, acme.privateKey, { date: day(3) })
-    await expect(verify(future, keys)).rejects.toMatchObject(refusal('SIGNATURE_INVALID', 'from the future'))
+    await expect(verify(future, keys)).rejects.toMatchObject(refusal('SIGNATURE_INVALID', "this machine's clock"))
   })
 
   it('refuses a signature that has expired itself', async () => {
