@@ -1,6 +1,6 @@
 import type { z } from 'zod'
 import { COLLECTIONS, ItemPage, type UncachedItem } from '../admin-api/stock.ts'
-import { CommandError, wrongUse } from '../command-line/command-error.ts'
+import { CommandError } from '../command-line/command-error.ts'
 import { note } from '../command-line/terminal/output.ts'
 import { SYNTAX } from '../terraform/protocol/item-address.ts'
 import type { AdminClient, Page, Query } from './api/client.ts'
@@ -104,7 +104,7 @@ export async function findPrefix(
   const text = words.join(' ').replace('@', ' ').trim()
   const repository = /[/:]$/.test(text) ? undefined : parseWholeRepository(words)
   if (repository !== undefined) return `${repository} `
-  if (/ .*\//.test(text)) throw wrongUse('name one item or one name prefix at a time')
+  if (/ .*\//.test(text)) throw new CommandError('name one item or one name prefix at a time')
   const [host = ''] = text.split(/[/ ]/, 1)
   if (text === '' || /[.:]/.test(host)) return text
   const item = parseItem(words)
