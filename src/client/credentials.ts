@@ -1,5 +1,6 @@
 import { MirrorError } from '../base/errors.ts'
 import { loadText } from '../base/files/text-file.ts'
+import { note } from '../command-line/terminal/output.ts'
 import { isBearerToken, TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import { fetchJson } from './http-request.ts'
 import { readJwtClaims } from './jwt-claims.ts'
@@ -45,8 +46,14 @@ export function findCredentials(
   if (tokenFile !== undefined) return { source: tokenFile, getToken: () => readTokenFile(tokenFile) }
   const token = env[TOKEN_VARIABLE]?.trim()
   if (token) return { source: TOKEN_VARIABLE, getToken: async () => checkToken(token, TOKEN_VARIABLE) }
-  if (login !== undefined) return { source: LOGIN_SOURCE, getToken: keepRenewed(mirror, login) }
-  return findGitHubCredentials(audience)
+  const job = findGitHubCredentials(audience)
+  if (login === undefined) return job
+  if (job !== undefined) {
+    note(
+      `A login on this runner takes precedence over the job's OIDC token. To remove it: terramirror logout ${mirror}`,
+    )
+  }
+  return { source: LOGIN_SOURCE, getToken: keepRenewed(mirror, login) }
 }
 
 /** Undefined unless this is a job of GitHub Actions that may request OIDC tokens. */

@@ -7,10 +7,11 @@ import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
 import { LOGIN_PATH } from '../terraform/protocol/login.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
-import { type CredentialOptions, findCredentials, LOGIN_SOURCE } from './credentials.ts'
+import { type CredentialOptions, type Credentials, findCredentials, LOGIN_SOURCE } from './credentials.ts'
 import { LoginFile } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
+import { findTerraformCredentials } from './terraform-credentials.ts'
 
 const MIRROR_FAILURES = ['UPSTREAM_UNREACHABLE', 'UPSTREAM_TLS', 'UPSTREAM_STATUS', 'UPSTREAM_INVALID'] as const
 
@@ -49,15 +50,25 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
     () => undefined,
     (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
-  const { getToken, source } = missing ? {} : (credentials ?? {})
-  const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
-    source === LOGIN_SOURCE ? openWithLogin(endpoint) : openConnection(new MirrorConnection(endpoint), false),
-  ).catch((error: unknown) => {
-    throw (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500 && missing) || error
+  const borrowed = credentials === undefined ? await findTerraformCredentials(url) : undefined
+  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed)).catch((error: unknown) => {
+    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
+    if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
+    // Nothing renews the token of `terraform login`, and the mirror may do without it.
+    note(`${error.message}. Trying without it.`)
+    return openAs({ url, ca }, undefined)
   })
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
+  return mirror
+}
+
+async function openAs({ url, ca }: MirrorEndpoint, credentials: Credentials | undefined): Promise<OpenMirror> {
+  const { getToken, source } = credentials ?? {}
+  const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
+    source === LOGIN_SOURCE ? openWithLogin(endpoint) : openConnection(new MirrorConnection(endpoint), false),
+  )
   if (mirror.profile.ignoresToken)
-    note(`The token from ${source} matches no identity of ${url.host}. Continuing as an anonymous client.`)
+    note(`The token from ${source} matches no identity or token of ${url.host}. Continuing as an anonymous client.`)
   const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined }
 }

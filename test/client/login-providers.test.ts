@@ -203,14 +203,59 @@ test.each([undefined, 'guests'])(
   },
 )
 
-test('a command says when the mirror ignores the token of a job', async () => {
+/** Runs a command as the user who signs in, and returns its notices and errors. */
+async function run(args: string[], env: Record<string, string> = {}): Promise<string> {
+  const directory = join(mirror.folder, 'user')
+  const flags = ['--mirror', mirror.url, '--ca-file', join(mirror.folder, 'all.pem')]
+  const { stderr } = await runCommand([...args, ...flags], { TERRAMIRROR_CONFIG_DIR: directory, ...env })
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', directory)
+  return stderr
+}
+
+test('a command says when the mirror ignores its token', async () => {
   anonymous = 'guests'
   await configure({})
-  const flags = ['--mirror', mirror.url, '--ca-file', join(mirror.folder, 'all.pem')]
-  const env = { TERRAMIRROR_CONFIG_DIR: join(mirror.folder, 'user'), TERRAMIRROR_TOKEN: await sign({ groups: [] }) }
-  const { stderr } = await runCommand(['client-config', ...flags], env)
-  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', env.TERRAMIRROR_CONFIG_DIR).stubEnv('TERRAMIRROR_TOKEN', '')
-  expect(stderr).toContain('matches no identity')
+  for (const token of [await sign({ groups: [] }), 'opaque'])
+    expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain('as an anonymous client')
+})
+
+test("a job is told when a login on its runner is used instead of the job's token", async () => {
+  await signIn()
+  const env = { ACTIONS_ID_TOKEN_REQUEST_URL: issuer, ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'job' }
+  expect(await run(['client-config'], env)).toContain(`terramirror logout ${mirror.url}`)
+})
+
+test('the token of terraform login is the last resort, and its expiry locks no one out of an open mirror', async () => {
+  anonymous = 'guests'
+  await configure({})
+  const url = new URL(mirror.url)
+  await logOut(url, () => undefined)
+  const file = join(mirror.folder, 'credentials.tfrc.json')
+  vi.stubEnv('TF_CLI_CONFIG_FILE', file)
+  onTestFinished(() => void vi.stubEnv('TF_CLI_CONFIG_FILE', undefined))
+  const identify = async (host: string, token: string) => {
+    await writeFile(file, JSON.stringify({ credentials: { [host]: { token } } }))
+    using opened = await openMirror({ url, caFile: join(mirror.folder, 'all.pem') })
+    return opened.profile.identity
+  }
+  expect(await identify(url.host, await sign())).toBe('staff')
+  expect(await identify(url.hostname, await sign())).toBeUndefined()
+  expect(await identify(url.host, await sign(issuedAgo(2)))).toBeUndefined()
+})
+
+test('an operator command gets a role that the person earned after the login', async () => {
+  await configure({ name: 'operators', claims: { groups: 'platform' }, admin: { role: 'read' } }, {})
+  await signIn()
+  habits.token = async () => ({ id_token: await sign({ groups: ['platform'] }) })
+  expect(await run(['stats', '--server', mirror.adminUrl])).toBe('')
+})
+
+test('a rejection names the keys file if that lacks the key', async () => {
+  const id_token = await new SignJWT({ iss: issuer, aud: 'cli', sub: 'alice', ...issuedAgo(0) })
+    .setProtectedHeader({ alg: 'ES256', kid: 'new' })
+    .sign(keys.privateKey)
+  habits.token = () => ({ id_token })
+  await expect(signIn()).rejects.toThrow('"keys" file')
 })
 
 test('a token that has expired only by the clock of the mirror is renewed', async () => {

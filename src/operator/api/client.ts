@@ -179,11 +179,24 @@ export class AdminClient {
     }
   }
 
-  async #send(
+  /** Tries a renewed token after a 401, because that has the person's current groups. */
+  async #send(request: AdminRequest<z.ZodType>, sending: Sending): Promise<IncomingMessage> {
+    const { getToken } = this.#parts.token
+    const token = await getToken()
+    const response = await this.#sendWith(token, request, sending)
+    if (response.statusCode !== 401 || sending.upload !== undefined) return response
+    const next = await getToken(token).catch(() => token)
+    if (next === token) return response
+    response.destroy()
+    return await this.#sendWith(next, request, sending)
+  }
+
+  async #sendWith(
+    token: string,
     { method = 'GET', path, query = {}, body }: AdminRequest<z.ZodType>,
     { signal, silenceMs, accept = 'application/json', upload }: Sending,
   ): Promise<IncomingMessage> {
-    const { endpoint, token, trust, version } = this.#parts
+    const { endpoint, trust, version } = this.#parts
     const content = body === undefined ? undefined : JSON.stringify(body)
     const target = {
       ...endpoint.target,
@@ -197,7 +210,7 @@ export class AdminClient {
     const headers = {
       host: hostHeader(endpoint),
       accept,
-      authorization: `Bearer ${await token.getToken()}`,
+      authorization: `Bearer ${token}`,
       'user-agent': `terramirror/${version}`,
       ...(content === undefined
         ? {}

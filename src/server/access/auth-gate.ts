@@ -94,7 +94,9 @@ export class AuthGate implements Gate {
     const { identities, now } = this.#parts
     const verified = this.#jwts.get(digest)
     if (verified !== undefined && now() < verified.validUntil) return verified.caller
-    return identities === undefined ? this.#unknown() : this.#byJwt(identities, token, digest)
+    if (identities !== undefined) return this.#byJwt(identities, token, digest)
+    // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
+    return (token.startsWith('eyJ') && this.anonymous) || this.#unknown()
   }
 
   async #byJwt(identities: Identities, token: string, digest: string): Promise<Caller> {
@@ -111,8 +113,7 @@ export class AuthGate implements Gate {
       const { holder } = error.fields
       if (holder === undefined) return this.anonymous
       // If the job then misses something, the operator looks for its project.
-      const fields = { project: nameOf(holder), ignoredToken: messageOf(error.cause) }
-      return { fields, view: { ...this.anonymous.view, id: `${this.anonymous.view.id} ${JSON.stringify(fields)}` } }
+      return ignoreToken(this.anonymous, { project: nameOf(holder), ignoredToken: messageOf(error.cause) })
     }
   }
 
@@ -126,9 +127,12 @@ export class AuthGate implements Gate {
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
   #unknown(): Caller {
-    if (this.anonymous !== undefined) return this.anonymous
+    const { login } = this.#parts.auth
+    const hint = login === undefined ? '' : '; "terraform login" works only if the provider\'s access tokens are JWTs'
+    if (this.anonymous !== undefined)
+      return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
     const message = 'this mirror does not know the token that was sent; check that it is the token for this mirror'
-    throw new MirrorError('TOKEN_UNKNOWN', message, {})
+    throw new MirrorError('TOKEN_UNKNOWN', message + hint, {})
   }
 
   #admit({ name, caller, revoked, expires }: Account): Caller {
@@ -150,4 +154,9 @@ export class AuthGate implements Gate {
     this.#accounts.set(owner.name, account)
     return account
   }
+}
+
+/** An anonymous caller whose token is of no use. The log, the console and Terramirror commands report that. */
+function ignoreToken({ view }: Caller, fields: Caller['fields']): Caller {
+  return { fields, view: { ...view, id: `${view.id} ${JSON.stringify(fields)}` } }
 }

@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache'
 import * as oidc from 'openid-client'
 import { Budget } from '../../base/concurrency/budget.ts'
 import { attempt, isMirrorError, MirrorError } from '../../base/errors.ts'
+import { parseJsonObject } from '../../base/json.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
@@ -111,22 +112,22 @@ export class OidcBrowserLogin implements BrowserLogin {
     const signal = AbortSignal.timeout(FETCH_MS)
     const metadata = await withClient((each) => fetchLoginEndpoints(identity.issuer, each, signal))
     const server: oidc.ServerMetadata = { ...metadata, issuer: identity.issuer }
-    // Basic is the standard's default, but providers disagree on how to escape a secret in it.
-    const usesForm = server.token_endpoint_auth_methods_supported?.includes('client_secret_post')
-    const config = new oidc.Configuration(
-      server,
-      client.id,
-      { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS },
-      client.secret && usesForm ? oidc.ClientSecretPost(client.secret) : oidc.None(),
-    )
-    const login =
-      client.secret && !usesForm
-        ? { user: encodeURIComponent(client.id), password: encodeURIComponent(client.secret) }
-        : undefined
-    config[oidc.customFetch] = (url, { body }) =>
-      withClient((each) =>
-        postToIssuer({ url, form: String(body), login, signal: AbortSignal.timeout(FETCH_MS) }, each),
-      )
+    const config = new oidc.Configuration(server, client.id, { [oidc.clockTolerance]: CLOCK_SKEW_SECONDS }, oidc.None())
+    config[oidc.customFetch] = async (url, { body }) => {
+      const post = (form: string, login?: { user: string; password: string }) =>
+        withClient((each) => postToIssuer({ url, form, login, signal: AbortSignal.timeout(FETCH_MS) }, each))
+      if (!client.secret) return await post(String(body))
+      // Basic is the standard's default, but providers disagree on how to escape a secret in it.
+      const methods = server.token_endpoint_auth_methods_supported ?? []
+      if (methods.includes('client_secret_post')) {
+        const response = await post(`${body}&${new URLSearchParams({ client_secret: client.secret })}`)
+        // A provider that offers both methods may allow only one for this client.
+        const isRejected = `${parseJsonObject(await response.clone().text())?.error}`.endsWith('_client')
+        if (!isRejected || !methods.includes('client_secret_basic')) return response
+      }
+      const login = { user: encodeURIComponent(client.id), password: encodeURIComponent(client.secret) }
+      return await post(String(body), login)
+    }
     return config
   }
 }

@@ -103,7 +103,7 @@ export class Identities {
       if (isMirrorError(error)) throw error
       // jose checks the claims only after the signature.
       const isAuthentic = error instanceof errors.JWTClaimValidationFailed
-      return { problem: describeFailure(error), ...(isAuthentic && { payload: error.payload }) }
+      return { problem: describeFailure(error, config), ...(isAuthentic && { payload: error.payload }) }
     }
   }
 }
@@ -124,9 +124,13 @@ function readIssuer(token: string): string | undefined {
   }
 }
 
-function describeFailure(error: unknown): string {
+function describeFailure(error: unknown, { keys }: IdentityConfig): string {
   if (error instanceof errors.JOSEAlgNotAllowed) return 'its algorithm is not asymmetric'
-  if (error instanceof errors.JWKSNoMatchingKey) return 'its issuer does not publish the key that it names'
+  if (error instanceof errors.JWKSNoMatchingKey) {
+    return keys === undefined
+      ? 'its issuer does not publish the key that it names'
+      : 'its key is not in the identity\'s "keys" file, which may be out of date'
+  }
   if (!(error instanceof errors.JWTClaimValidationFailed)) return 'its signature is not valid'
   if (error.claim === 'aud') return 'it was issued for another audience'
   return `its claim "${error.claim}" is missing or invalid`

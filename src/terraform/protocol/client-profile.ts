@@ -22,7 +22,7 @@ export const ClientProfile = z.object({
   identity: z.string().optional(),
   /** The place of that identity among all, from 0. Of two tokens, the one with the lower rank is the better one. */
   identityRank: z.number().optional(),
-  /** Set if the caller is anonymous although it sent a JWT of a configured issuer. */
+  /** Set if the caller is anonymous although it sent a token, other than a JWT of another issuer. */
   ignoresToken: z.boolean().optional(),
   /** Registry hosts as `host[:port]`, and patterns such as `*.corp.example`. */
   origins: z.array(host),

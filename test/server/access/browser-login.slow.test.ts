@@ -261,6 +261,17 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect((await mirror.ask('/v1/login')).body.toString()).not.toMatch(/planted|browser/)
   })
 
+  test('a client may be limited to client_secret_basic at a provider that offers both methods', async () => {
+    await provider.addClient({
+      id: 'basic',
+      secret: 'planted',
+      isBasicOnly: true,
+      redirectUris: [`${mirror.url}callback`],
+    })
+    await reconfigure({ login: { browser: { clientId: 'basic', clientSecret: 'planted' } } })
+    expect((await signIn('rita')).status).toBe(303)
+  })
+
   test('a wrong secret names the setting, and a provider that is down leaves the sign-in page', async () => {
     await reconfigure({ login: { browser: { clientId: 'web', clientSecret: 'planted-wrong' } } })
     expect((await signIn('rita')).text).toContain('auth.login.browser')

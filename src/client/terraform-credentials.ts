@@ -1,0 +1,22 @@
+import { readClientSettings } from '../terraform/hcl/client-settings.ts'
+import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
+import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
+import type { Hostname } from '../terraform/protocol/hostname.ts'
+import type { Credentials } from './credentials.ts'
+import { readSharedCliConfiguration } from './exec/user-cli-configuration.ts'
+import { readRegistryTokens } from './registry-tokens.ts'
+
+/**
+ * The token that Terraform or OpenTofu would send to the mirror, such as that of `terraform login`. Undefined for a mirror
+ * below a path, because the token of its host may belong to another service.
+ */
+export async function findTerraformCredentials({ protocol, host, pathname }: URL): Promise<Credentials | undefined> {
+  if (protocol !== 'https:' || pathname !== '/') return undefined
+  const configuration = await readSharedCliConfiguration('terraform', process.env, () => undefined)
+  const { credentials } = readClientSettings(formatHcl1(configuration), 'terraform')
+  const token =
+    readRegistryTokens(process.env).get(host as Hostname) ??
+    credentials.findLast(({ label }) => label.toLowerCase().replace(/:443$/, '') === host)?.token
+  if (token === undefined || !isBearerToken(token)) return undefined
+  return { source: `Terraform's credentials for ${host}`, getToken: async () => token }
+}
