@@ -57,10 +57,12 @@ export async function checkInHouseOrigin(
     const errno = errnoOf(error)
     if (errno === undefined) throw error
     if (errno !== 'ENOENT') {
-      return [
-        ...findings,
-        about.problem(`${root} cannot be read (${errno})`, "Make it a directory that the mirror's user can read."),
-      ]
+      const { path = root } = error as NodeJS.ErrnoException
+      const remedy =
+        path === root
+          ? "Make it a directory that the mirror's user can read."
+          : "Give the mirror's user read access to it."
+      return [...findings, about.problem(`${path} cannot be read (${errno})`, remedy)]
     }
     if (config.shared !== undefined)
       return [...findings, about.skipped(`${root} does not exist; only the bucket is used`)]

@@ -6,9 +6,10 @@ import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/stor
 import { displayHostname } from '../../terraform/protocol/hostname.ts'
 import type { ModuleAddress } from '../../terraform/protocol/module-address.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import type { Version } from '../../terraform/protocol/versions/version.ts'
+import { parseReleaseFile } from '../../terraform/protocol/release-files.ts'
+import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import { DurableDirectories, syncDirectory } from '../store/disk/durable-directories.ts'
-import type { Directory, Entry } from './directory.ts'
+import { Directory, type Entry } from './directory.ts'
 import { readModuleReleases } from './module-files.ts'
 import type { ModuleParts } from './module-trees.ts'
 import { readProviderReleases } from './provider-files.ts'
@@ -45,14 +46,25 @@ export class DirectoryStore implements ReleaseStore {
   }
 
   async providers(address: ProviderAddress): Promise<ProviderRelease[]> {
-    const { directory, needsSignature } = this.#parts
-    const files = await directory.files(await listProviderEntries(directory, address), PROVIDER_DEPTH)
-    return await readProviderReleases(files, { directory, type: address.type, needsSignature })
+    const { needsSignature } = this.#parts
+    const { directory, entries } = await this.#list((directory) => listProviderEntries(directory, address))
+    const files = await directory.files(entries, PROVIDER_DEPTH)
+    const found = await readProviderReleases(files, { directory, type: address.type, needsSignature })
+    const releases = new Map(found.map((release) => [release.version, release]))
+    for (const [path, denied] of directory.denied) {
+      const version = providerVersionOf(path)
+      if (version === undefined || releases.get(version)?.packages.length) continue
+      const top = entries.find((entry) => `${path}/`.startsWith(`${entry.path}/`))
+      const publishedAt = Math.floor(top?.stats.mtimeMs ?? Date.now())
+      const nothing = { protocols: [], packages: [], sums: undefined, signature: undefined }
+      releases.set(version, { ...nothing, version, publishedAt, denied })
+    }
+    return [...releases.values()]
   }
 
   async modules(address: ModuleAddress): Promise<ModuleRelease[]> {
-    const { directory } = this.#parts
-    return await readModuleReleases(await directory.listAt(moduleNames(address)), directory, this.#parts)
+    const { directory, entries } = await this.#list((directory) => directory.listAt(moduleNames(address)))
+    return await readModuleReleases(entries, directory, this.#parts)
   }
 
   addProvider(address: ProviderAddress, { version }: ProviderRelease, files: readonly string[]): Promise<boolean> {
@@ -85,6 +97,16 @@ export class DirectoryStore implements ReleaseStore {
       await unlessMissing(rename(path, trash), undefined)
       await rm(trash, { recursive: true, force: true })
     }
+  }
+
+  /** Begins one reading of an address. Throws if its directory is unreadable, which must not look as if it had no versions. */
+  async #list(list: (directory: Directory) => Promise<Entry[]>): Promise<{ directory: Directory; entries: Entry[] }> {
+    const { root, report } = this.#parts.directory
+    const directory = new Directory(root, report)
+    const entries = await list(directory)
+    const [denied] = directory.denied.values()
+    if (denied !== undefined && entries.length === 0) throw denied
+    return { directory, entries }
   }
 
   /** Copies the files to a hidden directory on the same file system, and lets `reveal` give them their name in one step. */
@@ -155,6 +177,13 @@ export async function listProviderEntries(directory: Directory, address: Provide
 /** The path of a module's directory. */
 export function moduleNames({ namespace, name, targetSystem }: ModuleAddress): string[] {
   return ['modules', namespace.toLowerCase(), name.toLowerCase(), targetSystem]
+}
+
+/** The version that a path in `HOST/NAMESPACE/TYPE/` is named after. */
+function providerVersionOf(path: string): Version | undefined {
+  return (
+    parseReleaseFile(basename(path))?.release?.version ?? parseVersion(path.split('/')[3]?.replace(/^v/i, '') ?? '')
+  )
 }
 
 async function copyDurably(from: string, to: string): Promise<void> {

@@ -25,6 +25,8 @@ const INSPECTION_BYTES = 600
 export class Directory {
   readonly root: string
   readonly report: ReportProblem
+  /** The error for each path that this instance was not allowed to read. */
+  readonly denied = new Map<string, Error>()
 
   constructor(root: string, report: ReportProblem) {
     this.root = root
@@ -68,6 +70,7 @@ export class Directory {
       const errno = errnoOf(error)
       if (errno === 'ENOENT') return undefined
       if (errno !== 'EACCES' && errno !== 'EPERM') throw error
+      this.denied.set(path, error as Error)
       const remedy = "Give the mirror's user read access to it."
       this.report({ path, level: 'rejected', text: `cannot be read (${errno})`, remedy })
       return undefined

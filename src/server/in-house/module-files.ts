@@ -39,6 +39,7 @@ export async function readModuleReleases(
         publishedAt: Math.floor(stats.mtimeMs),
         isComplete: size !== undefined,
         size,
+        denied: directory.denied.get(entry.path),
         open: async (signal) =>
           stats.isDirectory()
             ? await openModuleDirectory(await listSettled(absolutePath, parts.limits), parts.limits)

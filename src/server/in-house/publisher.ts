@@ -6,6 +6,7 @@ import { createGzip } from 'node:zlib'
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import { storageError } from '../../base/files/storage-error.ts'
 import { packTar, type TarFile, unpackTar } from '../../base/files/tar.ts'
 import { checkModule } from '../../terraform/hcl/module-check.ts'
 import { formatItemAddress, type ItemScope, type ItemVersion } from '../../terraform/protocol/item-address.ts'
@@ -23,6 +24,7 @@ import { checkModuleTree, checkProviderRelease, findSignatureFault, type Release
 import {
   type FileProblem,
   formatProblem,
+  type ModuleRelease,
   type ProviderRelease,
   type ReleaseSource,
   type ReleaseStore,
@@ -149,9 +151,14 @@ async function publishModule(address: ModuleAddress, upload: Staging, parts: Pub
 }
 
 /** Constraints treat `1.2.0`, `1.2.0+2` and `1.2.0.0` alike, so one could displace another. @throws MirrorError `VERSION_EXISTS` */
-function findRelease<T extends { version: Version }>(releases: readonly T[], { item }: Upload, version: Version) {
+function findRelease<T extends ProviderRelease | ModuleRelease>(
+  releases: readonly T[],
+  { item }: Upload,
+  version: Version,
+) {
   const alike = releases.filter((each) => comparePrecedence(each.version, version) === 0)
   const found = alike.find((each) => each.version === version)
+  if (found?.denied) throw found.denied
   if (found !== undefined || alike[0] === undefined) return found
   const subject = { address: formatItemAddress(item), version: alike[0].version }
   throw versionExists(subject, `version constraints cannot distinguish it from ${version}`)
@@ -166,7 +173,7 @@ function addOnce(
   const subject = { address: formatItemAddress(item), version: item.version }
   const isContained = (other: Digests): boolean => [...other].every(([name, digest]) => digests.get(name) === digest)
   const isSame = (other: Digests | undefined): boolean => other?.size === digests.size && isContained(other)
-  return addresses.run(subject.address.toLowerCase(), async () => {
+  const adding = addresses.run(subject.address.toLowerCase(), async () => {
     let published = await findPublished(store)
     // Other replicas may lack what is in this one's directory.
     if (bucket !== undefined && isSame(published)) published = await findPublished(bucket)
@@ -179,6 +186,10 @@ function addOnce(
     }
     if (isSame(published)) return { ...subject, outcome: 'unchanged' as const }
     throw versionExists(subject, 'it has different files')
+  })
+  // Otherwise the workspace would take the blame for a file of the origin.
+  return adding.catch((error: NodeJS.ErrnoException) => {
+    throw error.path === undefined ? error : storageError('read', error.path, error)
   })
 }
 

@@ -31,6 +31,8 @@ export interface ProviderRelease {
   readonly packages: readonly ProviderPackage[]
   readonly sums: Buffer | undefined
   readonly signature: Buffer | undefined
+  /** Why it has no packages, if the mirror is denied access. It stays listed, or clients would install an older version. */
+  readonly denied?: Error
 }
 
 /** One version of an in-house module. */
@@ -42,6 +44,8 @@ export interface ModuleRelease {
   readonly isComplete: boolean
   /** Of its files or its archive, in bytes. Missing if only another request could tell. */
   readonly size?: number | undefined
+  /** As in `ProviderRelease`. It is then not complete. */
+  readonly denied?: Error | undefined
   /** The caller disposes of the tree. @throws MirrorError `MODULE_INVALID`, `STORAGE_*` */
   open(signal: AbortSignal): Promise<ModuleTree>
 }

@@ -1,3 +1,4 @@
+import { readdir } from 'node:fs/promises'
 import { isMirrorError } from '../../base/errors.ts'
 import { displayHostname, type Hostname } from '../../terraform/protocol/hostname.ts'
 import { formatItemAddress, type ItemAddress } from '../../terraform/protocol/item-address.ts'
@@ -16,7 +17,7 @@ export interface Survey {
   readonly signal: AbortSignal
 }
 
-/** All providers and modules that have a directory. Reports archives and configurations that are anywhere else. */
+/** All providers and modules that have a readable directory. Reports archives and configurations that are anywhere else. */
 export async function surveyDirectory(
   directory: Directory,
   { hostname, hosts, signal }: Survey,
@@ -27,7 +28,12 @@ export async function surveyDirectory(
     signal.throwIfAborted()
     const names = foldCase(path).split('/')
     const item = findAddress(names, hostname)
-    if (item !== undefined) return void found.set(formatItemAddress(item), item)
+    if (item !== undefined) {
+      // The dot also needs the permission to enter the directory.
+      const reading = readdir(`${directory.root}/${path}/.`)
+      if (await directory.unlessUnreadable(path, reading)) found.set(formatItemAddress(item), item)
+      return
+    }
     if (names.length > MAX_DEPTH || (path !== '' && names[0] !== hostname && hosts.includes(names[0] ?? ''))) return
     const entries = await directory.list(path)
     const stray = entries.find(({ name, stats }) => stats.isFile() && SERVABLE.test(name))

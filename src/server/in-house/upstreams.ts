@@ -44,7 +44,8 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
   const { hostname, source, keys, maxArchiveBytes } = parts
   const list = async (address: ProviderAddress, signal: AbortSignal): Promise<ProviderRelease[]> =>
     (await reading(hostname, source.providers(address), signal)).filter(
-      ({ packages, sums, signature }) => packages.length > 0 && (keys === undefined || (sums && signature)),
+      ({ packages, sums, signature, denied }) =>
+        denied || (packages.length > 0 && (keys === undefined || (sums && signature))),
     )
   const find = async (address: ProviderAddress, version: string, signal: AbortSignal): Promise<ProviderRelease> =>
     (await list(address, signal)).find((each) => each.version === version) ??
@@ -61,6 +62,7 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
     details: async (address, version, { signal }) => describe(await find(address, version, signal)),
     async release(query, { signal }) {
       const release = await find(query.address, query.spelling, signal)
+      if (release.denied) throw unreadable(hostname, release.denied)
       return await reading(hostname, claimRelease(release, query, parts), signal)
     },
     async openArchive({ archiveUrl }, { signal }) {
@@ -86,7 +88,7 @@ export function createProviderUpstream(parts: UpstreamParts): ProviderUpstream {
 export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
   const { hostname, source } = parts
   const list = async (address: ModuleAddress, signal: AbortSignal) =>
-    (await reading(hostname, source.modules(address), signal)).filter(({ isComplete }) => isComplete)
+    (await reading(hostname, source.modules(address), signal)).filter(({ isComplete, denied }) => isComplete || denied)
   const find = async (address: ModuleAddress, version: string, signal: AbortSignal) =>
     (await list(address, signal)).find((each) => each.version === version) ??
     noVersion(formatModuleAddress(address), version)
@@ -106,6 +108,7 @@ export function createModuleUpstream(parts: UpstreamParts): ModuleUpstream {
     async open({ source: { url } }, { signal }) {
       const [, path = '', version = ''] = /^(.*)\/(.*)$/.exec(url.pathname) ?? []
       const release = await find(parseModuleAddressText(hostname + path), version, signal)
+      if (release.denied) throw unreadable(hostname, release.denied)
       return await release.open(signal).catch((error: unknown) => Promise.reject(unreadable(hostname, error)))
     },
     currentCommit: async () => undefined,
