@@ -17,7 +17,7 @@ import {
 } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
-import { join, relative } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import type { Manifest } from '../../src/client/prepare/provider-store.ts'
@@ -558,6 +558,20 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       expect(Object.values(await describeResult(cwd))).not.toContain('a link')
     },
   )
+
+  test.runIf(hasPrograms('mise')).each([
+    ['TF_DATA_DIR', 'Not prepared: the client is started by a mise shim that uses TF_DATA_DIR'],
+    ['TF_VAR_name', '2 providers prepared'],
+  ])('installs usable providers if a mise shim sets %s', async (variable, summary) => {
+    await using laptop = await openLaptop()
+    const cwd = await laptop.project({ 'main.tf': MAIN, 'mise.toml': `[env]\n${variable} = "other"\n` })
+    const shim = join(laptop.home, '.local/share/mise/shims', init[0] ?? '')
+    await mkdir(dirname(shim), { recursive: true })
+    await symlink(findPrograms('mise')[0] ?? '', shim)
+    const env = { MISE_OFFLINE: '1', MISE_TRUSTED_CONFIG_PATHS: cwd }
+    expect((await laptop.exec([shim, 'init'], { cwd, env })).summary).toContain(summary)
+    expect(Object.values(await describeResult(cwd))).not.toContain('a link')
+  })
 
   test('works when a script starts the client in several directories at once', async () => {
     await using laptop = await openLaptop()
