@@ -125,7 +125,9 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
         verify: { every: 'off' },
         log: { level: 'warn', format: 'text' },
       }
-      return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, ...fixed }
+      // Without `exec`, each `init` would get the current versions. The root modules of one run still share a list.
+      const freshness = { versions: '10s', notFound: '10s', ...Object(settings.freshness) }
+      return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, freshness, ...fixed }
     },
   })
 }

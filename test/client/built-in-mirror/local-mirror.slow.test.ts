@@ -78,6 +78,16 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(stage.origin.gitFetches).toBe(2)
   })
 
+  test('offers a new release within seconds', async () => {
+    await using laptop = await configured()
+    await stage.origin.publish({ provider: 'acme/fresh', version: '1.0.0' })
+    const cwd = await laptop.project({ 'main.tf': requireProviders({ fresh: '~> 1.0' }) })
+    await laptop.exec(init, { cwd })
+    await stage.origin.publish({ provider: 'acme/fresh', version: '1.1.0' })
+    const upgrade = async () => (await laptop.exec([...init, '-upgrade'], { cwd })).stdout
+    await expect.poll(upgrade, { interval: 10_000, timeout: 100_000 }).toContain('v1.1.0')
+  })
+
   test('rejects other users, starts again after kill -9 in the middle of a command, and exits when idle', async () => {
     await using laptop = await configured()
     await laptop.exec(['true'])
