@@ -9,6 +9,7 @@ import { PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
 import { PROGRAMS } from '../../src/terraform/protocol/programs.ts'
 import { formatVersionConstraint } from '../../src/terraform/protocol/versions/version-constraint.ts'
 import { findPrograms } from '../clients.ts'
+import { operate } from '../fixtures/git-stage.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { createOriginKey } from '../fixtures/origin/origin-key.ts'
@@ -95,6 +96,8 @@ describe('install', () => {
     const { archive } = await own.publish('terraform', '1.9.7')
     const windows = await own.publish('terraform', '1.9.8', { platforms: ['windows_amd64', PLATFORM] })
     own.files.delete((await own.publish('terraform', '1.9.9')).sums)
+    own.files.delete((await own.publish('terraform', '1.9.10')).signature)
+    own.files.set((await own.publish('terraform', '1.10.0')).sums, 503)
     const config = { programs: own.programs, upstream: { retries: 0 } }
     await using other = await startMirror({ origin, config })
     for (const path of [archive, windows.archive]) await other.ask(path)
@@ -109,20 +112,20 @@ describe('install', () => {
     expect(await install('< 1.9.8')).toMatch(/newer release may be missing.*Installed terraform 1\.9\.7/s)
     own.files.set(SITES.terraform, page)
     await other.restart()
-    expect(await install('!= 1.9.8')).toMatch(/skipping terraform 1\.9\.9.*Installed terraform 1\.9\.7/s)
+    expect(await install('!= 1.9.8, < 1.10')).toMatch(/skipping .* 1\.9\.10.* 1\.9\.9.*Installed terraform 1\.9\.7/s)
+    expect(await install('latest')).toMatch(/status 503.*name an exact version that the mirror has cached/s)
     await other.reload({ ...config, mode: 'sealed' }).then(() => other.restart())
     expect(await install('1.9')).toMatch(/skipping terraform 1\.9\.8.*Installed terraform 1\.9\.7/s)
+    expect(await install('1.6')).toContain('offers no version')
+    expect((await operate(other, 'wanted')).stdout).toBe(`terraform ~> 1.6.0 ${PLATFORM}\n`)
   })
 
-  test('outlasts a 502 of a load balancer', async () => {
+  test('outlasts a 502 or 429 of a load balancer, and a download that breaks off', async () => {
     await using laptop = await openLaptop(site)
     const { archive } = await site.publish('tofu', '1.6.0')
-    const bytes = site.files.get(archive) ?? 404
-    site.files.set(archive, 502)
-    const installing = laptop.install('tofu@1.6.0')
-    await expect.poll(() => site.requests, { timeout: 30_000 }).toContain(archive)
-    site.files.set(archive, bytes)
-    expect(await installing).toMatchObject({ code: 0, stderr: expect.stringMatching(/HTTP 502; trying again/) })
+    site.faults.set(archive, [502, 429, 'reset'])
+    const stderr = expect.stringMatching(/HTTP 502; trying again.*HTTP 429; trying again.*broke off.*trying again/s)
+    expect(await laptop.install('tofu@1.6.0')).toMatchObject({ code: 0, stderr })
   })
 
   test.runIf(runsAsRoot())("as root, leaves no cache in another user's home", async () => {
@@ -156,7 +159,9 @@ describe('install', () => {
     laptop.env.TERRAMIRROR_COMMAND = join(laptop.bin, 'terramirror')
     await using without = await startMirror({ origin })
     await laptop.use(without)
-    expect((await laptop.install('tofu@1.8.0')).summary).toMatch(/does not serve tofu.*programs: \{\}/)
+    expect((await laptop.install('tofu@1.8.0')).summary).toMatch(
+      /does not serve tofu.*TERRAMIRROR_TOKEN.*programs: \{\}/,
+    )
   })
 })
 

@@ -1,9 +1,11 @@
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
-import { isMirrorError } from '../../base/errors.ts'
+import { isMirrorError, type MirrorError } from '../../base/errors.ts'
+import { errnoOf } from '../../base/files/storage-error.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { note, print, printJson } from '../../command-line/terminal/output.ts'
+import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
 import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
@@ -11,6 +13,7 @@ import { Session } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
 import { assertNotLinked, findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
 import { ProgramCache } from '../install/program-cache.ts'
+import { reportMiss } from '../install/report-miss.ts'
 import { findSignedArchive } from '../install/signed-release.ts'
 import { readWantedPrograms, type WantedProgram } from '../install/wanted-programs.ts'
 import type { OpenMirror } from '../open-mirror.ts'
@@ -57,7 +60,7 @@ async function install(command: Command, words: readonly string[], options: Opti
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
   for (const { program } of wanted) assertNotLinked(join(directory, executableName(program.name, platform)))
-  using mirror = await retryGatewayErrors(() => openMirrorFor(command))
+  using mirror = await retry(() => openMirrorFor(command))
   assertServed(wanted, mirror)
   const { connection } = mirror
   await using cache = await ProgramCache.open()
@@ -66,9 +69,19 @@ async function install(command: Command, words: readonly string[], options: Opti
   for (const each of wanted) {
     const { name } = each.program
     const keys = await readProgramKeys(each.program, options[`${name}Keys`], `--${name}-keys`)
-    const archive = await retryGatewayErrors(() => findSignedArchive(each, { connection, keys, platform }))
-    const cached = await retryGatewayErrors(() => cache.get(archive, connection, options))
-    verified.push({ archive, source: each.source, ...cached })
+    try {
+      const archive = await retry(() => findSignedArchive(each, { connection, keys, platform })).catch(
+        async (error: unknown) => {
+          await reportMiss(error, each, connection)
+          throw error
+        },
+      )
+      const cached = await retry(() => cache.get(archive, connection, options))
+      verified.push({ archive, source: each.source, ...cached })
+    } catch (error) {
+      addOutageAdvice(error, each)
+      throw error
+    }
   }
   const programs = []
   for (const { archive, source, file, isCached } of verified) {
@@ -84,14 +97,12 @@ async function install(command: Command, words: readonly string[], options: Opti
   if (options.json) await printJson({ programs })
 }
 
-/** A load balancer responds with these errors while a replica restarts. The mirror's own errors, which have a code, are final. */
-async function retryGatewayErrors<T>(work: () => Promise<T>): Promise<T> {
+async function retry<T>(work: () => Promise<T>): Promise<T> {
   for (const pauseMs of RETRY_PAUSES_MS) {
     try {
       return await work()
     } catch (error) {
-      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
-      if (error.fields.detail !== undefined || ![502, 503, 504].includes(error.fields.upstreamStatus)) throw error
+      if (!isMirrorError(error) || !isTransient(error)) throw error
       note(`warning: ${error.message}; trying again`)
     }
     await sleep(pauseMs)
@@ -99,9 +110,23 @@ async function retryGatewayErrors<T>(work: () => Promise<T>): Promise<T> {
   return await work()
 }
 
+/** What a replica that restarts or a busy load balancer causes. The mirror's own errors, which have a code, are final. */
+function isTransient(error: MirrorError): boolean {
+  if (error.is('UPSTREAM_UNREACHABLE')) return ['ECONNRESET', 'ECONNREFUSED'].includes(errnoOf(error.cause) ?? '')
+  if (!error.is('UPSTREAM_STATUS')) return false
+  return error.fields.detail === undefined && [429, 502, 503, 504].includes(error.fields.upstreamStatus)
+}
+
+/** A range does not fall back to an older release, because an outage must not change which version runs. */
+function addOutageAdvice(error: unknown, wanted: WantedProgram): void {
+  if (!('constraint' in wanted) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
+  if (error.fields.detail?.startsWith('UPSTREAM_'))
+    error.message += `\n"${wanted.source}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
+}
+
 function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {
   const missing = wanted.find(({ program }) => !profile.programs?.includes(program.name))
   if (missing === undefined) return
-  const remedy = 'its operator must add "programs: {}" to the configuration, or allow the program in the policy'
+  const remedy = `if you have a token or a login for it, check ${TOKEN_VARIABLE} or run "terramirror login". Otherwise its operator must add "programs: {}" to the configuration, or allow the program in the policy`
   throw new CommandError(`${name} does not serve ${missing.program.name} to you; ${remedy}`)
 }

@@ -108,7 +108,7 @@ async function* verified(bytes: AsyncIterable<Uint8Array>, { filename, digest: e
       yield chunk
     }
   } catch (cause) {
-    const message = `the download of ${filename} broke off (${describeErrno(cause)}); run the command again. If the mirror rejected the archive, its log says why`
+    const message = `the download of ${filename} broke off (${describeErrno(cause)}); if the mirror rejected the archive, its log says why`
     throw new MirrorError('UPSTREAM_UNREACHABLE', message, { host: 'the mirror', upstreamUrl: filename }, cause)
   }
   const actual = hash.digest('hex')

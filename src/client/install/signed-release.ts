@@ -78,9 +78,10 @@ async function choose(
   const versions = sortVersions(parseVersionsPage(body.toString()))
   const matching = versions.filter((version) => satisfies(version, constraint)).reverse()
   for (const version of matching.slice(0, MAX_CANDIDATES)) {
-    // A tag may come before its files, and a sealed mirror lists a version that it has for any platform.
+    // A tag may come before its files or their signature, and a sealed mirror lists a version that it has for any platform.
     const files = await connection.fetch(site + releaseDirectory(program, version)).catch((error: unknown) => {
-      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus !== 404) throw error
+      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
+      if (error.fields.upstreamStatus !== 404 && error.fields.detail !== 'SIGNATURE_MISSING') throw error
     })
     if (files?.includes(`${archiveName(program, version, platform)}"`)) return version
     note(

@@ -1,0 +1,23 @@
+import { isMirrorError } from '../../base/errors.ts'
+import { CommandError } from '../../command-line/command-error.ts'
+import { EXPLAIN_PATH } from '../../terraform/protocol/missing-version.ts'
+import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
+import { formatVersionConstraint } from '../../terraform/protocol/versions/version-constraint.ts'
+import type { MirrorConnection } from '../mirror-connection.ts'
+import { PLATFORM } from '../prepare/prepare-provider.ts'
+import type { WantedProgram } from './wanted-programs.ts'
+
+const LIMIT_MS = 5_000
+
+/**
+ * If `error` of `findSignedArchive` means that the mirror lacks a program, puts the range and the platform on its wanted list.
+ * The mirror cannot tell them from the requests. Never rejects.
+ */
+export async function reportMiss(error: unknown, wanted: WantedProgram, connection: MirrorConnection): Promise<void> {
+  const isNotCached = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
+  if (!isNotCached && !(error instanceof CommandError)) return
+  const version = 'version' in wanted ? wanted.version : formatVersionConstraint(wanted.constraint)
+  const query = new URLSearchParams({ version, platform: PLATFORM })
+  const path = `${EXPLAIN_PATH}${formatProviderAddress(wanted.program.address)}?${query}`
+  await connection.fetch(path, undefined, LIMIT_MS).catch(() => undefined)
+}
