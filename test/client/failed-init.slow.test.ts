@@ -274,6 +274,17 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     },
   )
 
+  test.runIf(terragrunt)('a git ref that is missing for a Terragrunt unit is explained and wanted', async () => {
+    const mirror = await start({ mode: 'sealed' })
+    await using job = await openJob(mirror)
+    const files = { 'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('plain')}.git?ref=v9.0.0"\n}\n` }
+    await transfer(mirror, '--module', itemOf('plain'))
+    const env = { PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`, TG_TF_PATH: init[0] ?? '' }
+    const failed = await run(job, files, ['terragrunt', 'run', '--all', 'init'], { env })
+    expect(ownOutput(failed)).toMatch(/has no ref v9\.0\.0.*\n.*required by a\/terragrunt\.hcl:\d/)
+    expect((await operate(mirror, 'wanted')).stdout).toBe(`module ${itemOf('plain')} v9.0.0\n`)
+  })
+
   test('the built-in mirror explains a version that does not exist', async () => {
     await using laptop = await Laptop.create(first)
     await laptop.configureBuiltIn(stage.origin)

@@ -57,7 +57,11 @@ export async function runTerragrunt(
 
   await using opened = new AsyncDisposableStack()
   const variables = registry && (await startTerragruntRegistry({ registry, session, env }, opened))
-  return await runner.run(words, { ...env, ...variables })
+  const ending = await runner.run(words, { ...env, ...variables })
+  // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
+  if (ending !== 0 && source === '')
+    await session.addReport({ needs: units.flatMap(({ refs }) => refs) }).catch(() => undefined)
+  return ending
 }
 
 /** The registry of `tfr:///` if it can be redirected, or else why not. Neither if its requests already reach a mirror. */

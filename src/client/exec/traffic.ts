@@ -53,7 +53,7 @@ export interface ClientReport {
   readonly withLfs?: readonly string[]
   /** What cannot be redirected, each with its reason. */
   readonly bypassed?: readonly string[]
-  /** Only if `init` failed. */
+  /** Only if `init` or Terragrunt failed. */
   readonly needs?: readonly Need[]
 }
 
