@@ -146,7 +146,7 @@ export function createSections(directory: string) {
       }),
       minFree: size(1).exactOptional().meta({
         description:
-          'The space to keep free on the disk of `dataDir`, even if other programs fill it. The mirror evicts archives to keep this space free, and rejects downloads that would use it. Default: no limit.',
+          'The space to keep free on the disk of `dataDir`, even if other programs fill it. The mirror evicts archives to keep this space free, and rejects downloads that would use it. A single sealed mirror ignores this setting. Default: no limit.',
         example: '5GB',
       }),
       maxArchiveSize: size(1)

@@ -96,6 +96,9 @@ async function send(
       if (!(error instanceof Refusal) || error.status !== 400 || layout === 'mirror') throw error
       const advice = `compare its SHA-256 with the output of "terramirror export". The items before the damage are cached`
       throw new CommandError(`${file}: ${error.message}\n${advice}`, { cause: error })
+    } finally {
+      // A pipe that sends nothing would keep the process waiting.
+      source.destroy()
     }
   })
 }

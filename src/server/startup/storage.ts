@@ -122,6 +122,8 @@ async function findStateLock({ dataDir, stateDir }: Config): Promise<string | fa
 function createSpace({ config, metrics, wrapBlobs, shutdown, log }: StorageParts, dataDirectory: DataDirectory): Space {
   const { maxSize, minFree } = config.archives
   const keepsAll = config.mode === 'sealed' && config.shared === undefined
+  if (keepsAll && minFree !== undefined)
+    log.warn('a single sealed mirror ignores archives.minFree, so an import can fill the disk; monitor its free space')
   const space = new Space({
     blobs: wrapBlobs?.(dataDirectory.blobs) ?? dataDirectory.blobs,
     limits: keepsAll ? { maxSize: undefined, minFree: undefined } : { maxSize, minFree },

@@ -90,6 +90,12 @@ export interface BlobStore {
   list(prefix?: string): AsyncIterable<BlobStat>
 }
 
+/** Unlike `stat`, this also notices damage that left the size unchanged. @throws MirrorError `STORAGE_FAILED` */
+export async function isIntact(blobs: Pick<BlobStore, 'open'>, digest: string): Promise<boolean> {
+  await using blob = await blobs.open(digest)
+  return blob !== undefined
+}
+
 const PIECE_BYTES = 256 * 1024
 
 /** Reads a whole blob in chunks. The caller disposes of the reader. @throws MirrorError `STORAGE_FAILED` */

@@ -4,7 +4,7 @@ import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { OpenBlob } from '../../store/blob-store.ts'
+import { isIntact, type OpenBlob } from '../../store/blob-store.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
 import type { CacheOutcome, CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
@@ -123,13 +123,14 @@ export class Archives {
 
   /**
    * Accepts an archive that does not come from its origin, if it is what the recorded release says. Returns its record. If
-   * it is already cached, `open` is not called.
+   * it is cached and intact, `open` is not called.
    * @throws MirrorError `CHECKSUM_MISSING` if no release of it is recorded; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`,
    *   `STORAGE_*`; what `open` throws
    */
   async accept(id: PackageId, open: () => Promise<ArchiveStream>): Promise<CacheResult<ArchiveRecord>> {
     const cached = await this.findShared(id)
-    if (cached !== undefined) return { value: cached, outcome: 'hit' }
+    if (cached !== undefined && (await isIntact(this.#parts.blobs, cached.digest)))
+      return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.cachedProviders.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
     const source = { open, progress: new ArchiveProgress() }

@@ -2,6 +2,7 @@ import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
 import type { Log } from '../../../base/log.ts'
+import { pluralize } from '../../../base/plural.ts'
 import { forAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
@@ -138,6 +139,7 @@ export class Export {
       }
     }
     warnings.push(...(await this.#explainMissingPins(selection, [...all, ...(shared?.copies ?? [])])))
+    warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
     if (warnings.length > 0) log.warn({ warnings }, 'an export lacks items')
     const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
     return {
@@ -179,6 +181,24 @@ export class Export {
     return (pins.get(set)?.items ?? [])
       .filter((item) => hasPrefix(item, prefix) && !cached.has(pinKey(item)))
       .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
+  }
+
+  /** A set does not record when each item joined it, so an item that was cached long ago may be new to the other mirror. */
+  async #explainEarlierPins(
+    selection: ExportSelection,
+    all: readonly (CachedItem | PublishedItem)[],
+    shared: readonly NamedCopy[] | undefined,
+  ): Promise<string[]> {
+    const { pins: name, since } = selection
+    const set = name === undefined ? undefined : this.#parts.pins.get(name)
+    if (set === undefined || since === undefined || Date.parse(set.updatedAt) < since) return []
+    const count = async (each: ExportSelection) =>
+      this.#select(each, all).length + (await this.#selectRepositories(each, shared)).length
+    const earlier = (await count({ ...selection, since: 0 })) - (await count(selection))
+    if (earlier === 0) return []
+    return [
+      `--since leaves out ${pluralize(earlier, 'pinned item')} cached earlier, although the pin set changed in that period; if the other mirror may lack any, export without --since`,
+    ]
   }
 
   async #selectRepositories(

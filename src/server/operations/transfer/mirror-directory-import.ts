@@ -13,7 +13,7 @@ import type { Archives } from '../../mirror/providers/archives.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { Releases } from '../../mirror/providers/releases.ts'
 import { assertOriginAllowed, type View } from '../../mirror/view.ts'
-import type { BlobStore } from '../../store/blob-store.ts'
+import { type BlobStore, isIntact } from '../../store/blob-store.ts'
 import { describeRejection, findRejection } from '../warm/lock-comparison.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import type { ImportParts } from './import.ts'
@@ -76,7 +76,8 @@ export class MirrorDirectoryImport {
     { file, locked, signal }: { file: TarEntry; locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<'done' | 'held'> {
     const { archives, blobs, pending, maxArchiveBytes } = this.#parts
-    if ((await archives.findShared(id)) !== undefined) return 'held'
+    const cached = await archives.findShared(id)
+    if (cached !== undefined && (await isIntact(blobs, cached.digest))) return 'held'
     if (file.size > maxArchiveBytes) throw tooLarge(id, maxArchiveBytes)
     await using incoming = await blobs.create()
     await incoming.expect(file.size)

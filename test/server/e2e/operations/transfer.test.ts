@@ -184,6 +184,10 @@ describe('what one mirror exports', () => {
     expect(await count(WIDGET)).toBe(1)
     expect(await count('acme/widget')).toBe(1)
     expect(await count('--pins', 'release')).toBe(1)
+    const setAt = new Date().toISOString()
+    await run(online, 'pin', 'set', 'later', `${HOST}/acme/gadget 2.0.0`)
+    const recent = await run(online, 'export', join(folder, 'part.tar'), '--pins', 'later', '--since', setAt)
+    expect(recent.stderr).toContain('--since leaves out 1 pinned item')
     expect(await count('--since', '1h')).toBe(2 + modules.length)
     const none = [[WIDGET, '--pins', 'release'], ['acme/typo'], ['--since', '2999-01-01'], ['--pins', 'nothing']]
     for (const args of none) {
@@ -264,11 +268,20 @@ describe('what one mirror exports', () => {
     expect(outcomes).toEqual(['done', 'done', 'held', 'held'])
   })
 
-  test('repairs a mirror that was damaged: archives, modules, and what vouches for them', async () => {
+  const flipBytes = async (path: string) => {
+    const bytes = await readFile(path)
+    await rm(path)
+    await writeFile(path, bytes.reverse())
+  }
+
+  test.each([
+    ['lost', (path: string) => rm(path)],
+    ['damaged', flipBytes],
+  ])('repairs a mirror whose archives, modules and evidence are %s', async (_, damage) => {
     await using inside = await startSealed()
     await importInto(inside)
     const whole = await readdir(join(inside.dataDir, 'blobs'), { recursive: true })
-    for (const name of whole) if (/[0-9a-f]{64}$/.test(name)) await rm(join(inside.dataDir, 'blobs', name))
+    for (const name of whole) if (/[0-9a-f]{64}$/.test(name)) await damage(join(inside.dataDir, 'blobs', name))
     expect(new Set(Object.values(await importInto(inside)))).toEqual(new Set(['done']))
     expect((await readdir(join(inside.dataDir, 'blobs'), { recursive: true })).toSorted()).toEqual(whole.toSorted())
     expect((await inside.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).status).toBe(200)

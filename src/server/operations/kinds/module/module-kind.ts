@@ -17,6 +17,7 @@ const RESTORE_MS = 15 * 60_000
 const PREFETCH_MS = 20 * 60_000
 
 export interface ModuleKindParts extends ExplainModuleParts, ModuleTransferParts {
+  readonly blobs: ExplainModuleParts['blobs'] & ModuleTransferParts['blobs']
   readonly moduleLists: ModuleLists
   readonly moduleArchives: ModuleArchives
   readonly calls: Pick<ModuleCallsReader, 'read'>

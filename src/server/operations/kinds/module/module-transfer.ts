@@ -6,7 +6,7 @@ import { assertUnchanged, type Offered } from '../../../mirror/modules/module-ch
 import { ModuleRecord, type ModuleState, statesOf } from '../../../mirror/modules/module-record.ts'
 import type { ModuleRecorder } from '../../../mirror/modules/module-recorder.ts'
 import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
-import type { BlobStore } from '../../../store/blob-store.ts'
+import { type BlobStore, isIntact } from '../../../store/blob-store.ts'
 import type { ModuleRevision, ModuleTree } from '../../../upstream/module-upstream.ts'
 import type { JobOutcome } from '../../jobs/job.ts'
 import {
@@ -26,7 +26,7 @@ export type OpenPackedModule = (
 export interface ModuleTransferParts {
   readonly cachedModules: CachedModules
   readonly moduleRecorder: ModuleRecorder
-  readonly blobs: Pick<BlobStore, 'stat'>
+  readonly blobs: Pick<BlobStore, 'open'>
   readonly openPackedModule: OpenPackedModule
 }
 
@@ -57,7 +57,7 @@ async function takeModule(
   const id: ModuleId = { address: parseModuleAddressText(record.address), version }
   assertOriginAllowed(view, id.address.hostname)
   const cached = await cachedModules.find(id)
-  const isStored = cached !== undefined && (await blobs.stat(cached.state.digest)) !== undefined
+  const isStored = cached !== undefined && (await isIntact(blobs, cached.state.digest))
   if (isStored && (cached.state.tarDigest === exported.tarDigest || isOutdated(exported, cached))) return 'held'
   const before = cached ?? (await cachedModules.recall(id))
   const judge = (offered: Offered): void => {

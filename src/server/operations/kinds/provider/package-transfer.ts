@@ -12,7 +12,7 @@ import { archiveKey, releaseKey } from '../../../mirror/providers/provider-recor
 import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
 import { assertServed, type View } from '../../../mirror/view.ts'
-import type { BlobStore } from '../../../store/blob-store.ts'
+import { type BlobStore, isIntact } from '../../../store/blob-store.ts'
 import { sha256 } from '../../../store/digest.ts'
 import { type DirectoryEntry, invalidExport } from '../../../store/directory-entry.ts'
 import type { ArchivePiece, ArchiveStream } from '../../../upstream/provider-upstream.ts'
@@ -118,14 +118,14 @@ async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransf
   return (await releases.accept(address, listed, claim)).problems
 }
 
-/** Repairs lost evidence of a cached release. A sealed mirror has no other source for it. */
+/** Repairs lost or damaged evidence of a cached release. A sealed mirror has no other source for it. */
 async function restoreEvidence(
   cached: Release,
   { evidence }: ExportedRelease,
   { blobs }: PackageTransferParts,
 ): Promise<void> {
   for (const [digest, bytes] of evidence) {
-    if (evidenceFor(cached).has(digest) && (await blobs.stat(digest)) === undefined) await blobs.put(bytes)
+    if (evidenceFor(cached).has(digest) && !(await isIntact(blobs, digest))) await blobs.put(bytes)
   }
 }
 
