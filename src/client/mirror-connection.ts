@@ -3,7 +3,12 @@ import { Readable } from 'node:stream'
 import { MirrorError } from '../base/errors.ts'
 import { parseJsonObject } from '../base/json.ts'
 import { createAgent } from '../base/net/http-transport.ts'
-import { CLIENT_PROFILE_PATH, ClientProfile, RELATIVE_LINKS_HEADER } from '../terraform/protocol/client-profile.ts'
+import {
+  CLIENT_PROFILE_PATH,
+  ClientProfile,
+  RELATIVE_LINKS_HEADER,
+  REQUIRE_IDENTITY_HEADER,
+} from '../terraform/protocol/client-profile.ts'
 import { type HttpRequest, readBody, sendRequest } from './http-request.ts'
 import { type MirrorResponse, resumeResponse } from './resumed-response.ts'
 import type { GetToken } from './token-renewal.ts'
@@ -32,6 +37,8 @@ export interface MirrorEndpoint {
 export class MirrorConnection implements Disposable {
   /** Told of every response before its body is read. */
   onResponse: (path: string, request: HttpRequest, response: IncomingMessage) => void = () => undefined
+  /** Keeps a command that began with an identity from continuing under the policy for anonymous clients. */
+  requiresIdentity = false
   readonly #findAgain: (() => Promise<MirrorEndpoint>) | undefined
   readonly #agents = new Map<MirrorEndpoint, Agent>()
   #endpoint: MirrorEndpoint
@@ -156,6 +163,7 @@ export class MirrorConnection implements Disposable {
         'user-agent': OWN_USER_AGENT,
         ...request.headers,
         [RELATIVE_LINKS_HEADER]: 'true',
+        ...(this.requiresIdentity && { [REQUIRE_IDENTITY_HEADER]: 'true' }),
         ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       }
       // Joined as text, so that no path can lead to another host.

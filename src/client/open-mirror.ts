@@ -1,14 +1,15 @@
 import { isMirrorError, MirrorError } from '../base/errors.ts'
+import { parseJsonObject } from '../base/json.ts'
 import { listPublicRoots } from '../base/net/ca-certificates.ts'
 import { isLoopbackUrl } from '../base/net/loopback.ts'
 import { readInstalledCa } from '../base/runtime/installed-mirror.ts'
 import { note } from '../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../terraform/protocol/client-configuration.ts'
 import type { ClientProfile } from '../terraform/protocol/client-profile.ts'
-import { LOGIN_PATH } from '../terraform/protocol/login.ts'
+import { LOGIN_PATH, LoginSettings } from '../terraform/protocol/login.ts'
 import { connectToLocalMirror } from './built-in-mirror/local-mirror.ts'
 import { type CredentialOptions, type Credentials, findCredentials, LOGIN_SOURCE } from './credentials.ts'
-import { LoginFile } from './login/stored-login.ts'
+import { LoginFile, type StoredLogin } from './login/stored-login.ts'
 import { MirrorConnection, type MirrorEndpoint } from './mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from './mirror-trust.ts'
 import { findTerraformCredentials } from './terraform-credentials.ts'
@@ -59,7 +60,19 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
     return openAs({ url, ca }, undefined)
   })
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
+  if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login)
   return mirror
+}
+
+/** A renewal cannot add a scope. Without the claims of that scope, a login may match only a later identity, with another policy. */
+async function noteNewScopes(url: URL, { connection, profile }: OpenMirror, { scopes }: StoredLogin): Promise<void> {
+  if (!profile.identityRank || scopes === undefined) return
+  const { data } = LoginSettings.safeParse(parseJsonObject(await connection.fetch(LOGIN_PATH).catch(() => '')))
+  const added = data?.scopes.find((scope) => !scopes.includes(scope))
+  if (added === undefined) return
+  note(
+    `Your login lacks the scope ${added}, which ${url.host} now requests, so you may get the wrong policy. Run: terramirror login ${url}`,
+  )
 }
 
 async function openAs({ url, ca }: MirrorEndpoint, credentials: Credentials | undefined): Promise<OpenMirror> {
@@ -123,6 +136,7 @@ export async function reachMirror<T>(
 export async function openConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<OpenMirror> {
   using opened = new DisposableStack()
   const profile = await opened.use(connection).fetchProfile()
+  connection.requiresIdentity = profile.identity !== undefined
   const resources = opened.move()
   return { connection, profile, isBuiltIn, [Symbol.dispose]: () => resources.dispose() }
 }

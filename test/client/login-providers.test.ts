@@ -8,6 +8,7 @@ import { dirname, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
+import { findDefaultUrl } from '../../src/client/login/default-mirror.ts'
 import { logIn, logOut } from '../../src/client/login/login.ts'
 import { keepRenewed } from '../../src/client/login/renewal.ts'
 import { LoginFile, type StoredLogin } from '../../src/client/login/stored-login.ts'
@@ -27,10 +28,11 @@ type Habit = (form: Form) => object | Promise<object>
 const V1_ISSUER = 'https://sts.example.test/tenant/'
 const opened = new AsyncDisposableStack()
 const keys = await generateKeyPair('ES256')
-let habits: Partial<Record<'discovery' | 'device' | 'token', Habit>>
+let habits: Partial<Record<'discovery' | 'device' | 'token' | 'revoke', Habit>>
 let mirror: LocalMirror
 let issuer: string
 let anonymous: string | undefined
+let scopes: string[] | undefined
 
 function issuedAgo(hours: number) {
   const iat = Math.floor(Date.now() / 1000) - hours * 3600
@@ -47,6 +49,7 @@ async function respond(path: string | undefined, form: Form): Promise<object> {
     const tokens = { token_type: 'Bearer', access_token: 'opaque', id_token: await sign(), refresh_token: 'first' }
     return { ...tokens, ...(await habits.token?.(form)) }
   }
+  if (path === '/revoke') return { ...(await habits.revoke?.(form)) }
   if (path === '/device') {
     const device = { device_code: 'd', user_code: 'U', verification_uri: issuer, expires_in: 60, interval: 0.001 }
     return { ...device, ...(await habits.device?.(form)) }
@@ -57,7 +60,7 @@ async function respond(path: string | undefined, form: Form): Promise<object> {
 
 function configure(...identities: object[]): Promise<void> {
   const staff = { name: 'staff', issuer, audience: 'cli', claims: { groups: 'staff' }, keys: 'keys.json' }
-  const login = { identity: 'staff', clientId: 'cli' }
+  const login = { identity: 'staff', clientId: 'cli', scopes }
   return mirror.reload({
     auth: { identities: identities.map((each) => ({ ...staff, ...each })), login, anonymous },
     policies: { guests: {} },
@@ -92,6 +95,7 @@ beforeAll(async () => {
 beforeEach(() => {
   habits = {}
   anonymous = undefined
+  scopes = undefined
   return configure({})
 })
 afterAll(() => opened.disposeAsync())
@@ -203,6 +207,17 @@ test.each([undefined, 'guests'])(
   },
 )
 
+test('a running command that loses its identity gets it back or fails, and never becomes anonymous', async () => {
+  anonymous = 'guests'
+  await signIn()
+  using running = await openMirror({ url: new URL(mirror.url) })
+  await configure({ claims: { groups: 'renamed' } })
+  habits.token = async () => ({ id_token: await sign({ groups: ['renamed'] }) })
+  expect(await running.connection.fetchProfile()).toMatchObject({ identity: 'staff' })
+  await configure({ claims: { groups: 'others' } })
+  await expect(running.connection.fetchProfile()).rejects.toThrow('match no identity')
+})
+
 /** Runs a command as the user who signs in, and returns its notices and errors. */
 async function run(args: string[], env: Record<string, string> = {}): Promise<string> {
   const directory = join(mirror.folder, 'user')
@@ -217,6 +232,15 @@ test('a command says when the mirror ignores its token', async () => {
   await configure({})
   for (const token of [await sign({ groups: [] }), 'opaque'])
     expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain('as an anonymous client')
+})
+
+test('a login that lacks a new scope is told so if it misses an earlier identity', async () => {
+  await configure({ name: 'team', claims: { team: 'red' } }, {})
+  await signIn()
+  expect(await run(['client-config'])).not.toContain('scope')
+  scopes = ['openid', 'team']
+  await configure({ name: 'team', claims: { team: 'red' } }, {})
+  expect(await run(['client-config'])).toMatch(/lacks the scope team.*terramirror login/)
 })
 
 test("a job is told when a login on its runner is used instead of the job's token", async () => {
@@ -241,6 +265,8 @@ test('the token of terraform login is the last resort, and its expiry locks no o
   expect(await identify(url.host, await sign())).toBe('staff')
   expect(await identify(url.hostname, await sign())).toBeUndefined()
   expect(await identify(url.host, await sign(issuedAgo(2)))).toBeUndefined()
+  const [program = '', ...args] = PROGRAM
+  expect(await text(spawn(program, [...args, 'logout', mirror.url]).stderr)).toContain(`terraform logout ${url.host}`)
 })
 
 test('an operator command gets a role that the person earned after the login', async () => {
@@ -307,6 +333,28 @@ test('the device flow outlasts any number of failed polls', async () => {
   let polls = 0
   habits.token = () => (++polls < 10 ? { error: 'server_error', status: 502 } : {})
   expect(await signIn()).toMatchObject({ user: 'alice' })
+})
+
+test('a login revokes the one that it replaces only if that is of another account', async () => {
+  await signIn()
+  const revoke = vi.fn(() => ({}))
+  habits = { discovery: () => ({ revocation_endpoint: `${issuer}/revoke` }), revoke }
+  await signIn()
+  habits.token = async () => ({ id_token: await sign({ sub: 'bob' }), refresh_token: 'second' })
+  await signIn()
+  expect(revoke).toHaveBeenCalledExactlyOnceWith(expect.objectContaining({ token: 'first' }))
+})
+
+test('logout makes the previous login the default, and warns that the provider may end that too', async () => {
+  await signIn()
+  const other = new URL(mirror.url)
+  other.hostname = other.hostname === 'localhost' ? '127.0.0.1' : 'localhost'
+  await logIn(other, { browser: false, caFile: join(mirror.folder, 'all.pem'), tell: () => {} })
+  habits.discovery = () => ({ revocation_endpoint: `${issuer}/revoke` })
+  const warn = vi.fn()
+  await logOut(other, warn)
+  expect(findDefaultUrl()).toBe(mirror.url)
+  expect(warn).toHaveBeenCalledWith(expect.stringContaining(`terramirror login ${mirror.url}`))
 })
 
 test('logout does not warn at a provider without a revocation endpoint', async () => {

@@ -7,6 +7,7 @@ import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts
 import { findDefaultUrl } from '../login/default-mirror.ts'
 import { logIn, logOut } from '../login/login.ts'
 import type { TrustOptions } from '../mirror-trust.ts'
+import { findTerraformCredentials } from '../terraform-credentials.ts'
 import { addTrustOptions } from './connection-options.ts'
 
 const URL_HELP =
@@ -46,6 +47,11 @@ export function defineLogout(command: Command): void {
   command.argument('[url]', URL_HELP).action(async (text: string | undefined) => {
     const url = readUrl(text)
     await print((await logOut(url, note)) ? `Logged out of ${url}.\n` : `You are not logged in to ${url}.\n`)
+    const remaining = await findTerraformCredentials(url).catch(() => undefined)
+    if (remaining === undefined) return
+    note(
+      `Commands can still use ${remaining.source}. To remove those of "terraform login", run: terraform logout ${url.host}`,
+    )
   })
 }
 

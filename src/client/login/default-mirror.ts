@@ -14,15 +14,20 @@ export function findDefaultUrl(): string | undefined {
 
 /** The base URL of the mirror of the last login, until its logout. */
 export function readLoginUrl(): string | undefined {
-  const url = attempt(() => new URL(readFileSync(findFile(), 'utf8')).href)
-  return url && /^https?:\/\/[^@]+$/.test(url) ? url : undefined
+  return listLoginUrls()[0]
 }
 
-/** Sets or removes what `readLoginUrl` returns. @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */
-export function writeLoginUrl(url: URL | undefined): Promise<void> {
+/** The base URLs of the mirrors with a login, the last login first. Older releases did not add theirs. */
+export function listLoginUrls(): string[] {
+  const lines = attempt(() => readFileSync(findFile(), 'utf8').split('\n')) ?? []
+  return lines.map((line) => URL.parse(line)?.href ?? '').filter((url) => /^https?:\/\/[^@]+$/.test(url))
+}
+
+/** Replaces what `listLoginUrls` returns. @throws MirrorError `STORAGE_FAILED`, `STORAGE_FULL` */
+export function writeLoginUrls(urls: readonly string[]): Promise<void> {
   const file = findFile()
   return withStorageErrors('write', file, () =>
-    url === undefined ? rm(file, { force: true }) : writePrivately(file, `${url}\n`),
+    urls.length === 0 ? rm(file, { force: true }) : writePrivately(file, `${urls.join('\n')}\n`),
   )
 }
 

@@ -7,7 +7,7 @@ import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
 import { assertEncrypted, reachMirror } from '../open-mirror.ts'
-import { readLoginUrl, writeLoginUrl } from './default-mirror.ts'
+import { listLoginUrls, readLoginUrl, writeLoginUrls } from './default-mirror.ts'
 import { type Grant, OidcProvider } from './oidc-provider.ts'
 import { listenForRedirect } from './redirect-listener.ts'
 import { LoginFile, type StoredLogin, type Token } from './stored-login.ts'
@@ -48,13 +48,17 @@ export async function logIn(url: URL, options: LoginOptions): Promise<Login> {
   const token = await findAccepted(tokens, { url, ca }, settings)
   const login = { ...settings, ...token, refreshToken, ca }
   await using _lock = await file.lock()
+  const replaced = await file.read()
   await file.write(login)
-  await writeLoginUrl(url)
+  await writeLoginUrls([url.href, ...listOtherLogins(url)])
+  // Some providers would revoke the new refresh token together with an old one of the same account.
+  if (replaced !== undefined && !isSameAccount(replaced, login)) await revoke(replaced, url, options.tell)
   return { ...login, user: nameUser(token), file: file.path }
 }
 
 /**
- * Deletes a login, ends its mirror being the default, and revokes its refresh token. Returns false if there was no login.
+ * Deletes a login and revokes its refresh token. If its mirror was the default, that of the previous login takes over.
+ * Returns false if there was no login.
  * @throws as `LoginFile`
  */
 export async function logOut(url: URL, warn: (text: string) => void): Promise<boolean> {
@@ -64,13 +68,36 @@ export async function logOut(url: URL, warn: (text: string) => void): Promise<bo
   await using _lock = await file.lock()
   const login = await file.read()
   await file.remove()
-  if (isDefault) await writeLoginUrl(undefined)
-  try {
-    if (login?.refreshToken !== undefined) await (await OidcProvider.discover(login)).revoke(login.refreshToken)
-  } catch (error) {
-    warn(`the refresh token was deleted here, but not revoked at ${(error as Error).message}`)
-  }
+  const others = listOtherLogins(url)
+  await writeLoginUrls(others)
+  if (isDefault && others.length > 0) warn(`You are still logged in to ${others[0]}, which is now your default.`)
+  if (login !== undefined) await revoke(login, url, warn)
   return true
+}
+
+function listOtherLogins(url: URL): string[] {
+  return listLoginUrls().filter((other) => other !== url.href && new LoginFile(new URL(other)).exists())
+}
+
+async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void): Promise<void> {
+  if (login.refreshToken === undefined) return
+  try {
+    const provider = await OidcProvider.discover(login)
+    if (!(await provider.revoke(login.refreshToken))) return
+  } catch (error) {
+    return warn(`the refresh token was deleted here, but not revoked at ${(error as Error).message}`)
+  }
+  for (const other of listOtherLogins(url)) {
+    const kept = await new LoginFile(new URL(other)).read()
+    if (kept?.clientId !== login.clientId || !isSameAccount(kept, login)) continue
+    warn(
+      `The provider may also end your login to ${other}, which uses the same client. If so, run: terramirror login ${other}`,
+    )
+  }
+}
+
+function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
+  return a.issuer === b.issuer && readJwtClaims(a.token).sub === readJwtClaims(b.token).sub
 }
 
 /** The token that matches the mirror's earliest identity. A provider may put a claim such as `groups` into only one of them. */

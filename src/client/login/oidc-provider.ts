@@ -122,11 +122,12 @@ export class OidcProvider {
     return this.#readGrant(refreshing)
   }
 
-  /** Does nothing at a provider without a revocation endpoint, such as Entra ID or Dex. */
-  async revoke(refreshToken: string): Promise<void> {
-    if (!this.#config.serverMetadata().revocation_endpoint) return
+  /** Returns false at a provider without a revocation endpoint, such as Entra ID or Dex. */
+  async revoke(refreshToken: string): Promise<boolean> {
+    if (!this.#config.serverMetadata().revocation_endpoint) return false
     const hint = { token_type_hint: 'refresh_token' }
     await explained(this.#client, oidc.tokenRevocation(this.#config, refreshToken, hint))
+    return true
   }
 
   get #scope(): Record<string, string> {

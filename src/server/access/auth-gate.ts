@@ -59,12 +59,12 @@ export class AuthGate implements Gate {
     }
   }
 
-  identify({ token, pathToken, link, session }: Credentials): Caller | Promise<Caller> {
+  identify({ token, pathToken, link, session, requiresIdentity = false }: Credentials): Caller | Promise<Caller> {
     if (link !== undefined) return this.#byLink(link, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
-    if (token !== undefined) return this.#byHeader(token)
+    if (token !== undefined) return this.#byHeader(token, requiresIdentity)
     if (this.anonymous !== undefined) return this.anonymous
     const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
@@ -87,19 +87,19 @@ export class AuthGate implements Gate {
     throw new MirrorError('TOKEN_REFUSED', message, { caller: account.name })
   }
 
-  #byHeader(token: string): Caller | Promise<Caller> {
+  #byHeader(token: string, requiresIdentity: boolean): Caller | Promise<Caller> {
     const digest = hash('sha256', token)
     const account = this.#tokens.get(digest)
     if (account !== undefined) return this.#admit(account)
     const { identities, now } = this.#parts
     const verified = this.#jwts.get(digest)
     if (verified !== undefined && now() < verified.validUntil) return verified.caller
-    if (identities !== undefined) return this.#byJwt(identities, token, digest)
+    if (identities !== undefined) return this.#byJwt(identities, token, digest, requiresIdentity)
     // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
     return (token.startsWith('eyJ') && this.anonymous) || this.#unknown()
   }
 
-  async #byJwt(identities: Identities, token: string, digest: string): Promise<Caller> {
+  async #byJwt(identities: Identities, token: string, digest: string, requiresIdentity: boolean): Promise<Caller> {
     try {
       const verified = await identities.verify(token)
       if (verified === undefined) return this.#unknown()
@@ -108,7 +108,8 @@ export class AuthGate implements Gate {
       return caller
     } catch (error) {
       // A JWT that is not for us may be for the origin, like any other unknown token.
-      if (this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED')) throw error
+      if (requiresIdentity || this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED'))
+        throw error
       this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
       const { holder } = error.fields
       if (holder === undefined) return this.anonymous

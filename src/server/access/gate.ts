@@ -14,6 +14,8 @@ export interface Credentials {
   readonly link?: string | undefined
   /** The cookie of a browser that signed in at the OIDC provider. */
   readonly session?: string | undefined
+  /** The client would rather be rejected than count as anonymous with its JWT. */
+  readonly requiresIdentity?: boolean
 }
 
 /** The token or identity that a link or a session is made for. */

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { parse } from 'hono/utils/cookie'
+import { REQUIRE_IDENTITY_HEADER } from '../../terraform/protocol/client-profile.ts'
 import type { Credentials } from '../access/gate.ts'
 
 /** Has the session of a browser that signed in to the catalog. */
@@ -25,7 +26,8 @@ export function takeCredentials(incoming: IncomingMessage): Credentials {
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
       ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
       : undefined
-  return { token: readToken(headers.authorization), pathToken, link, session }
+  const requiresIdentity = headers[REQUIRE_IDENTITY_HEADER] !== undefined
+  return { token: readToken(headers.authorization), pathToken, link, session, requiresIdentity }
 }
 
 /** True if a request target may contain a token or a signed link. */

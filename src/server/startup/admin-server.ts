@@ -62,7 +62,7 @@ export async function openAdminServer(mirror: Mirror, options: AdminServerOption
   })
   const consoleApp = loadOnFirstRequest(ready, async () => {
     const { createConsoleApp } = await import('../ui/console/console-app.ts')
-    const signIn = { browserLogin: () => access.browserLogin, sessionKey: fleet?.sessionKey }
+    const signIn = { browserLogin: () => access.browserLogin, sessionKeys: fleet?.sessionKeys }
     return createConsoleApp({ ...parts, ...signIn, operations, catalog, defaultOrigin })
   })
   // They are separate apps, so a session of the console never opens the API.

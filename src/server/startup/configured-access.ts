@@ -36,7 +36,7 @@ interface Callers {
   readonly gate: Gate
   readonly identities?: Identities | undefined
   readonly browserLogin?: BrowserLogin | undefined
-  readonly sessionKey?: string
+  readonly sessionKeys?: readonly string[]
 }
 
 /** Who may send requests and what they see, by the current configuration. What is learned about versions outlives a reload. */
@@ -66,7 +66,7 @@ export class ConfiguredAccess {
     this.#foundation = foundation
     this.#fleet = fleet
     this.#commonNow = now
-    this.sessions = new Sessions({ key: () => this.#callers?.sessionKey ?? '', now })
+    this.sessions = new Sessions({ keys: () => this.#callers?.sessionKeys ?? [], now })
     this.#history = new VersionHistory({ records: dataDirectory.records, fleet: sharedHistory, now, log })
     this.#research = new VersionResearch({ history: this.#history, kinds, sources, shutdown, now })
     this.#report = new ObjectionReport({ observer: metrics.access, now, log })
@@ -195,7 +195,7 @@ export class ConfiguredAccess {
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
     const gate = new AuthGate({ auth, viewOf, links, identities, findSession, now, log })
     // Mirrors that serve one name share the key of their links, and it survives a restart.
-    return { gate, identities, browserLogin, sessionKey: `sessions ${keys[0]}` }
+    return { gate, identities, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
   }
 
   /** Only a mirror with OIDC identities loads jose. */

@@ -103,7 +103,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     moduleVersions: versions.module,
     history: new SharedHistory(parts),
     linkKeys: store.keys.derive('links'),
-    sessionKey: store.keys.derive('console sessions')[0],
+    sessionKeys: store.keys.derive('console sessions'),
     shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),
     wanted: shareWanted(store),
     /** The clock of the bucket. */

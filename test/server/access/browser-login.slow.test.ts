@@ -13,6 +13,7 @@ import { useEngine } from '../fleet/fleet.suite.ts'
 import { chromiumAvailable, launchBrowser, openPage } from '../ui/browser.ts'
 import { as, HOST, startTeamsOrigin, twoTeams } from './two-teams.ts'
 
+const LINK_KEY = 'planted-key-of-both-mirrors-0123456789'
 const SECRET = 'planted-secret.of_the~web+client'
 
 describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 120_000 }, () => {
@@ -41,7 +42,7 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     const browser = { clientId: 'web', clientSecret: SECRET }
     return twoTeams({
       identities,
-      linkKey: 'planted-key-of-both-mirrors-0123456789',
+      linkKey: LINK_KEY,
       login: { identity: 'blue-team', clientId: 'terramirror', scopes: ['openid'], browser, ...login },
     })
   }
@@ -224,6 +225,8 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
       (await open(`${mirror.adminUrl}console/`, operator.cookie)).status,
     ]
     await reconfigure({})
+    const { auth, ...rest } = configOf()
+    await mirror.reload({ ...rest, auth: { ...auth, linkKey: [`new-${LINK_KEY}`, LINK_KEY] } })
     expect(await statuses()).toEqual([200, 200, 200])
     await open(`${mirror.url}sign-out`, blue.cookie)
     expect(await statuses()).toEqual([200, 401, 200])

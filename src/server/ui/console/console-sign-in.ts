@@ -23,8 +23,8 @@ export interface ConsoleSignInParts {
   readonly operators: Operators
   /** Undefined without `auth.login.browser`. */
   readonly browserLogin: () => BrowserLogin | undefined
-  /** Signs sessions; the same for all replicas of a fleet. Undefined for a single mirror, whose sessions end with it. */
-  readonly sessionKey: string | undefined
+  /** For sessions; the same for all replicas of a fleet. Undefined for a single mirror, whose sessions end with it. */
+  readonly sessionKeys: readonly string[] | undefined
   readonly audit: AuditLog
   readonly observer: AdminObserver
   readonly now: () => number
@@ -36,9 +36,9 @@ export class ConsoleSignIn<Env extends HttpEnv> {
   readonly #sessions: Sessions
 
   constructor(parts: ConsoleSignInParts) {
-    const key = parts.sessionKey ?? randomBytes(32)
+    const keys = parts.sessionKeys ?? [randomBytes(32)]
     this.#parts = parts
-    this.#sessions = new Sessions({ key: () => key, now: parts.now })
+    this.#sessions = new Sessions({ keys: () => keys, now: parts.now })
   }
 
   /** The role is that of the current configuration. */
