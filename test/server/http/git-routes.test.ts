@@ -123,6 +123,8 @@ async function post(server: Server, body: Buffer, { agent = new Agent(), encodin
     agent,
     headers: { 'content-encoding': encoding },
   })
+  // The server may reject a body and close the connection while the rest is still being written.
+  sent.on('error', () => undefined).on('socket', (socket) => socket.on('error', () => undefined))
   const [response] = await once(sent.end(body), 'response')
   return { status: response.statusCode, headers: response.headers, text: await text(response) }
 }
