@@ -142,7 +142,10 @@ const indexedAt = time.optional().describe('Only with `scope=fleet` in a fleet: 
 function published<T extends z.ZodType>(row: T) {
   return {
     uncached: z.array(row).optional().describe('Only with `published=true`: in-house items that are not cached.'),
-    warnings: z.array(z.string()).optional().describe('Only if an in-house origin could not be listed.'),
+    warnings: z
+      .array(z.string())
+      .optional()
+      .describe('Only if an in-house origin, or a part of it, could not be listed.'),
   }
 }
 

@@ -72,7 +72,7 @@ export class Directory {
       if (errno !== 'EACCES' && errno !== 'EPERM') throw error
       this.denied.set(path, error as Error)
       const remedy = "Give the mirror's user read access to it."
-      this.report({ path, level: 'rejected', text: `cannot be read (${errno})`, remedy })
+      this.report({ path, level: 'rejected', text: `cannot be read (${errno})`, remedy, isDenied: true })
       return undefined
     }
   }

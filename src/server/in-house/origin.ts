@@ -7,7 +7,7 @@ import { unlessMissing, withStorageErrors } from '../../base/files/storage-error
 import type { Log } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { PublishedItem } from '../operations/published.ts'
+import type { Published, PublishedItem } from '../operations/published.ts'
 import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
@@ -89,7 +89,8 @@ export async function openOriginDirectory(
   const directory = new Directory(filesystem, report)
   const hosts = (Object.keys(origins) as Hostname[]).filter((host) => origins[host]?.filesystem === filesystem)
   const { minFree } = archives
-  const store = new DirectoryStore({ ...parts, directory, needsSignature: keys !== undefined, minFree, dataDir })
+  const storeParts = { ...parts, needsSignature: keys !== undefined, minFree, dataDir }
+  const store = new DirectoryStore({ ...storeParts, directory })
   const onDisk = new DirectoryTombstones({ hostname, root: filesystem, stateDir, report })
   // A fleet may have begun as a single mirror.
   const tombstones = new Tombstones(parts.tombstones ? withEarlier(parts.tombstones, onDisk) : onDisk)
@@ -102,6 +103,22 @@ export async function openOriginDirectory(
     tombstones,
     deleteAbandoned: () => store.deleteAbandoned(),
     survey: (signal: AbortSignal) => surveyDirectory(directory, { hostname, hosts, signal }),
+    /** Everything that the directory serves, with a warning for each path that the mirror is not allowed to read. */
+    async list(signal: AbortSignal): Promise<Published> {
+      const denied = new Set<string>()
+      const watched = new Directory(filesystem, (problem) => {
+        report(problem)
+        if (problem.isDenied) denied.add(problem.path)
+      })
+      const source = hideUnpublished(new DirectoryStore({ ...storeParts, directory: watched }), tombstones, report)
+      const items = await listItems(
+        source,
+        await unlessMissing(surveyDirectory(watched, { hostname, hosts, signal }), []),
+      )
+      const explain = (path: string): string =>
+        `${path} of ${hostname} is left out unless it is cached: give the mirror's user read access to it`
+      return { items, warnings: [...denied].sort().map(explain) }
+    },
   }
 }
 
@@ -135,15 +152,16 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     }
   }
   const index = new PublishedIndex(async () => {
-    const copied = await listItems(directory.store, await unlessMissing(directory.survey(shutdown), []))
+    const copied = await directory.list(shutdown)
     if (bucket === undefined) return copied
     const [published, unpublished] = [await bucket.listItems(hostname), await tombstones.recent()]
     const versionOf = ({ name }: PublishedItem): string => name.split(' ', 2).join(' ')
     const versions = new Set(published.map(versionOf))
-    return [
+    const items = [
       ...published.filter((item) => !unpublished.has(versionOf(item))),
-      ...copied.filter((item) => !versions.has(versionOf(item))),
+      ...copied.items.filter((item) => !versions.has(versionOf(item))),
     ]
+    return { ...copied, items }
   })
   const upstreamParts = {
     hostname,

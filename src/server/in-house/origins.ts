@@ -61,17 +61,17 @@ export class InHouseOrigins {
 
   /** An origin that fails or hangs costs the others nothing. */
   readonly listPublished: ListPublished = async ({ waitMs, isCurrent }) => {
-    const warnings: string[] = []
     const lists = Array.from(this.#origins, async ([host, { index }]) => {
       if (isCurrent) index.forget()
       const signal = AbortSignal.timeout(waitMs)
       return await untilAborted(index.recent(), signal).catch((error: unknown) => {
         const reason = signal.aborted ? 'it took too long' : error instanceof Error ? error.message : String(error)
-        warnings.push(`only the cached items of ${host} are included, because its files could not be listed: ${reason}`)
-        return []
+        const warning = `only the cached items of ${host} are included, because its files could not be listed: ${reason}`
+        return { items: [], warnings: [warning] }
       })
     })
-    return { items: (await Promise.all(lists)).flat(), warnings }
+    const all = await Promise.all(lists)
+    return { items: all.flatMap(({ items }) => items), warnings: all.flatMap(({ warnings }) => warnings) }
   }
 
   /** @throws MirrorError `VERSION_EXISTS` if the version was unpublished; `STORAGE_FAILED`, `BUCKET_*` */

@@ -1,7 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { inBatches } from '../../base/concurrency/in-batches.ts'
 import { formatItemName, type ItemAddress } from '../../terraform/protocol/item-address.ts'
-import type { PublishedItem } from '../operations/published.ts'
+import type { Published, PublishedItem } from '../operations/published.ts'
 import type { ReleaseSource } from './releases.ts'
 
 /** As long as clients get the same version list. */
@@ -15,30 +15,30 @@ const PATIENCE_MS = 1_000
 
 /** Remembers for a few seconds what an in-house origin has. It costs nothing until it is used. */
 export class PublishedIndex {
-  readonly #read: () => Promise<PublishedItem[]>
-  #state: { last?: { items: PublishedItem[]; freshUntil: number }; reading?: Promise<PublishedItem[]> | undefined } = {}
+  readonly #read: () => Promise<Published>
+  #state: { last?: { published: Published; freshUntil: number }; reading?: Promise<Published> | undefined } = {}
 
-  constructor(read: () => Promise<PublishedItem[]>) {
+  constructor(read: () => Promise<Published>) {
     this.#read = read
   }
 
   /** @throws what `read` throws */
-  async recent(): Promise<PublishedItem[]> {
+  async recent(): Promise<Published> {
     const state = this.#state
     const { last } = state
-    if (last !== undefined && performance.now() < last.freshUntil) return last.items
-    const update = async (): Promise<PublishedItem[]> => {
+    if (last !== undefined && performance.now() < last.freshUntil) return last.published
+    const update = async (): Promise<Published> => {
       const startedAt = performance.now()
-      const items = await this.#read()
+      const published = await this.#read()
       const restMs = Math.min(MAX_REST_MS, REST_FACTOR * (performance.now() - startedAt))
-      state.last = { items, freshUntil: Math.max(startedAt + MIN_REUSE_MS, performance.now() + restMs) }
-      return items
+      state.last = { published, freshUntil: Math.max(startedAt + MIN_REUSE_MS, performance.now() + restMs) }
+      return published
     }
     state.reading ??= update().finally(() => {
       state.reading = undefined
     })
     const { reading } = state
-    return last === undefined || (await settledWithin(reading, PATIENCE_MS)) ? await reading : last.items
+    return last === undefined || (await settledWithin(reading, PATIENCE_MS)) ? await reading : last.published
   }
 
   /** The next result includes every change until now. */

@@ -92,6 +92,8 @@ export interface FileProblem {
   readonly text: string
   /** A complete sentence. */
   readonly remedy: string
+  /** True if the mirror is denied access to the path. */
+  readonly isDenied?: boolean
 }
 
 /** Receives a problem each time it is found. */

@@ -17,7 +17,7 @@ export interface PublishedItem {
 /** What all in-house origins serve. */
 export interface Published {
   readonly items: readonly PublishedItem[]
-  /** One sentence for each origin that could not be read. */
+  /** One sentence for each origin, or path in one, that could not be read. */
   readonly warnings: readonly string[]
 }
 

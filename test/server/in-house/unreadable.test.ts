@@ -57,6 +57,8 @@ test('a version that cannot be read fails, instead of giving way to an older one
   }
   expect((await mirror.version(TOOL, '1.0.0')).status).toBe(200)
   expect(await operate(mirror, 'list', '--modules')).toMatch(/^0 .*network\/aws +1\.0\.0/s)
+  const exported = await operate(mirror, 'export', join(await directoryWith(), 'all.tar'))
+  for (const path of unreadable) expect(exported).toContain(`${path} of ${HOST} is left out`)
   const source = await directoryWith({ 'main.tf': 'locals {}' })
   expect(await operate(mirror, 'publish', source, NETWORK, '1.1.0')).toContain(`Cannot read ${join(root, archive)}`)
 })
