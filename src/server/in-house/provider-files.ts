@@ -5,6 +5,7 @@ import { crc32 } from 'node:zlib'
 import { openPromise } from 'yauzl'
 import { z } from 'zod'
 import { isMirrorError } from '../../base/errors.ts'
+import { firstPiece } from '../../base/files/first-piece.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { digestOf } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform, type Platform } from '../../terraform/protocol/platform.ts'
@@ -21,6 +22,7 @@ const MAX_METADATA_BYTES = 1_000_000
 const DEFAULT_PROTOCOLS = ['5.0']
 /** `VERSION/OS_ARCH/terraform-provider-…`, as in a plugin cache. */
 const UNPACKED = /\/\d[^/]*\/[a-z0-9]+_[a-z0-9]+\/terraform-provider-[^/]+$/
+const ELF_MACHINES: Record<string, number> = { amd64: 0x3e, arm64: 0xb7 }
 
 const Manifest = z.object({
   metadata: z.object({ protocol_versions: z.array(z.string().regex(/^\d+(\.\d+)?$/)).min(1) }),
@@ -213,19 +215,49 @@ async function inspectZip(path: string, { type, platform }: ZipContext): Promise
   const program = `terraform-provider-${type}`
   const isProgram = (name: string): boolean =>
     name.startsWith(program) && /^(?:[._][^/]*)?$/.test(name.slice(program.length))
+  const found: { name: string; isExecutable: boolean; header: Buffer | undefined }[] = []
   const zip = await openPromise(path, { decodeStrings: false })
   try {
-    for await (const { fileNameRaw, externalFileAttributes } of zip.eachEntry()) {
-      if (!isProgram(fileNameRaw.toString().replace(/^\.\//, ''))) continue
-      if (platform.os === 'windows' || ((externalFileAttributes >>> 16) & 0o111) !== 0) return []
-      const remedy = 'Run chmod +x on the program before you pack it.'
-      return [{ level: 'unusable', text: 'has a program that is not marked as executable', remedy }]
+    for await (const entry of zip.eachEntry()) {
+      const { fileNameRaw, externalFileAttributes } = entry
+      const name = fileNameRaw.toString().replace(/^\.\//, '')
+      const isExecutable =
+        platform.os === 'windows' ? /\.exe$/i.test(name) : ((externalFileAttributes >>> 16) & 0o111) !== 0
+      if (!isProgram(name)) continue
+      // Damage is reported elsewhere.
+      const header = await zip
+        .openReadStreamPromise(entry)
+        .then(firstPiece)
+        .catch(() => undefined)
+      found.push({ name, isExecutable, header: header && Buffer.from(header.subarray(0, 20)) })
     }
   } finally {
     zip.close()
   }
+  // Clients run the first one by name.
+  const [first, ...others] = found.sort((a, b) => (a.name < b.name ? -1 : 1))
+  if (first !== undefined) {
+    const other = others.find(({ name, isExecutable }) => isExecutable && !name.startsWith(`${first.name}.`))
+    if (other !== undefined) {
+      const text = `has ${other.name}, but clients would run ${first.name}`
+      return [{ level: 'unusable', text, remedy: 'Pack only one of them, into a new zip.' }]
+    }
+    if (first.header && isMisplacedElf(first.header, platform)) {
+      const text = `has a program that was not built for ${formatPlatform(platform)}`
+      return [{ level: 'unusable', text, remedy: 'Set GOOS and GOARCH when you build it.' }]
+    }
+    if (first.isExecutable || platform.os === 'windows') return []
+    const remedy = 'Run chmod +x on the program before you pack it.'
+    return [{ level: 'unusable', text: 'has a program that is not marked as executable', remedy }]
+  }
   const remedy = `Pack the program without a directory around it (zip -j), and name it ${program}_vVERSION in lower case.`
   return [{ level: 'rejected', text: `has no ${program} at its top level, where clients look for it`, remedy }]
+}
+
+/** A Linux runner builds for itself if `GOOS` or `GOARCH` is not set. */
+function isMisplacedElf(header: Buffer, { os, arch }: Platform): boolean {
+  if (header.toString('latin1', 0, 4) !== '\x7fELF') return false
+  return os === 'darwin' || os === 'windows' || (arch in ELF_MACHINES && header[18] !== ELF_MACHINES[arch])
 }
 
 /** Tools that copy parts in parallel may write the end of a zip before its middle. */

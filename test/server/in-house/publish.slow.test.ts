@@ -133,8 +133,15 @@ test('an upload that is not valid says why, and leaves nothing', async () => {
     return { [zip]: content, [sums]: line, [`${sums}.sig`]: await key.sign(line) }
   }
   const usable = zipOf({ 'terraform-provider-tool': 'program' })
+  const arm64 = Buffer.from('7f454c460201010000000000000000000200b700', 'hex')
   const rejected: [Files, string[], string][] = [
     [await signed(zipSync({ 'terraform-provider-tool': Buffer.from('program') })), [TOOL], 'not marked as executable'],
+    [
+      await signed(zipOf({ 'terraform-provider-tool_v1.0.0': '', 'terraform-provider-tool_v0.9.0': '' })),
+      [TOOL],
+      'would run terraform-provider-tool_v0.9.0',
+    ],
+    [await signed(zipOf({ 'terraform-provider-tool': arm64 })), [TOOL], 'was not built for linux_amd64'],
     [await signed(usable, '', '  ./'), [TOOL], 'in a form that clients cannot read'],
     [await signed(usable, '', ' *'), [TOOL], 'in a form that clients cannot read'],
     [await signed(usable, '\ufeff'), [TOOL], 'in a form that clients cannot read'],
