@@ -62,7 +62,9 @@ async function publish(command: Command, words: readonly string[], options: Opti
     throw wrongUse('--include and --exclude are for modules; for a provider, name the files to publish')
   }
   await using resources = new AsyncDisposableStack()
-  const release = await (isModule ? readModuleRelease(files, options, resources) : readProviderRelease(files))
+  const release = await (isModule
+    ? readModuleRelease(files, { ...options, version: version ?? '' }, resources)
+    : readProviderRelease(files))
   const errors = [...release.errors, ...(isModule ? checkVersion(version) : [])]
   const warnings = [...(options.force ? errors : []), ...release.warnings]
   const listing = formatListing(release, warnings, options)

@@ -13,6 +13,13 @@ export interface Checkout {
   readonly changed: readonly string[]
   /** Tracked files that git stores through a filter other than Git LFS. */
   readonly filtered: readonly string[]
+  /** Tracked files whose changes git was told to overlook, with `--assume-unchanged` or `--skip-worktree`. */
+  readonly overlooked: readonly string[]
+  /** Files with an unresolved merge conflict. */
+  readonly conflicted: readonly string[]
+  /** What git stores as executable files and as links. A checkout on Windows has plain files for both. */
+  readonly executables: readonly string[]
+  readonly links: readonly string[]
 }
 
 const LIMIT_MS = 120_000
@@ -21,8 +28,10 @@ const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
 export async function readCheckout(directory: string): Promise<Checkout> {
-  const index = await git(directory, ['ls-files', '--stage'])
+  const index = await git(directory, ['ls-files', '--stage', '-v'])
   const pathOf = (line: string): string => line.slice(line.indexOf('\t') + 1)
+  // A line is `STATUS MODE OBJECT STAGE\tPATH`.
+  const matching = (pattern: RegExp): string[] => [...new Set(index.filter((line) => pattern.test(line)).map(pathOf))]
   const checkout = {
     tracked: [] as string[],
     untracked: await git(directory, ['ls-files', '--others', '--exclude-standard']),
@@ -31,19 +40,32 @@ export async function readCheckout(directory: string): Promise<Checkout> {
       (): string[] => [],
     ),
     filtered: await findFiltered(directory, index.map(pathOf)),
+    overlooked: matching(/^[hsS] /),
+    conflicted: matching(/^M /i),
+    executables: matching(/^. 100755 /),
+    links: matching(/^. 120000 /),
   }
   for (const line of index) {
     const path = pathOf(line)
-    if (!line.startsWith(SUBMODULE_MODE)) checkout.tracked.push(path)
+    if (!line.startsWith(SUBMODULE_MODE, 2)) checkout.tracked.push(path)
     else if (!existsSync(join(directory, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
       const inner = await readCheckout(join(directory, path))
-      for (const key of ['tracked', 'untracked', 'changed', 'filtered'] as const) {
+      for (const key of Object.keys(inner) as (keyof Checkout)[]) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }
     }
   }
   return checkout
+}
+
+/** The files that differ between the last commit and a version's tag. None if there is no such tag. */
+export async function findChangesSinceTag(directory: string, version: string): Promise<string[]> {
+  const since = (tag: string) =>
+    git(directory, ['diff', '--name-only', '--no-renames', `refs/tags/${tag}`, 'HEAD', '--'])
+  return await since(`v${version}`)
+    .catch(() => since(version))
+    .catch(() => [])
 }
 
 async function findFiltered(directory: string, paths: readonly string[]): Promise<string[]> {

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
-import { text } from 'node:stream/consumers'
 import { isMirrorError } from '../../base/errors.ts'
+import { firstPiece } from '../../base/files/first-piece.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { checkModule, isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { parentOf } from '../../terraform/hcl/source-tree.ts'
@@ -20,12 +20,12 @@ const TOP_MARKER = '.terramirror-keep'
  */
 export async function readModuleRelease(
   [path = '', ...others]: readonly string[],
-  patterns: Patterns,
+  options: Patterns & { readonly version: string },
   resources: AsyncDisposableStack,
 ): Promise<Release> {
   if (others.length > 0) throw wrongUse('a module is one directory or one archive')
   try {
-    return await readRelease(path, patterns, resources)
+    return await readRelease(path, options, resources)
   } catch (error) {
     if (isMirrorError(error) && error.is('MODULE_INVALID')) throw wrongUse(`${path}: ${error.fields.reason}`)
     if (error instanceof Error && 'syscall' in error) return await reading(path, Promise.reject(error))
@@ -33,12 +33,16 @@ export async function readModuleRelease(
   }
 }
 
-async function readRelease(root: string, patterns: Patterns, resources: AsyncDisposableStack): Promise<Release> {
+async function readRelease(
+  root: string,
+  { version, ...patterns }: Patterns & { readonly version: string },
+  resources: AsyncDisposableStack,
+): Promise<Release> {
   const source = await openModuleSource(root, resources)
   if (source.entries.length === 0) throw new CommandError(`${root} has no files`)
-  const selection = await selectFiles(source, patterns)
+  const selection = await selectFiles(source, patterns, version)
   const reasons = new Map(source.entries.map(({ path }) => [path, selection.reasonToLeaveOut(path)]))
-  const chosen = source.entries.filter(({ path }) => reasons.get(path) === undefined)
+  const chosen = selection.entries.filter(({ path }) => reasons.get(path) === undefined)
   const { files, errors } = layOut(chosen)
   const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
   const findings = await checkModule(files, { leftOut })
@@ -53,7 +57,7 @@ async function readRelease(root: string, patterns: Patterns, resources: AsyncDis
     errors: [
       ...errors,
       ...selection.errors,
-      ...(await findLfsPointers(files)),
+      ...(await checkBeginnings(files)),
       ...findForgotten(reasons),
       ...unmatched('include'),
       ...findings.errors,
@@ -80,12 +84,18 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
   return { files, errors }
 }
 
-/** CI systems check out the pointers of Git LFS by default. */
-async function findLfsPointers(files: ReadonlyMap<string, ReleaseContent>): Promise<string[]> {
+/** By default, CI systems check out the pointers of Git LFS, and Git for Windows converts line endings. */
+async function checkBeginnings(files: ReadonlyMap<string, ReleaseContent>): Promise<string[]> {
   const errors: string[] = []
-  for (const [path, { size, read }] of files) {
-    const isPointer = size < MAX_POINTER_BYTES && parseLfsPointer(await text(read())) !== undefined
+  for (const [path, { size, executable, read }] of files) {
+    const beginning = (await firstPiece(read())).toString()
+    const isPointer = size < MAX_POINTER_BYTES && parseLfsPointer(beginning) !== undefined
     if (isPointer) errors.push(`${path} is only a Git LFS pointer. Run git lfs pull.`)
+    if ((executable ? /^#!.*\r\n/ : /^#!.*\b(?:ba)?sh\b.*\r\n/).test(beginning)) {
+      errors.push(
+        `${path} has CRLF line endings, so it does not run on Linux. Convert it, or clone with -c core.autocrlf=false.`,
+      )
+    }
   }
   return errors
 }

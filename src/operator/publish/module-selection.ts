@@ -1,13 +1,13 @@
 import { readFile } from 'node:fs/promises'
 import { join, posix, relative, sep } from 'node:path'
-import { buffer } from 'node:stream/consumers'
+import { buffer, text } from 'node:stream/consumers'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, readCheckout } from './git-checkout.ts'
+import { type Checkout, findChangesSinceTag, readCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
-import type { ModuleSource } from './module-source.ts'
+import type { ModuleEntry, ModuleSource } from './module-source.ts'
 import { reading } from './release.ts'
 
 /** `--include` and `--exclude`, in the syntax of `.gitignore`. */
@@ -30,6 +30,8 @@ export const REASONS = {
 export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
+  /** The entries of the source, with the links and executable files that git has. */
+  readonly entries: readonly ModuleEntry[]
   /** The tracked paths that are not checked out. */
   readonly absent: readonly string[]
   readonly errors: readonly string[]
@@ -41,8 +43,9 @@ interface GitView {
   readonly isTracked: Matcher
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
-  /** As in `Checkout`. */
-  readonly filtered?: readonly string[]
+  readonly checkout?: Checkout
+  /** As `findChangesSinceTag` returns them. */
+  readonly sinceTag?: readonly string[]
   /** True in a checkout that git cannot list. */
   readonly isGuess?: boolean
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
@@ -63,10 +66,14 @@ const SECRET = new RegExp(
 const MAX_NAMED = 10
 
 /** Reads the ignore files of a source, and queries git about a directory. @throws CommandError */
-export async function selectFiles(source: ModuleSource, { include, exclude }: Patterns): Promise<Selection> {
+export async function selectFiles(
+  source: ModuleSource,
+  { include, exclude }: Patterns,
+  version: string,
+): Promise<Selection> {
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = terraformignoreMatcher(rules)
-  const git = await queryGit(source)
+  const git = await queryGit(source, version)
   const isIncluded = patternMatcher(include)
   const isExcluded = patternMatcher(exclude)
   // Including a directory does not include the secrets in it.
@@ -84,12 +91,14 @@ export async function selectFiles(source: ModuleSource, { include, exclude }: Pa
   const present = new Set(paths.map((path) => path.normalize()))
   const published = (some: readonly string[] = []) => some.filter((path) => reasonToLeaveOut(path) === undefined)
   const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
-  const filtered = published(git.filtered).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
+  const unnamed = (some?: readonly string[]) =>
+    published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
   const doubtful = paths.filter(
     (path) => git.isGuess && isModuleFile(path) && reasonToLeaveOut(path) === REASONS.ignored,
   )
   return {
     reasonToLeaveOut,
+    entries: git.checkout ? await withModesOf(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
       ...naming(
@@ -98,7 +107,19 @@ export async function selectFiles(source: ModuleSource, { include, exclude }: Pa
       ),
       ...naming(
         'Git stores these files through a filter such as git-crypt, so they may be decrypted secrets (--exclude them, or --include them by name)',
-        filtered,
+        unnamed(git.checkout?.filtered),
+      ),
+      ...naming(
+        'Git hides local changes to these files (--assume-unchanged or --skip-worktree), so they may hold secrets (publish a fresh clone, or --include them by name)',
+        unnamed(git.checkout?.overlooked).filter((path) => present.has(path.normalize())),
+      ),
+      ...naming(
+        'These files have merge conflicts (resolve them, then run git add)',
+        published(git.checkout?.conflicted),
+      ),
+      ...naming(
+        `These files differ from the git tag of ${version} (check out that tag, or pass another version)`,
+        published(git.sinceTag).filter(isModuleFile),
       ),
       ...naming('Git may track these files although .gitignore lists them (--include or --exclude them)', doubtful),
     ],
@@ -113,7 +134,20 @@ export function patternMatcher(patterns: readonly string[]): Matcher {
   ])
 }
 
-async function queryGit(source: ModuleSource): Promise<GitView> {
+/** Without `core.symlinks`, git writes a link as a file that holds its target. Without `core.fileMode`, modes are lost. */
+async function withModesOf(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
+  const executables = new Set(checkout.executables)
+  const links = new Set(checkout.links)
+  for (const path of checkout.changed) links.delete(path)
+  return await Array.fromAsync(entries, async (entry): Promise<ModuleEntry> => {
+    const { path } = entry
+    if (entry.kind !== 'file') return entry
+    if (links.has(path)) return { kind: 'link', path, target: await text(entry.content()), from: 'folder' }
+    return { ...entry, executable: entry.executable || executables.has(path) }
+  })
+}
+
+async function queryGit(source: ModuleSource, version: string): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
   const local = new LocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
@@ -130,11 +164,13 @@ async function queryGit(source: ModuleSource): Promise<GitView> {
   if (checkout instanceof Error) {
     return { ...(await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)), isGuess: true }
   }
-  if (checkout.tracked.length > 0) return viewOfCheckout(checkout)
-  return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
+  if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
+  // In a monorepo, a tag with this number may belong to something else.
+  const sinceTag = local.top === local.workTree ? await findChangesSinceTag(local.top, version) : []
+  return { ...viewOfCheckout(checkout), checkout, sinceTag }
 }
 
-function viewOfCheckout({ tracked, untracked, changed, filtered }: Checkout): GitView {
+function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {
   // macOS may spell a name with other code points than git does.
   const trackedPaths = new Set(tracked.flatMap((path) => withDirectories(path.normalize())))
   const untrackedPaths = new Set(untracked.map((path) => path.normalize()))
@@ -144,7 +180,6 @@ function viewOfCheckout({ tracked, untracked, changed, filtered }: Checkout): Gi
   return {
     isTracked,
     expected: tracked.filter((path) => !changedPaths.has(path)),
-    filtered,
     reasonToLeaveOut: (path) => (isTracked(path) ? undefined : isUntracked(path) ? REASONS.untracked : REASONS.ignored),
     warnings: naming('These files were changed or deleted since the last commit', changed),
   }

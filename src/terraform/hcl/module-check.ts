@@ -126,6 +126,11 @@ async function checkContents(
     for (const { node, line, isOutput } of nodesIn(body)) {
       if (typeof node === 'string' && node.includes(NOT_UTF8))
         errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
+      const pattern = patternOfFileset(node, parentOf(file))
+      const isInSet = (path: string): boolean => pattern !== undefined && posix.matchesGlob(path, pattern)
+      if (pattern !== undefined && leftOut.some(isInSet) && ![...files.keys()].some(isInSet)) {
+        errors.push(`${file}:${line} uses ${pattern}, whose files are all left out. Add them with --include.`)
+      }
       const suffix = suffixOfModulePath(node)
       if (suffix === undefined) continue
       const path = joinPath(parentOf(file), `.${suffix}`)
@@ -172,6 +177,17 @@ function* nodesIn(
     }
   }
   for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : '')
+}
+
+/** `DIRECTORY/a/*.json` for `fileset("${path.module}/a", "*.json")`. */
+function patternOfFileset(expression: Expression, directory: string): string | undefined {
+  if (!isKind(expression, 'call') || expression.name !== 'fileset') return undefined
+  const [base = null, pattern] = expression.args
+  const parts = [...(isKind(base, 'template') ? base.parts : [base]), '/']
+  const [first = null, ...rest] = parts.filter((part) => part !== '')
+  if (![...rest, pattern].every((part) => typeof part === 'string')) return undefined
+  const suffix = suffixOfModulePath({ kind: 'template', parts: [first, [...rest, pattern].join('')] })
+  return suffix && joinPath(directory, `.${suffix}`)
 }
 
 /** `/a` for `"${path.module}/a"`. */

@@ -1,7 +1,8 @@
 import { execFileSync } from 'node:child_process'
-import { rm, symlink } from 'node:fs/promises'
+import { chmod, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
+import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import {
@@ -105,6 +106,37 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect(await previewModule(pointer)).toMatchObject({ code: 2, stderr: expect.stringContaining('git lfs pull') })
   })
 
+  test('has the links and modes that git has, even if the file system has neither', async () => {
+    const directory = await checkout({ 'main.tf': TF, 'run.sh': '' })
+    await chmod(join(directory, 'run.sh'), 0o755)
+    await symlink('main.tf', join(directory, 'link'))
+    git(directory, 'add', '.')
+    git(directory, 'commit', '-m', 'Modes')
+    git(directory, 'clone', '-c', 'core.symlinks=false', '.', 'clone')
+    git(join(directory, 'clone'), 'config', 'core.fileMode', 'false')
+    await chmod(join(directory, 'clone/run.sh'), 0o644)
+    await using resources = new AsyncDisposableStack()
+    const options = { include: [], exclude: [], version: '1.0.0' }
+    const { files } = await readModuleRelease([join(directory, 'clone')], options, resources)
+    expect(Object.fromEntries(files)).toMatchObject({ link: { size: TF.length }, 'run.sh': { executable: true } })
+  })
+
+  test('is rejected if it has hidden changes or conflicts, or has moved on from its tag', async () => {
+    const directory = await checkout({ 'main.tf': TF, 'a.json': '', 'b.json': '', 'c.yaml': '' })
+    git(directory, 'tag', 'v1.0.0')
+    git(await write(directory, { 'c.yaml': 'mine' }), 'stash')
+    git(await write(directory, { 'c.yaml': 'theirs', 'main.tf': `${TF}\n` }), 'commit', '-am', 'Next')
+    expect(() => git(directory, 'stash', 'pop')).toThrow()
+    git(directory, 'update-index', '--assume-unchanged', 'a.json')
+    git(directory, 'update-index', '--skip-worktree', 'b.json')
+    expect(await previewModule(directory)).toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/hides.*: a\.json, b\.json\.\n.*conflicts.*: c\.yaml\.\n.*tag.*: main\.tf\.\n/),
+    })
+    const named = ['--include', 'a.json', '--exclude', 'b.json', '--exclude', 'c.yaml']
+    expect((await preview([directory, NETWORK, '1.1.0', ...named])).code).toBe(0)
+  })
+
   test('warns of a tracked secret, and includes no other by a wildcard', async () => {
     const directory = await checkout({ 'main.tf': TF, '.env': '' }, { 'build/a.js': '', 'build/.npmrc': '' })
     expect(await previewModule(directory, '--include', 'build/*.*')).toMatchObject({
@@ -206,6 +238,11 @@ describe('a module', () => {
     [{ 'main.tf': calling('./A'), 'a/main.tf': TF }, 'calls A, which has no .tf file'],
     [{ 'main.tf': calling('/home/me/labels') }, 'which clients do not have'],
     [{ 'main.tf': using('../policy.json') }, 'uses ../policy.json, which is outside'],
+    [{ 'main.tf': TF, 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl has CRLF line endings'],
+    [
+      { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
+      'uses a/*.json, whose files are all left out',
+    ],
   ])('with %j is rejected unless it is forced', async (files, reason) => {
     const directory = await directoryWith(files)
     const stderr = expect.stringContaining(reason)
