@@ -2,7 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { get, type IncomingMessage } from 'node:http'
-import { basename } from 'node:path'
+import { basename, dirname, resolve } from 'node:path'
 import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
 import {
   formatGitConfiguration,
@@ -68,12 +68,23 @@ function listsAllRefs(): boolean {
 async function findRules(): Promise<string | undefined> {
   const user = parseGitConfiguration(git('config', '--list', '--null'))
   if (!allowsHttp(user)) return undefined
-  const known = await Promise.all(listUrls(user).map(findRoute))
+  const urls = listUrls(user)
+  if (command === 'clone' && hasConditionalRule(urls)) return undefined
+  const known = await Promise.all(urls.map(findRoute))
   // The URLs of submodules are known only after their parent has arrived.
   const isRecursive = command === 'submodule' ? known.length > 0 : args.some((arg) => arg.startsWith('--recurs'))
   if (!isRecursive && !known.some(({ target }) => target.startsWith(settings.url))) return undefined
   const routes = [...known, ...(isRecursive ? listSafeRoutes(settings, user) : [])]
   return formatGitConfiguration(routes, settings, { user, env: process.env })
+}
+
+/** Whether an `includeIf` file leads to another repository. Git knows only during the clone if such a file applies. */
+function hasConditionalRule(urls: readonly string[]): boolean {
+  const listed = git('config', '--show-origin', '--type=path', '--null', '--get-regexp', '^includeif\\..*\\.path$')
+  return [...listed.matchAll(/[^:]*:([^\0]*)\0.*\n([^\0]*)\0/g)].some(([, parent = '', file = '']) => {
+    const include = `include.path=${resolve(dirname(parent), file)}`
+    return urls.some((url) => findTarget(applyRules(url, '-c', include)) !== findTarget(applyRules(url)))
+  })
 }
 
 function allowsHttp(user: GitConfiguration): boolean {
@@ -103,14 +114,22 @@ function resolveSubmodule(url: string, parent: string): string {
 
 /** Leads to the forwarder if the mirror serves what the user's own rules make of `url`, and else to where they lead. */
 async function findRoute(url: string): Promise<GitRoute> {
-  const effective = git('ls-remote', '--get-url', '--', url).trimEnd() || url
-  for (const spelling of [effective, effective.replace(/^https:\/\/[^/]*@/, 'https://')]) {
+  const effective = applyRules(url)
+  const target = findTarget(effective)
+  return { prefix: url, target: target === undefined || (await isRedirected(target)) ? effective : target }
+}
+
+function applyRules(url: string, ...options: string[]): string {
+  return git(...options, 'ls-remote', '--get-url', '--', url).trimEnd() || url
+}
+
+/** The URL of a repository at the forwarder; undefined if the mirror does not serve it. */
+function findTarget(url: string): string | undefined {
+  for (const spelling of [url, url.replace(/^https:\/\/[^/]*@/, 'https://')]) {
     const route = settings.routes.find(({ prefix }) => spelling.startsWith(prefix))
-    if (route === undefined) continue
-    const target = route.target + spelling.slice(route.prefix.length)
-    return { prefix: url, target: (await isRedirected(target)) ? effective : target }
+    if (route !== undefined) return route.target + spelling.slice(route.prefix.length)
   }
-  return { prefix: url, target: effective }
+  return undefined
 }
 
 /** Sends git's first request, which also makes the mirror fetch what was just pushed. An error is left for git to show, because it may be the mirror's policy. */

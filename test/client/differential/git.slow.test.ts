@@ -125,6 +125,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect(summary).toContain(`Bypassed the mirror: ${HOST}/git/acme/open`)
   })
 
+  test('follows a rule that applies only in some directories', async () => {
+    const include = PLACES['a file']?.([['includeIf.gitdir:.terraform/.path', 'work']])
+    const script = `${include}; git config --file work url.${BASE}/live.insteadOf ${BASE}/open`
+    expect((await compareModules(await callModules('open'), script)).observed).toContain('# live')
+  })
+
   test('clones a nested private submodule through the proxy', async () => {
     const script = PLACES.variables?.(CREDENTIALS['a helper'] ?? []) ?? ''
     expect((await compareModules(await callModules('deep'), script)).observed).toContain('# private')
