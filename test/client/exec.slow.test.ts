@@ -235,6 +235,15 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
+  test('signs in for a command below it that names the same mirror and has no token of its own', async () => {
+    await using laptop = await signedIn()
+    const nested = [...PROGRAM, 'exec', '--mirror', laptop.env.TERRAMIRROR_URL ?? '', '--', 'true']
+    expect((await laptop.exec(nested)).code).toBe(0)
+    expect((await laptop.exec(['env', 'TERRAMIRROR_TOKEN=other', ...nested])).stderr).toContain(
+      'does not know the token',
+    )
+  })
+
   test('reads a token file again for every request', async () => {
     await using laptop = await signedIn()
     await laptop.write({ token: `${TOKEN}\r\n` })

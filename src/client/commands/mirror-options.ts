@@ -1,7 +1,8 @@
 import type { Command } from 'commander'
 import { parseBaseUrl } from '../../command-line/base-url.ts'
 import { withWaitNotice } from '../../command-line/terminal/output.ts'
-import { Session } from '../exec/session.ts'
+import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { Session, type SessionSettings } from '../exec/session.ts'
 import { findDefaultUrl, readLoginUrl } from '../login/default-mirror.ts'
 import { type OpenMirror, openMirror } from '../open-mirror.ts'
 import { addTrustOptions, addVariableOption } from './connection-options.ts'
@@ -41,12 +42,18 @@ export function addMirrorOptions(command: Command): Command {
  * Without any of these, it is the default mirror, and only without that the built-in one. `name` is for messages.
  * @throws CommandError wrong use; MirrorError as `openMirror`
  */
-export async function openMirrorFor(command: Command): Promise<OpenMirror & { readonly name: string }> {
+export async function openMirrorFor(command: Command): Promise<OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl'>> {
   const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
   const mirror = named ?? findDefaultUrl()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
-  const session = local || isFlag ? undefined : await Session.find()
-  if (session !== undefined) return { ...(await session.openMirror()), name: session.settings.name }
+  const session = local ? undefined : await Session.find()
+  if (session !== undefined) {
+    const { name, baseUrl } = session.settings
+    // The `exec` has removed its token from the environment, so only it can sign in to its mirror.
+    const hasToken = !!(options.tokenFile || process.env[TOKEN_VARIABLE])
+    if (!isFlag || (named && !hasToken && parseBaseUrl(named, '--mirror').href === baseUrl))
+      return { ...(await session.openMirror()), name, baseUrl }
+  }
   if (local || !mirror) {
     const opened = await withWaitNotice('Waiting for the built-in mirror to start…', openMirror({ url: undefined }))
     return { ...opened, name: 'the built-in mirror' }
@@ -54,7 +61,7 @@ export async function openMirrorFor(command: Command): Promise<OpenMirror & { re
   const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
   const opening = openMirror({ ...options, url })
   const opened = await (named ? opening : explainDefault(opening, '--local uses the built-in mirror instead.'))
-  return { ...opened, name: url.host }
+  return { ...opened, name: url.host, baseUrl: url.href }
 }
 
 /** If `work` with the default mirror fails, adds to the message where that default came from, and `remedy`. */

@@ -22,6 +22,8 @@ const SessionSettings = z.object({
   url: z.url(),
   /** The mirror, for messages. */
   name: z.string(),
+  /** The base URL of a team's mirror. */
+  baseUrl: z.string().optional(),
   isBuiltIn: z.boolean(),
   /** The registries that go through the forwarder. */
   origins: z.array(z.string()),
