@@ -6,13 +6,28 @@ import { redirectCliConfiguration } from '../../src/client/exec/cli-configuratio
 import { readUserCliConfiguration } from '../../src/client/exec/user-cli-configuration.ts'
 import { withoutAutomaticCache } from '../../src/client/prepare/provider-sources.ts'
 import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
+import { parseHcl1 } from '../../src/terraform/hcl/hcl1-syntax.ts'
 
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
-  const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'] }
+  const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'], isBuiltIn: false }
   // The result of an earlier discovery, because no test server can stand in for this host.
   const session = { settings, recall: async () => '{"tfe.v2": "/api/v2/"}', remember: async () => undefined }
   const redirection = { client: 'terraform', session, env: {}, warn: vi.fn() } as const
   expect(formatHcl1(await redirectCliConfiguration([], redirection))).toContain('"tfe.v2" = "/api/v2/"')
+})
+
+test.each([
+  'provider_installation {\n  network_mirror { url = "https://corp.example.test/" }\n}',
+  'host "registry.terraform.io" {\n  services = { "providers.v1" = "https://corp.example.test/" }\n}',
+])("only a team's mirror replaces the user's own: %j", async (text) => {
+  const user = parseHcl1(text).root.items
+  const redirect = async (isBuiltIn: boolean) => {
+    const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'], isBuiltIn }
+    const session = { settings, recall: vi.fn(), remember: vi.fn() }
+    return formatHcl1(await redirectCliConfiguration(user, { client: 'terraform', session, env: {}, warn: vi.fn() }))
+  }
+  expect(await redirect(true)).toContain(formatHcl1(user))
+  expect(await redirect(false)).not.toContain(formatHcl1(user))
 })
 
 test('a copy of the CLI configuration names the same files with OCI credentials', async () => {

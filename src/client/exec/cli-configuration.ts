@@ -15,7 +15,7 @@ const DISCOVERY_LIMIT_MS = 3_000
 export interface Redirection {
   readonly client: Client
   readonly session: Pick<Session, 'recall' | 'remember'> & {
-    readonly settings: Pick<SessionSettings, 'url' | 'origins'>
+    readonly settings: Pick<SessionSettings, 'url' | 'origins' | 'isBuiltIn'>
   }
   /** The environment of the client. */
   readonly env: NodeJS.ProcessEnv
@@ -25,17 +25,23 @@ export interface Redirection {
 /**
  * The user's CLI configuration with every origin pointed at the forwarder. It uses `host` blocks because they accept plain
  * HTTP, which a network mirror does not. All else is kept: credentials, the plugin cache, local mirrors, overrides.
+ * The built-in mirror is only a cache, so it does not replace a remote mirror that the user chose, which may have a policy
+ * or private providers.
  */
 export async function redirectCliConfiguration(
   user: readonly Hcl1Item[],
   redirection: Redirection,
 ): Promise<Hcl1Item[]> {
-  const { client, session } = redirection
-  const origins = session.settings.origins as Hostname[]
+  const { client, session, env } = redirection
+  const { isBuiltIn } = session.settings
   const settings = readClientSettings(formatHcl1(user), client)
+  // Other registries are there because the user has added them to the built-in mirror.
+  const hasOwnMirror = (origin: Hostname) =>
+    isPublicRegistry(origin) && !isTerragruntCache(env) && settings.hosts.some(({ label }) => isLabelOf(origin, label))
+  const origins = (session.settings.origins as Hostname[]).filter((origin) => !isBuiltIn || !hasOwnMirror(origin))
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
-    if (name === 'provider_installation') return [redirectInstallation(item, client, origins)]
+    if (name === 'provider_installation' && !isBuiltIn) return [redirectInstallation(item, client, origins)]
     if (name !== 'host') return [item]
     return readMap({ kind: 'object', items: [item], line: 0 }, 'host')
       .filter(({ text }) => !origins.some((origin) => isLabelOf(origin, text)))
@@ -77,12 +83,10 @@ async function createHostBlock(
   const { session, env } = redirection
   const given = await findOtherServices(origin, settings, redirection)
   // Terragrunt's provider cache must see the client's requests. It passes them on by the configuration that it has read.
-  const isTerragruntCache = Object.entries(env).some(
-    ([name, value]) => name.startsWith('TF_TOKEN_') && value?.startsWith('x-api-key:'),
-  )
   const services = {
     ...given,
-    'providers.v1': (isTerragruntCache && given['providers.v1']) || `${session.settings.url}v1/providers/${origin}/`,
+    'providers.v1':
+      (isTerragruntCache(env) && given['providers.v1']) || `${session.settings.url}v1/providers/${origin}/`,
     'modules.v1': `${session.settings.url}v1/modules/${origin}/`,
   }
   const items = Object.entries(services).map(([name, url]) => createArgument(name, url))
@@ -108,7 +112,7 @@ async function findOtherServices(
     credentials.some(({ label }) => isLabelOf(origin, label)) ||
     readRegistryTokens(env).has(origin) ||
     !!env.TFE_TOKEN
-  if (!hasToken || Object.values(CLIENTS).some(({ registry }) => registry === origin)) return {}
+  if (!hasToken || isPublicRegistry(origin)) return {}
   const key = `services of ${origin}`
   const known = parseJsonObject((await session.recall(key)) ?? '') as Record<string, string> | undefined
   const services = known ?? (await discoverOtherServices(origin, warn))
@@ -127,6 +131,14 @@ async function discoverOtherServices(origin: Hostname, warn: Redirection['warn']
     )
     return {}
   }
+}
+
+function isTerragruntCache(env: NodeJS.ProcessEnv): boolean {
+  return Object.entries(env).some(([name, value]) => name.startsWith('TF_TOKEN_') && value?.startsWith('x-api-key:'))
+}
+
+function isPublicRegistry(origin: Hostname): boolean {
+  return Object.values(CLIENTS).some(({ registry }) => registry === origin)
 }
 
 function isLabelOf(origin: Hostname, label: string): boolean {

@@ -134,7 +134,10 @@ async function findExpected(
   const obstacle = mayChoose || binding.length > 0 || init.fromModule ? sources.findObstacle(env) : undefined
   if (obstacle !== undefined) throw new Error(obstacle)
   const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
-  if (!mayChoose) return withoutTrial('it was not locked, and only a remote module or the state needs it')
+  if (!mayChoose)
+    return withoutTrial(
+      'it was not locked, and comes from a mirror of yours, or only a remote module or the state needs it',
+    )
   if (!canWriteLockFile) return withoutTrial('it was not locked, and the lock file is read-only or a link')
   if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 

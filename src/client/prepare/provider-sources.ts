@@ -52,12 +52,9 @@ export class ProviderSources {
 
   /** Why the client might not get this provider from the forwarder; undefined if it gets it from there alone. */
   findOtherSource(address: ProviderAddress): string | undefined {
-    const { url, origins } = this.#mirror
-    const { hosts, installations } = this.#settings
-    if (!origins.includes(address.hostname)) return 'the mirror does not serve its registry'
-    const service = `${url}v1/providers/${address.hostname}/`
-    if (!hosts.some(({ services }) => services.get('providers.v1')?.text === service))
-      return "Terragrunt's provider cache installs it"
+    const { installations } = this.#settings
+    if (!this.#mirror.origins.includes(address.hostname)) return 'the mirror does not serve its registry'
+    if (!this.#isForwarded(address.hostname)) return "your host block or Terragrunt's provider cache installs it"
     const rules = new SourceRules(CLIENTS[this.#init.client].registry)
     const asked = installations[0]?.methods.filter((method) => rules.asks(method, address))
     const isDirect = asked === undefined || (asked.length > 0 && asked.every(({ kind }) => kind === 'direct'))
@@ -68,10 +65,14 @@ export class ProviderSources {
   withRegistry(url: string): string {
     const { url: forwarder, origins } = this.#mirror
     const { items } = parseHcl1(this.#text.replaceAll(`${forwarder}v1/providers/`, url)).root
-    const patterns = origins.map((origin) => `${origin}/*/*`)
+    const toPattern = (origin: string) => `${origin}/*/*`
+    const direct = [
+      createArgument('include', origins.map(toPattern)),
+      createArgument('exclude', origins.filter((origin) => !this.#isForwarded(origin)).map(toPattern)),
+    ]
     return formatHcl1([
       ...items.filter(({ keys }) => keys[0] !== 'provider_installation'),
-      createBlock(['provider_installation'], [createBlock(['direct'], [createArgument('include', patterns)])]),
+      createBlock(['provider_installation'], [createBlock(['direct'], direct)]),
     ])
   }
 
@@ -85,6 +86,11 @@ export class ProviderSources {
       ...items.filter((item) => item !== block),
       createBlock(['provider_installation'], [mirror, ...methods]),
     ])
+  }
+
+  #isForwarded(origin: string): boolean {
+    const service = `${this.#mirror.url}v1/providers/${origin}/`
+    return this.#settings.hosts.some(({ services }) => services.get('providers.v1')?.text === service)
   }
 }
 
