@@ -9,7 +9,7 @@ import { formatHcl1 } from '../../src/terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../src/terraform/hcl/hcl1-syntax.ts'
 
 test('HCP Terraform keeps its other services even if its token is not in the CLI configuration', async () => {
-  const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'], isBuiltIn: false }
+  const settings = { url: 'http://127.0.0.1:1/', origins: ['app.terraform.io'] }
   // The result of an earlier discovery, because no test server can stand in for this host.
   const session = { settings, recall: async () => '{"tfe.v2": "/api/v2/"}', remember: async () => undefined }
   const redirection = { client: 'terraform', session, env: {}, warn: vi.fn() } as const
@@ -19,10 +19,10 @@ test('HCP Terraform keeps its other services even if its token is not in the CLI
 test.each([
   'provider_installation {\n  network_mirror { url = "https://corp.example.test/" }\n}',
   'host "registry.terraform.io" {\n  services = { "providers.v1" = "https://corp.example.test/" }\n}',
-])("only a team's mirror replaces the user's own: %j", async (text) => {
+])("only a mirror that was named replaces the user's own: %j", async (text) => {
   const user = parseHcl1(text).root.items
-  const redirect = async (isBuiltIn: boolean) => {
-    const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'], isBuiltIn }
+  const redirect = async (isImplied: boolean) => {
+    const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'], isImplied }
     const session = { settings, recall: vi.fn(), remember: vi.fn() }
     return formatHcl1(await redirectCliConfiguration(user, { client: 'terraform', session, env: {}, warn: vi.fn() }))
   }

@@ -57,8 +57,8 @@ export function defineExec(command: Command): void {
       if (record !== undefined) await writeRecord(record, '', 'a')
       await endLike(words, async () => {
         using mirror = await openMirrorFor(command)
-        const { name, baseUrl } = mirror
-        const settings = { name, baseUrl, origins, prepare, linkMode, warn: note }
+        const { name, baseUrl, isImplied } = mirror
+        const settings = { name, baseUrl, isImplied, origins, prepare, linkMode, warn: note }
         const { ending, traffic } = await execute(words, mirror, settings)
         const hasFailed = ending !== 0
         for (const explanation of traffic.listExplanations()) note(explanation)

@@ -42,21 +42,23 @@ export function addMirrorOptions(command: Command): Command {
  * Without any of these, it is the default mirror, and only without that the built-in one. `name` is for messages.
  * @throws CommandError wrong use; MirrorError as `openMirror`
  */
-export async function openMirrorFor(command: Command): Promise<OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl'>> {
+export async function openMirrorFor(
+  command: Command,
+): Promise<OpenMirror & Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied'>> {
   const { mirror: named, local, ...options } = command.opts<MirrorFlags>()
   const mirror = named ?? findDefaultUrl()
   const isFlag = command.getOptionValueSource('mirror') === 'cli'
   const session = local ? undefined : await Session.find()
   if (session !== undefined) {
-    const { name, baseUrl } = session.settings
+    const { name, baseUrl, isImplied } = session.settings
     // The `exec` has removed its token from the environment, so only it can sign in to its mirror.
     const hasToken = !!(options.tokenFile || process.env[TOKEN_VARIABLE])
     if (!isFlag || (named && !hasToken && parseBaseUrl(named, '--mirror').href === baseUrl))
-      return { ...(await session.openMirror()), name, baseUrl }
+      return { ...(await session.openMirror()), name, baseUrl, isImplied }
   }
   if (local || !mirror) {
     const opened = await withWaitNotice('Waiting for the built-in mirror to start…', openMirror({ url: undefined }))
-    return { ...opened, name: 'the built-in mirror' }
+    return { ...opened, name: 'the built-in mirror', isImplied: !local }
   }
   const url = parseBaseUrl(mirror, isFlag ? '--mirror' : 'TERRAMIRROR_URL')
   const opening = openMirror({ ...options, url })

@@ -15,7 +15,7 @@ const DISCOVERY_LIMIT_MS = 3_000
 export interface Redirection {
   readonly client: Client
   readonly session: Pick<Session, 'recall' | 'remember'> & {
-    readonly settings: Pick<SessionSettings, 'url' | 'origins' | 'isBuiltIn'>
+    readonly settings: Pick<SessionSettings, 'url' | 'origins' | 'isImplied'>
   }
   /** The environment of the client. */
   readonly env: NodeJS.ProcessEnv
@@ -25,23 +25,23 @@ export interface Redirection {
 /**
  * The user's CLI configuration with every origin pointed at the forwarder. It uses `host` blocks because they accept plain
  * HTTP, which a network mirror does not. All else is kept: credentials, the plugin cache, local mirrors, overrides.
- * The built-in mirror is only a cache, so it does not replace a remote mirror that the user chose, which may have a policy
- * or private providers.
+ * A built-in mirror that nobody asked for does not replace a remote mirror that the user chose, which may have a policy or
+ * private providers.
  */
 export async function redirectCliConfiguration(
   user: readonly Hcl1Item[],
   redirection: Redirection,
 ): Promise<Hcl1Item[]> {
   const { client, session, env } = redirection
-  const { isBuiltIn } = session.settings
+  const { isImplied } = session.settings
   const settings = readClientSettings(formatHcl1(user), client)
   // Other registries are there because the user has added them to the built-in mirror.
   const hasOwnMirror = (origin: Hostname) =>
     isPublicRegistry(origin) && !isTerragruntCache(env) && settings.hosts.some(({ label }) => isLabelOf(origin, label))
-  const origins = (session.settings.origins as Hostname[]).filter((origin) => !isBuiltIn || !hasOwnMirror(origin))
+  const origins = (session.settings.origins as Hostname[]).filter((origin) => !isImplied || !hasOwnMirror(origin))
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
-    if (name === 'provider_installation' && !isBuiltIn) return [redirectInstallation(item, client, origins)]
+    if (name === 'provider_installation' && !isImplied) return [redirectInstallation(item, client, origins)]
     if (name !== 'host') return [item]
     return readMap({ kind: 'object', items: [item], line: 0 }, 'host')
       .filter(({ text }) => !origins.some((origin) => isLabelOf(origin, text)))

@@ -29,7 +29,7 @@ import { readSharedCliConfiguration } from './user-cli-configuration.ts'
 /** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
 const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
 
-export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'prepare' | 'linkMode'> {
+export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied' | 'prepare' | 'linkMode'> {
   /** More registries to redirect. A client configuration cannot name a pattern such as `*.corp.example`. */
   readonly origins: readonly Hostname[]
   readonly warn: (text: string) => void

@@ -25,6 +25,8 @@ const SessionSettings = z.object({
   /** The base URL of a team's mirror. */
   baseUrl: z.string().optional(),
   isBuiltIn: z.boolean(),
+  /** True if the built-in mirror is used without `--local`, only because no other one was named. */
+  isImplied: z.boolean().optional(),
   /** The registries that go through the forwarder. */
   origins: z.array(z.string()),
   prepare: z.boolean(),
