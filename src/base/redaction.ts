@@ -9,16 +9,20 @@ export function redactInput(text: string, length = 80): string {
 
 /**
  * A URL as it may be shown: scheme, host, port and path only. Some registries sign links by a random segment of the path,
- * which becomes `…`. Anything that does not parse becomes `(invalid URL)`.
+ * which becomes `…`, as does the token in the path of another mirror. Anything that does not parse becomes `(invalid URL)`.
  */
 export function redactUrl(url: string | URL): string {
   const parsed = URL.parse(String(url))
   if (parsed === null) return '(invalid URL)'
-  const segments = parsed.pathname.split('/').map((segment) => (isRandom(segment) ? '…' : segment))
+  const segments = parsed.pathname
+    .replace(PATH_TOKEN, '…')
+    .split('/')
+    .map((segment) => (isRandom(segment) ? '…' : segment))
   return `${parsed.protocol}//${parsed.host}${segments.join('/')}`
 }
 
 const MAX_SEGMENT = 150
+const PATH_TOKEN = /(?<=\/t\/)[^/]+(?=\/(?:providers|v1|git|releases)\/)/
 
 /** True for a long segment that is not made of words and numbers, as names of files and repositories are. */
 function isRandom(segment: string): boolean {

@@ -19,6 +19,7 @@ test.each([
     'https://files.example/…/a.zip',
   ],
   [`https://files.example/${'a'.repeat(200)}/a.zip`, 'https://files.example/…/a.zip'],
+  ['https://mirror.example/tf/t/correct-horse-battery-staple/releases/a', 'https://mirror.example/tf/t/…/releases/a'],
   ['https://[', '(invalid URL)'],
 ])('of %s nothing secret is shown', (url, shown) => {
   expect(redactUrl(url)).toBe(shown)
