@@ -10,22 +10,21 @@ import { unpackCommand } from './unpack-command.ts'
 /* The GitHub Action. A runner starts these sources as they are, so they and their imports use no npm package. */
 
 const { env } = process
-/** Each with the inputs that choose its version in other actions. A runner only warns about an input that it does not know. */
-const PROGRAMS = {
-  terraform: ['terraform_version', 'tf_version'],
-  tofu: ['tofu_version', 'tofu_version_file'],
-  terragrunt: ['terragrunt_version', 'tg_version'],
-}
+const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
+const VERSION_INPUT = /^input_((?:terraform|tf|(?:open)?tofu|terragrunt|tg)[-_]version.*)/
 /** The setup actions use npm's syntax, in which `~> 1.9` ends before 1.10, and `<= 1.9` includes 1.9.8. */
 const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
 
 async function run(): Promise<void> {
   const url = readUrl()
-  const wanted = Object.entries(PROGRAMS).flatMap(readWantedProgram)
+  rejectOtherVersionInputs()
+  const wanted = PROGRAMS.flatMap(readWantedProgram)
   const ca = await findPrivateCa(url, {
     caFile: readInput('ca-file') ?? (env.TERRAMIRROR_CA_FILE || undefined),
     caFingerprint: readInput('ca-fingerprint') ?? (env.TERRAMIRROR_CA_FINGERPRINT || undefined),
   })
+  // A job may set this for other tools. Node.js would then ignore the CA.
+  if (ca !== undefined) delete env.NODE_TLS_REJECT_UNAUTHORIZED
   const { archive, sha256 } = await downloadPackage(url, { ca, pin: readPin() })
   const command = await unpackCommand(archive, { parent: requireVariable('RUNNER_TEMP'), url, ca })
   process.stdout.write(`Installed terramirror from ${url} (sha256: ${sha256})\n`)
@@ -48,13 +47,19 @@ function readInput(name: string): string | undefined {
   return env[`INPUT_${name.toUpperCase()}`]?.trim() || undefined
 }
 
-function readWantedProgram([name, foreignInputs]: [string, string[]]): string[] {
+/** A runner only warns about an input that the action does not have, so the job would go on with the image's program. */
+function rejectOtherVersionInputs(): void {
+  const own = PROGRAMS.map((name) => `${name}-version`)
+  const inputs = Object.keys(env).flatMap((name) => VERSION_INPUT.exec(name.toLowerCase())?.[1] ?? [])
+  const other = inputs.find((name) => !own.includes(name) && readInput(name))
+  if (other === undefined) return
+  const remedy = `use ${own.join(' or ')}, with a version or "file"`
+  throw new Error(`${other} is not an input of this action, so its program would not be installed; ${remedy}`)
+}
+
+function readWantedProgram(name: string): string[] {
   const version = readInput(`${name}-version`)
-  if (version === undefined) {
-    const foreign = foreignInputs.find(readInput)
-    if (foreign === undefined) return []
-    throw new Error(`${foreign} is the input of another action, so ${name} would not be installed; use ${name}-version`)
-  }
+  if (version === undefined) return []
   if (!AMBIGUOUS_RANGE.test(version)) return [version === 'file' ? name : `${name}@${version}`]
   const remedy = 'write all three numbers, as in "~> 1.9.0" or ">= 1.9.0, < 2.0.0"'
   throw new Error(`${name}-version: Terraform and the setup actions read "${version}" differently; ${remedy}`)

@@ -101,7 +101,8 @@ recall_arguments() {
 download() {
   if has curl && ! { is_curl_confined && has wget; }; then
     # Without --location, curl would save the body of a redirect. The command itself follows none.
-    curl --fail --silent --show-error --globoff --location --max-redirs 0 --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
+    # A .curlrc is read, because it may name a proxy, but it must not add the headers to the file.
+    curl --fail --silent --show-error --globoff --no-include --location --max-redirs 0 --connect-timeout 10 --speed-time 60 ${3:+--cacert "$3"} --output "$2" "$1"
   elif wget --help 2>&1 | grep -q ca-certificate; then
     wget --no-verbose --tries 1 --timeout 60 ${3:+--ca-certificate "$3"} -O "$2" "$1"
   else

@@ -149,7 +149,8 @@ export class MirrorConnection implements Disposable {
   async #send(path: string, request: HttpRequest): Promise<IncomingMessage> {
     const endpoint = this.#endpoint
     const { url, ca, getToken } = endpoint
-    const agent = this.#agents.get(endpoint) ?? createAgent(url, { ca })
+    // By default, NODE_TLS_REJECT_UNAUTHORIZED=0 would make Node.js ignore the CA.
+    const agent = this.#agents.get(endpoint) ?? createAgent(url, ca && { ca, rejectUnauthorized: true })
     this.#agents.set(endpoint, agent)
     const send = (token: string | undefined): Promise<IncomingMessage> => {
       const headers = {

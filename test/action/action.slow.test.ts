@@ -100,7 +100,7 @@ test.each([
   })
 })
 
-test.each(['terraform_version', 'tofu_version_file', 'tg_version'])(
+test.each(['terraform_version', 'terraform-version-file', 'opentofu-version'])(
   'does not ignore %s, the input of a setup action',
   async (name) => {
     const run = await runAction({ url: mirror.url, 'ca-file': 'ca.pem' }, { [`INPUT_${name.toUpperCase()}`]: '1.9.8' })
@@ -108,7 +108,8 @@ test.each(['terraform_version', 'tofu_version_file', 'tg_version'])(
   },
 )
 
-test('does not ask for a CA that it was given', async () => {
+test('trusts only the given CA, even if Node.js is told to trust any, and does not ask for it again', async () => {
   await writeFile(join(directory, 'other.pem'), site.caPem)
-  expect((await runAction({ url: mirror.url, 'ca-file': 'other.pem' })).stdout).toContain('a proxy that inspects TLS')
+  const { stdout } = await runAction({ url: mirror.url, 'ca-file': 'other.pem' }, { NODE_TLS_REJECT_UNAUTHORIZED: '0' })
+  expect(stdout).toContain('a proxy that inspects TLS')
 })

@@ -128,6 +128,25 @@ describe('install', () => {
     expect(await laptop.install('tofu@1.6.0')).toMatchObject({ code: 0, stderr })
   })
 
+  test('a 404 of a load balancer or of a replica without programs does not make a range take an older release', async () => {
+    await using laptop = await openLaptop(site)
+    site.faults.set(`${SITES.terraform}1.9.8/`, [404])
+    const { code, stderr } = await laptop.install('terraform@1.9')
+    expect({ code, stderr }).toEqual({ code: 1, stderr: expect.not.stringContaining('skipping') })
+  })
+
+  test('verifies the certificate of the mirror, even if Node.js is told not to', async () => {
+    await using laptop = await openLaptop({ url: mirror.url, caPem: site.caPem })
+    laptop.env.NODE_TLS_REJECT_UNAUTHORIZED = '0'
+    expect((await laptop.install('tofu@1.8.0')).stderr).toContain('is not trusted')
+  })
+
+  test('warns if the files of two version managers disagree', async () => {
+    await using laptop = await openLaptop(site)
+    await laptop.write({ '.opentofu-version': '1.8.0', '.tool-versions': 'opentofu 1.7.0' })
+    expect((await laptop.install()).stderr).toMatch(/\.tool-versions pins tofu 1\.7\.0, but .*\.opentofu-version/)
+  })
+
   test.runIf(runsAsRoot())("as root, leaves no cache in another user's home", async () => {
     await using laptop = await openLaptop(site)
     laptop.env.TERRAMIRROR_CACHE_DIR = ''
@@ -138,7 +157,7 @@ describe('install', () => {
 
   test('says what is wrong with the directory or the mirror', async () => {
     await using laptop = await openLaptop(mirror)
-    await laptop.write({ 'bin/tofu': '', file: '' })
+    await laptop.write({ 'bin/tofu': '', file: '', 'bin/terragrunt/root.hcl': '' })
     const later = join(laptop.home, 'later')
     laptop.env.PATH = [laptop.bin, later, laptop.env.PATH].join(delimiter)
     // A shell skips a file that it cannot run.
@@ -152,6 +171,7 @@ describe('install', () => {
       summary: expect.stringMatching(/^cannot write to .*--dir/),
     })
     expect((await laptop.install('tofu@1.8.0', '--dir', '')).summary).toContain('--dir is empty')
+    expect((await laptop.install('terragrunt@1.0.6')).summary).toMatch(/terragrunt is a directory.*--dir/)
     await symlink('tfenv', join(laptop.bin, 'terraform'))
     expect((await laptop.install('terraform@1.9.8')).summary).toMatch(/is a link to tfenv.*--dir/)
     laptop.env.TERRAMIRROR_COMMAND = join(laptop.home, '_npx/node_modules/.bin/terramirror')
@@ -236,6 +256,7 @@ describe('the arguments of install', () => {
       'clone/.git/HEAD': '',
       'mise/.tool-versions': 'terraform 1.6.0\naqua:gruntwork-io/terragrunt 1.0.7\n',
       'mise/mise.toml': `[tasks]\nopentofu = "tofu plan"\n[tools]\nterraform-docs = "1"\nterraform = '1.9.7' # LTS\n`,
+      'section/mise.toml': '[tools.terraform]\nos = ["linux"]\nversion = "1.9.7"\n[env]\nversion = "2"\n',
       'table/.mise.toml': '[tools]\n"aqua:hashicorp/terraform" = { version = "1.9.7" }\n',
     })
     const [a, b] = [join(laptop.home, 'a'), join(laptop.home, 'b')]
@@ -248,6 +269,7 @@ describe('the arguments of install', () => {
     await expect(read([], b)).rejects.toThrow(/\.terraform-version:1: "latest:\^1\.9" is not an exact version/)
     await expect(read(['terraform'], join(laptop.home, 'clone'))).rejects.toThrow(/no \.terraform-version/)
     expect(await read([], join(laptop.home, 'mise'))).toEqual(['terraform 1.9.7', 'terragrunt 1.0.7'])
+    expect(await read(['terraform'], join(laptop.home, 'section'))).toEqual(['terraform 1.9.7'])
     await expect(read([], join(laptop.home, 'table'))).rejects.toThrow(/\.mise\.toml:2: .* is not an exact version/)
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
   })

@@ -11,7 +11,7 @@ import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform
 import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
 import { Session } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
-import { assertNotLinked, findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
+import { assertReplaceable, findPathProblem, openInstallDirectory } from '../install/install-directory.ts'
 import { ProgramCache } from '../install/program-cache.ts'
 import { reportMiss } from '../install/report-miss.ts'
 import { findSignedArchive } from '../install/signed-release.ts'
@@ -59,7 +59,7 @@ async function install(command: Command, words: readonly string[], options: Opti
   const env = (await Session.find())?.restore(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
-  for (const { program } of wanted) assertNotLinked(join(directory, executableName(program.name, platform)))
+  for (const { program } of wanted) assertReplaceable(join(directory, executableName(program.name, platform)))
   using mirror = await retry(() => openMirrorFor(command))
   assertServed(wanted, mirror)
   const { connection } = mirror

@@ -1,4 +1,4 @@
-import { constants, existsSync, readlinkSync, realpathSync } from 'node:fs'
+import { constants, existsSync, readlinkSync, realpathSync, statSync } from 'node:fs'
 import { access, mkdir } from 'node:fs/promises'
 import { basename, delimiter, dirname, join, resolve } from 'node:path'
 import { attempt } from '../../base/errors.ts'
@@ -29,8 +29,10 @@ export async function openInstallDirectory(given: string | undefined, env: NodeJ
   }
 }
 
-/** A link is how tfenv, tfswitch and Homebrew choose the version. @throws CommandError if `path` is one */
-export function assertNotLinked(path: string): void {
+/** A link is how tfenv, tfswitch and Homebrew choose the version. @throws CommandError if `path` is one, or a directory */
+export function assertReplaceable(path: string): void {
+  if (attempt(() => statSync(path).isDirectory()))
+    throw new CommandError(`${path} is a directory, so the program cannot have that name; choose another --dir`)
   const target = attempt(() => readlinkSync(path))
   if (target === undefined) return
   const remedy = 'delete the link, or choose another directory with --dir'

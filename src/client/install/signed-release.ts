@@ -21,6 +21,8 @@ import type { WantedProgram } from './wanted-programs.ts'
 
 /** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
 const MAX_CANDIDATES = 20
+/** The mirror's errors for a release that it cannot offer. Any other 404 may come from one replica, or from a proxy. */
+const NOT_OFFERED = ['VERSION_NOT_FOUND', 'NOT_CACHED', 'SIGNATURE_MISSING']
 
 /** An archive whose digest a trusted key has signed. */
 export interface SignedArchive {
@@ -81,7 +83,7 @@ async function choose(
     // A tag may come before its files or their signature, and a sealed mirror lists a version that it has for any platform.
     const files = await connection.fetch(site + releaseDirectory(program, version)).catch((error: unknown) => {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS')) throw error
-      if (error.fields.upstreamStatus !== 404 && error.fields.detail !== 'SIGNATURE_MISSING') throw error
+      if (!NOT_OFFERED.includes(error.fields.detail ?? '')) throw error
     })
     if (files?.includes(`${archiveName(program, version, platform)}"`)) return version
     note(

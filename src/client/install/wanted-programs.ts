@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import {
   expandSeries,
   findProgramNamed,
@@ -40,7 +41,7 @@ export async function readWantedPrograms(words: readonly string[], directory: st
   const pins = named.length > 0 && named.every(({ text }) => text !== undefined) ? [] : await findPins(directory)
   const wanted =
     named.length === 0
-      ? pins.map(fromPin)
+      ? Array.from(new Set(pins.map(({ program }) => program)), (program) => findPinned(program, pins))
       : named.map(({ program, text }) =>
           text === undefined ? findPinned(program, pins) : parseWantedVersion(program, text),
         )
@@ -67,8 +68,13 @@ function parseWord(word: string): { program: Program; text: string | undefined }
 
 function findPinned(program: Program, pins: readonly Pin[]): WantedProgram {
   const { name } = program
-  const pin = pins.find((each) => each.program === program)
-  if (pin !== undefined) return fromPin(pin)
+  const [pin, ...others] = pins.filter((each) => each.program === program)
+  if (pin !== undefined) {
+    // Each version manager reads only its own file, so either one may be left over.
+    const other = others.find(({ file, version }) => dirname(file) === dirname(pin.file) && version !== pin.version)
+    if (other) note(`warning: ${other.file} pins ${name} ${other.text}, but ${pin.file} comes first; make them agree`)
+    return fromPin(pin)
+  }
   const files = `${versionFileOf(program)}, mise.toml or .tool-versions`
   throw wrongUse(
     `no ${files} in this directory or above it in the repository pins ${name}; name a version, or use ${name}@latest`,
@@ -91,7 +97,7 @@ function fromPin({ program, file, line, text, version }: Pin): WantedProgram {
   throw new CommandError(`${file}:${line}: "${text}" is not an exact version; ${remedy}`)
 }
 
-/** The nearest pin of each program. What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
+/** All pins, the nearest first. What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
 async function findPins(start: string): Promise<Pin[]> {
   const pins: Pin[] = []
   for (let directory = start; ; directory = dirname(directory)) {
@@ -100,8 +106,7 @@ async function findPins(start: string): Promise<Pin[]> {
       const loaded = await loadText(file)
       if (loaded.errno === 'ENOENT') continue
       if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
-      const isNew = ({ program }: PinnedProgram) => !pins.some((pin) => pin.program === program)
-      for (const pin of parseVersionFile(name, loaded.text).filter(isNew)) pins.push({ ...pin, file })
+      for (const pin of parseVersionFile(name, loaded.text)) pins.push({ ...pin, file })
     }
     const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
     if (isCheckout || dirname(directory) === directory) return pins

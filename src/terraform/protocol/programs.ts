@@ -135,6 +135,6 @@ export function parseReleasePath(
 
 /** The versions that a page links to. Other numbers, such as the version of the server, do not count. */
 export function parseVersionsPage(page: string): Version[] {
-  const names = Array.from(page.matchAll(/href="(?:[^"]{0,300}\/)?([^"/]{1,128})\/?"/g), ([, name = '']) => name)
+  const names = Array.from(page.matchAll(/href="(?:[^"]{0,300}\/)?([^"/]{1,128})\/?"/gi), ([, name = '']) => name)
   return names.flatMap((name) => parseExactVersion(name) ?? [])
 }

@@ -38,12 +38,15 @@ export function parseVersionFile(name: string, content: string): PinnedProgram[]
   })
 }
 
-/** Rewrites the lines in the `[tools]` of mise, and empties the others. A list or a table does not become an exact version. */
+/** Rewrites the lines of mise's `[tools]` and `[tools.NAME]`, and empties the others. A list or an inline table does not become an exact version. */
 function asToolVersions(lines: readonly string[]): string[] {
   let section = ''
   return lines.map((line) => {
-    if (line.startsWith('[')) section = line
-    return section === '[tools]' ? line.replaceAll(/["'\s]/g, '').replace('=', ' ') : ''
+    const bare = line.replaceAll(/["'\s]/g, '')
+    if (line.startsWith('[')) section = bare
+    const tool = /^\[tools\.(.+)\]$/.exec(section)?.[1]
+    if (tool !== undefined && bare.startsWith('version=')) return `${tool} ${bare.slice('version='.length)}`
+    return section === '[tools]' ? bare.replace('=', ' ') : ''
   })
 }
 

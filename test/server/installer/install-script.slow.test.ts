@@ -140,6 +140,11 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(stderr).toMatch(/redirects.*by another URL/s)
   })
 
+  test('works with a .curlrc that adds the headers to the output', async () => {
+    await writeFile(join(home, '.curlrc'), 'include\n')
+    expect(await install()).toMatchObject({ code: 0 })
+  })
+
   test('several jobs can run it at once', async () => {
     const runs = await Promise.all([install(), install(), install()])
     expect(runs.map(({ code }) => code)).toEqual([0, 0, 0])

@@ -48,6 +48,7 @@ test('a page of versions counts links, whatever else it says', () => {
       expect(parseVersionsPage(page(versions, noise.replaceAll('"', '')))).toEqual(versions)
     }),
   )
+  expect(parseVersionsPage('&lt;dir&gt; <A HREF="/terraform/1.9.8/">1.9.8</A>')).toEqual(['1.9.8'])
 })
 
 describe('version files', () => {
