@@ -69,9 +69,13 @@ export async function fetchWhole(url: URL, request: HttpRequest, ca?: string[]):
 }
 
 /** As `fetchWhole`, following redirects to https. The headers go to the first host alone. */
-export async function fetchFollowing(first: URL, { headers = {}, signal }: HttpRequest): Promise<WholeResponse> {
+export async function fetchFollowing(
+  first: URL,
+  { headers = {}, signal }: HttpRequest,
+  ca?: string[],
+): Promise<WholeResponse> {
   for (let url = first, redirects = 0; ; redirects++) {
-    const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal })
+    const response = await fetchWhole(url, { headers: url.origin === first.origin ? headers : {}, signal }, ca)
     const { location } = response.headers
     const next = response.status >= 300 && location ? URL.parse(location, url) : undefined
     if (next?.protocol !== 'https:' || redirects === MAX_REDIRECTS) return response

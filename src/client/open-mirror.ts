@@ -151,6 +151,9 @@ function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string
   if (!error.is('UPSTREAM_STATUS')) return `${error.message}. Check --mirror or TERRAMIRROR_URL`
   const { upstreamStatus } = error.fields
   if (upstreamStatus === 404) return 'the server does not support this command. Check the URL, or upgrade the mirror'
+  if (upstreamStatus >= 300 && upstreamStatus < 400) {
+    return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`
+  }
   if (upstreamStatus !== 401) return error.message
   if (source === LOGIN_SOURCE) return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
   if (source !== undefined) return `${error.message}. The token came from ${source}`

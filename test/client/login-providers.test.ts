@@ -81,7 +81,10 @@ beforeAll(async () => {
   const server = createServer(await authority.issue(['localhost']), async (request, response) => {
     const body = await respond(request.url, Object.fromEntries(new URLSearchParams(await text(request))))
     response
-      .writeHead('error' in body ? (Object(body).status ?? 400) : 200, { 'content-type': 'application/json' })
+      .writeHead('error' in body ? (Object(body).status ?? 400) : 200, {
+        'content-type': 'application/json',
+        location: '/moved',
+      })
       .end(JSON.stringify(body))
   })
   await once(opened.use(server).listen(0, '127.0.0.1'), 'listening')
@@ -126,6 +129,46 @@ test.each<[string, Habit]>([
   const login = await signIn()
   habits.token = habit
   expect(await renew(login)).not.toBe(login.token)
+})
+
+test('a renewal whose response is lost is repeated at once, while the provider still accepts the refresh token', async () => {
+  const login = await signIn()
+  habits.token = vi.fn(() => ({})).mockReturnValueOnce({ error: 'bad_gateway', status: 502 })
+  expect(await keepRenewed(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
+})
+
+test('the discovery of a provider may redirect', async () => {
+  habits.discovery = vi.fn(() => ({})).mockReturnValueOnce({ error: 'moved', status: 301 })
+  expect(await signIn()).toMatchObject({ user: 'alice' })
+})
+
+test('a login says when its code has expired', async () => {
+  habits = { device: () => ({ expires_in: 0.05 }), token: () => ({ error: 'authorization_pending' }) }
+  await expect(signIn()).rejects.toThrow('the code expired')
+})
+
+test('a login without an ID token names the missing scope', async () => {
+  scopes = ['groups']
+  await configure({})
+  habits.token = () => ({ id_token: undefined })
+  await expect(signIn()).rejects.toThrow('add openid')
+})
+
+test('a redirect in front of the mirror is not mistaken for a mirror without a login', async () => {
+  habits.discovery = () => ({ error: 'sign in first', status: 302 })
+  const options = { browser: false, caFile: join(mirror.folder, 'all.pem'), tell() {} }
+  await expect(logIn(new URL(issuer), options)).rejects.toThrow('HTTP 302, a redirect')
+})
+
+test('an unverified address is reported, and earns an admin role only if the identity allows that', async () => {
+  const [claims, admin] = [{ email: '*@example.test' }, { role: 'read' }]
+  habits.token = async () => ({ id_token: await sign({ email: 'ada@example.test', email_verified: false }) })
+  await configure({ name: 'operators', claims, admin }, { claims })
+  await signIn()
+  expect(await findIdentity()).toBe('staff')
+  expect(mirror.logText).toContain('accepted an unverified email address')
+  await configure({ name: 'operators', claims: { ...claims, email_verified: '*' }, admin }, { claims })
+  expect(await findIdentity()).toBe('operators')
 })
 
 test('a renewal without an ID token keeps the rotated refresh token', async () => {

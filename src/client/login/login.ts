@@ -104,7 +104,7 @@ function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
 async function findAccepted(
   tokens: readonly Token[],
   mirror: MirrorEndpoint,
-  { issuer, audience }: Pick<LoginSettings, 'issuer' | 'audience'>,
+  { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
 ): Promise<Token> {
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
@@ -121,7 +121,10 @@ async function findAccepted(
     }
   }
   if (best !== undefined) return best.token
-  const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can set the identity's audience to the client ID, so that the ID token is used`
+  const remedy = scopes.includes('openid')
+    ? "set the identity's audience to the client ID"
+    : 'add openid to auth.login.scopes'
+  const message = `${issuer} issued no JWT for the audience ${audience}. The mirror's operator can ${remedy}, so that the ID token is used`
   throw failure ?? new CommandError(message)
 }
 
@@ -161,7 +164,8 @@ async function fetchSettings(endpoint: MirrorEndpoint): Promise<LoginSettings> {
   using connection = new MirrorConnection(endpoint)
   const body = await connection.fetch(LOGIN_PATH).catch((error: unknown) => {
     // An older mirror requires credentials for a path that it does not know.
-    if (isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500) return ''
+    if (isMirrorError(error) && error.is('UPSTREAM_STATUS') && [401, 404].includes(error.fields.upstreamStatus))
+      return ''
     throw error
   })
   const { data } = LoginSettings.safeParse(parseJsonObject(body))

@@ -5,7 +5,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { listPublicRoots } from '../../base/net/ca-certificates.ts'
 import { CommandError } from '../../command-line/command-error.ts'
 import { OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
-import { fetchWhole } from '../http-request.ts'
+import { fetchFollowing, fetchWhole } from '../http-request.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { isTransient } from '../token-renewal.ts'
 import type { Redirect } from './redirect-listener.ts'
@@ -81,6 +81,8 @@ export class OidcProvider {
         redirect_uri: redirect.uri,
         state: checks.expectedState,
       })
+      // The listener reads the response from the query.
+      url.searchParams.delete('response_mode')
       visit(url)
       const received = await redirect.receive(checks.expectedState)
       return await oidc.authorizationCodeGrant(this.#config, received, checks, this.#resource)
@@ -105,9 +107,10 @@ export class OidcProvider {
     const signal = AbortSignal.timeout(device.expires_in * 1000)
     // Each call begins with the provider's polling interval.
     const poll = (): Promise<oidc.TokenEndpointResponse> =>
-      oidc
-        .pollDeviceAuthorizationGrant(this.#config, device, proof, { signal })
-        .catch((error: unknown) => (isTransient(error) && !signal.aborted ? poll() : Promise.reject(error)))
+      oidc.pollDeviceAuthorizationGrant(this.#config, device, proof, { signal }).catch((error: unknown) => {
+        if (signal.aborted) throw new Error('the code expired before the sign-in was completed; log in again')
+        return isTransient(error) ? poll() : Promise.reject(error)
+      })
     const url = device.verification_uri_complete ?? device.verification_uri
     return { url, code: device.user_code, finish: () => this.#readGrant(poll()) }
   }
@@ -116,6 +119,8 @@ export class OidcProvider {
   refresh(refreshToken: string): Promise<Grant> {
     const request = (scope = {}) => oidc.refreshTokenGrant(this.#config, refreshToken, { ...this.#resource, ...scope })
     const refreshing = request(this.#scope).catch((error: unknown) => {
+      // If only the response was lost, the token is used up. Many providers accept it again, but only for seconds.
+      if (isTransient(error)) return request(this.#scope)
       const isScope = error instanceof oidc.ResponseBodyError && /^invalid_(?:scope|request)$/.test(error.error)
       return isScope && this.#scope.scope ? request() : Promise.reject(error)
     })
@@ -172,7 +177,9 @@ function createFetch(privateCa: readonly string[]): oidc.CustomFetch {
       headers: form ? { ...headers, 'content-length': form.length } : headers,
       body: form && Readable.from([form]),
     }
-    const { status, headers: received, body: bytes } = await fetchWhole(new URL(target), request, ca)
+    // A form has a code or a token, which must not follow a redirect.
+    const send = form ? fetchWhole : fetchFollowing
+    const { status, headers: received, body: bytes } = await send(new URL(target), request, ca)
     const init = { status, headers: { 'content-type': received['content-type'] ?? '' } }
     // Google's device flow is older than RFC 8628, and has another name for this.
     const json = parseJsonObject(bytes)

@@ -73,6 +73,8 @@ export class OidcBrowserLogin implements BrowserLogin {
       code_challenge: await oidc.calculatePKCECodeChallenge(verifier),
       code_challenge_method: 'S256',
     })
+    // A form that the provider posts would come without the cookie of the sign-in.
+    url.searchParams.delete('response_mode')
     return { url, pending: { state, nonce, verifier, redirectUri } }
   }
 

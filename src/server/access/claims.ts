@@ -41,12 +41,15 @@ export function findHolder(claims: unknown): TokenHolder {
         .map((name) => findClaim(claims, name))
         .find((value): value is string => typeof value === 'string' && value !== ''),
     )
-  // Where people enter their own address, an unverified one may be that of a colleague.
-  const isUnverified = String(findClaim(claims, 'email_verified')) === 'false'
-  const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !isUnverified))
+  const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !hasUnverifiedEmail(claims)))
   const project = findText(PROJECT_CLAIMS)
   const subject = toName(findClaim(claims, 'sub'))
   return { subject, ...(project && { project }), ...(user && { user }) }
+}
+
+/** Where people enter their own address, an unverified one may be that of a colleague. */
+export function hasUnverifiedEmail(claims: unknown): boolean {
+  return String(findClaim(claims, 'email_verified')) === 'false'
 }
 
 function toName(claim: unknown): string {

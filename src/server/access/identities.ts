@@ -1,10 +1,11 @@
 import { decodeJwt, errors, type JWTPayload } from 'jose'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
+import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS } from '../../terraform/protocol/login.ts'
-import { findClaim, findHolder, findUnmatched } from './claims.ts'
+import { findClaim, findHolder, findUnmatched, hasUnverifiedEmail } from './claims.ts'
 import type { IdentityMatch } from './gate.ts'
 import type { IssuerKeys } from './issuer-keys.ts'
 
@@ -13,6 +14,8 @@ const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
 const MAX_SHOWN_CLAIM = 120
+const UNVERIFIED_EMAIL =
+  'an identity accepted an unverified email address; add email_verified: true to its claims, or "*" if people cannot choose their address'
 
 /** A configured identity with the keys of its issuer. */
 export interface Identity {
@@ -33,10 +36,12 @@ type Reading = { payload: JWTPayload; problem?: undefined } | { payload?: JWTPay
 export class Identities {
   readonly #identities: readonly Identity[]
   readonly #now: () => number
+  readonly #log: Log | undefined
 
-  constructor(identities: readonly Identity[], now: () => number) {
+  constructor(identities: readonly Identity[], now: () => number, log?: Log) {
     this.#identities = identities
     this.#now = now
+    this.#log = log
   }
 
   /**
@@ -63,12 +68,16 @@ export class Identities {
         continue
       }
       const { payload } = reading
-      const [[claim, pattern] = []] = findUnmatched(config.claims, payload)
+      const isDoubtful = 'email' in config.claims && !('email_verified' in config.claims) && hasUnverifiedEmail(payload)
+      // Some providers call every address unverified, and their users must keep the access that earlier releases gave them.
+      const required = isDoubtful && config.admin ? { ...config.claims, email_verified: 'true' } : config.claims
+      const [[claim, pattern] = []] = findUnmatched(required, payload)
       const endsAt = (payload.exp ?? 0) * 1_000 + config.leeway
       isExpired = endsAt <= this.#now()
       // An expired token must not move on to a later identity with more leeway and another policy.
       if (claim === undefined && isExpired) break
       if (claim === undefined) {
+        if (isDoubtful) this.#log?.warn({ caller: config.name, ...holder }, UNVERIFIED_EMAIL)
         const validUntil = Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS)
         return { identity: config, holder: findHolder(payload), mismatches, validUntil }
       }

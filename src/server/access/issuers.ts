@@ -47,7 +47,7 @@ export class Issuers {
     for (const [index, config] of configs.entries()) {
       identities.push({ config, keys: await this.#keysOf(config, `auth.identities[${index}]`, configs) })
     }
-    return new Identities(identities, this.#parts.now)
+    return new Identities(identities, this.#parts.now, this.#parts.log)
   }
 
   /** The current keys of an identity, from its file or its issuer. `key` is its place in the configuration. */

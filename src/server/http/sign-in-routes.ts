@@ -6,7 +6,7 @@ import { SESSION_COOKIE } from './credentials.ts'
 import { accountForRoute, type HttpEnv } from './exchange.ts'
 import { type PageParts, sendPage } from './page-routes.ts'
 import { SESSION_MS, type Sessions } from './sessions.ts'
-import { beginSignIn, finishSignIn, parseNext, redirect, setCookie } from './single-sign-on.ts'
+import { beginSignIn, finishSignIn, isPending, parseNext, redirect, setCookie } from './single-sign-on.ts'
 
 export interface SignInRouteParts extends PageParts {
   readonly sessions: Sessions
@@ -32,6 +32,8 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HttpEnv> {
   routes.get('/callback', async (context) => {
     const login = browserLogin()
     if (login === undefined) return await context.notFound()
+    const session = sessions.find(getCookie(context, SESSION_COOKIE) ?? '', login.accounts)
+    if (session && !isPending(context)) return redirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, login)
     setCookie(context, SESSION_COOKIE, sessions.start(account, holder), { lifetimeMs: SESSION_MS, isSecure })
     return redirect(context, `./${next}`)

@@ -68,6 +68,11 @@ export async function finishSignIn<Env extends HttpEnv>(
   return { ...signedIn, next: parseNext(pending.next), isSecure }
 }
 
+/** False if a browser returns from a sign-in that is over, as it does after the back button or from a bookmark. */
+export function isPending(context: Context): boolean {
+  return PENDING_COOKIE + context.req.query('state') in getCookie(context)
+}
+
 /** A query with the page to open after signing in: this request's `next`, or else its own page. Empty if there is none. */
 export function nextQueryOf({ req }: Pick<Context, 'req'>): string {
   const { pathname, search } = new URL(req.url)

@@ -146,6 +146,19 @@ describe.runIf(hasPrograms('glewlwyd'))('signing in with a browser', { timeout: 
     expect(mirror.logText).not.toContain(new URL(own.callback).searchParams.get('code'))
   })
 
+  test('a signed-in browser that returns from an old sign-in gets the first page', async () => {
+    for (const base of [mirror.url, `${mirror.adminUrl}console/`]) {
+      const { callback, cookie } = await authorize('olga', base)
+      const session = await open(callback, cookie)
+      expect(await open(callback, session.cookie)).toMatchObject({ status: 303, location: './', cookie: '' })
+    }
+  })
+
+  test('the provider is never asked to post its response', async () => {
+    await reconfigure({ login: { parameters: { response_mode: 'form_post' } } })
+    expect((await open(`${mirror.url}sso`)).location).toMatch(/^(?!.*response_mode).*state=/)
+  })
+
   test('abandoned sign-ins do not pile up cookies', async () => {
     const cookies = Array.from({ length: 8 }, (_, index) => `terramirror-sso-${index}=x`)
     const { headers } = await open(`${mirror.url}sso`, ['other=x', ...cookies].join('; '))

@@ -13,7 +13,7 @@ import { requestInvalid } from '../../admin/request-problems.ts'
 import { baseUrlOf } from '../../http/base-url.ts'
 import { accountForRoute, type HttpEnv } from '../../http/exchange.ts'
 import { SESSION_MS, Sessions } from '../../http/sessions.ts'
-import { beginSignIn, finishSignIn, redirect, setCookie } from '../../http/single-sign-on.ts'
+import { beginSignIn, finishSignIn, isPending, redirect, setCookie } from '../../http/single-sign-on.ts'
 import type { AdminObserver } from '../../metrics/admin-metrics.ts'
 import type { ConsoleSession } from './console-visit.ts'
 
@@ -84,6 +84,7 @@ export class ConsoleSignIn<Env extends HttpEnv> {
 
   /** @throws MirrorError `ROLE_INSUFFICIENT`; as `finishSignIn` */
   async finishAtProvider(context: Context<Env>): Promise<Response> {
+    if (this.find(context) && !isPending(context)) return redirect(context, './')
     const { account, holder, next, isSecure } = await finishSignIn(context, this.#login())
     const operator = operatorFor({ identity: account.identity, holder })
     if (operator === undefined || !mayUseConsole(operator)) {
