@@ -18,10 +18,12 @@ export type UpstreamFor = (hostname: Hostname) => ProviderUpstream | undefined
 /** The same for modules. */
 export type ModuleUpstreamFor = (hostname: Hostname) => ModuleUpstream | undefined
 
-/** Signs digests, by file name, with the mirror's own key. Undefined for an origin that the mirror does not sign for on request. */
-export type SignerFor = (
-  hostname: Hostname,
-) => ((digests: ReadonlyMap<string, string>) => Promise<SignedChecksums>) | undefined
+/** Signs on request for releases that cannot have a signature. */
+export interface Signer {
+  /** Signs digests, by file name, with the mirror's own key. */
+  sign(digests: ReadonlyMap<string, string>): Promise<SignedChecksums>
+  isNetworkMirror(hostname: Hostname): boolean
+}
 
 /** The error of a sealed mirror for something that is not cached. */
 export function notCached(item: string): MirrorError<'NOT_CACHED'> {

@@ -105,8 +105,9 @@ function createSources(
     canFetch: (host: string) => hasBucket || !isSealed(host),
     providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.for(host),
     modules: (host: Hostname) => inHouse.find(host)?.modules ?? upstreamsOf(host)?.modulesFor(host),
-    /** A network mirror has no signatures of its own. */
-    signer: (host: Hostname) =>
-      findOriginConfig(config.origins, host)?.networkMirror === undefined ? undefined : inHouse.sign,
+    signer: {
+      sign: inHouse.sign,
+      isNetworkMirror: (host: Hostname) => findOriginConfig(config.origins, host)?.networkMirror !== undefined,
+    },
   }
 }

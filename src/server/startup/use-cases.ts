@@ -95,7 +95,7 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     delivery: config.archives.delivery,
     leases: space.leases,
   })
-  const downloads = new DownloadDocuments({ ...common, releases, signerFor: sources.signer, fleet: fleet?.releases })
+  const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet?.releases })
   const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
   const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
   return { providers, providerLists, releases, replacement, archives }

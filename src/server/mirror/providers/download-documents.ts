@@ -10,7 +10,7 @@ import { findFault, type KnownPackage } from '../../../terraform/verify/stated-p
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import { sha256 } from '../../store/digest.ts'
 import type { CacheResult, Call } from '../call.ts'
-import type { SignerFor, UpstreamFor } from '../upstreams.ts'
+import type { Signer, UpstreamFor } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 import type { PackageHashes } from './package-hashes.ts'
 import type { FleetReleases } from './provider-fleet.ts'
@@ -34,7 +34,7 @@ export interface DownloadDocumentsParts {
   readonly releases: Releases
   readonly hashes: PackageHashes
   readonly upstreamFor: UpstreamFor
-  readonly signerFor?: SignerFor | undefined
+  readonly signer?: Signer | undefined
   /** Undefined without other replicas. */
   readonly fleet?: FleetReleases | undefined
   readonly log: Log
@@ -85,17 +85,24 @@ export class DownloadDocuments {
    *   again, or `STORAGE_FAILED`
    */
   async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
-    const { releases, upstreamFor, fleet } = this.#parts
+    const { releases, cachedProviders, upstreamFor, signer, fleet } = this.#parts
     let stored = await releases.readEvidence(id, digest)
-    if (stored === 'unknown' && this.#parts.signerFor?.(id.address.hostname) !== undefined) {
-      const signed = await this.#sign(id, (await releases.get(id, call)).value.release)
-      stored = [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? stored
+    const findSigned = async (release: Release | undefined) => {
+      const signed = release && (await this.#sign(id, release))
+      return [signed?.sums, signed?.signature].find((bytes) => bytes && sha256(bytes) === digest) ?? 'unknown'
+    }
+    if (stored === 'unknown') {
+      const mayAsk = signer?.isNetworkMirror(id.address.hostname)
+      stored = await findSigned(
+        (mayAsk ? (await releases.get(id, call)).value : await cachedProviders.find(id)).release,
+      )
     }
     if (typeof stored !== 'object' && fleet !== undefined) {
       // Another replica may have made the document.
       fleet.doubt(id)
-      const { reason } = await releases.get(id, call)
+      const { value, reason } = await releases.get(id, call)
       stored = await releases.readEvidence(id, digest)
+      if (stored === 'unknown') stored = await findSigned(value.release)
       if (stored === 'unknown' && reason?.is('BUCKET_UNAVAILABLE', 'BUCKET_REFUSED')) throw reason
     }
     if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
@@ -108,12 +115,15 @@ export class DownloadDocuments {
   }
 
   /**
-   * Clients need a signature, and a network mirror has none. It is added only to responses: the record stays unsigned, so that
-   * policies, `explain` and exports do not take it for a publisher's.
+   * Clients need a signature, and neither a network mirror nor a lock file has one. It is added only to responses: the record stays
+   * unsigned, so that policies, `explain` and exports do not take it for a publisher's.
    */
   async #sign({ address }: ReleaseId, { platforms }: Release): Promise<SignedChecksums | undefined> {
-    const sign = this.#parts.signerFor?.(address.hostname)
-    return await sign?.(new Map(Object.values(platforms).map(({ filename, digest }) => [filename, digest])))
+    const { signer } = this.#parts
+    const files = Object.values(platforms)
+    const isLocked = files.some(({ authentication }) => 'lockFile' in authentication)
+    if (!isLocked && !signer?.isNetworkMirror(address.hostname)) return undefined
+    return await signer?.sign(new Map(files.map(({ filename, digest }) => [filename, digest])))
   }
 
   /** Undefined if a part of it is lost. */

@@ -127,6 +127,12 @@ test('a sealed mirror takes them by the evidence of an earlier import, or by a l
   expect(await importFolder(mirror, folder, '--lock-file', lock)).toMatchObject({ exitCode: 0, outcome: 'done' })
   expect((await mirror.archive('acme/widget', '1.0.0', PLATFORM)).body.equals(await published.bytes())).toBe(true)
   expect((await run(mirror, 'show', 'acme/widget', '1.0.0')).stdout).toMatch(/authenticated +by a lock file/)
+  // Clients of the registry protocol install nothing without signed checksums.
+  const download = `/v1/providers/${WIDGET}/1.0.0/download/${PLATFORM.replace('_', '/')}`
+  const document = (await mirror.ask(download)).json()
+  const follow = (link: string) => mirror.ask(new URL(link, `https://localhost${download}`).pathname)
+  expect(String((await follow(document.shasums_url)).body)).toBe(`${published.sha256}  ${document.filename}\n`)
+  expect((await follow(document.shasums_signature_url)).status).toBe(200)
 
   const tar = join(root, 'export.tar')
   expect((await run(online, 'export', tar, WIDGET)).code).toBe(0)
