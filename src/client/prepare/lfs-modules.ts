@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 import { writeAtomically } from '../../base/files/replace-file.ts'
 import {
   checksOutLfsFiles,
+  hasLfsRule,
   LIST_LFS_FILTERS,
   MAX_POINTER_BYTES,
   parseLfsPointer,
@@ -101,7 +102,7 @@ async function listPointers({ version, directories }: Package, { dataDirectory }
   // Clients leave out hidden files when they copy a package, for `-from-module` or for a second call.
   const attributes = files.filter(({ file }) => file.endsWith(`${sep}.gitattributes`))
   const rules = await Promise.all(attributes.map(({ file }) => readFile(file, 'latin1')))
-  if (version && !rules.some((text) => /^[^#\n]*\sfilter=lfs\b/m.test(text))) return []
+  if (version && !rules.some(hasLfsRule)) return []
   const pointers: Pointer[] = []
   for (const { directory, file } of files) {
     const text = (await stat(file)).size < MAX_POINTER_BYTES ? await readFile(file, 'latin1') : ''

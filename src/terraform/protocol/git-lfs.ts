@@ -10,6 +10,11 @@ export function parseLfsPointer(text: string): { readonly sha256: string | undef
   return { sha256: /^oid sha256:(\w{64})$/m.exec(text)?.[1] }
 }
 
+/** Whether the text of a `.gitattributes` stores any file in Git LFS. */
+export function hasLfsRule(attributes: string): boolean {
+  return /^[^#\n]*\sfilter=lfs\b/m.test(attributes)
+}
+
 /** Whether git replaces pointers with their files. `filters` is what it prints for `LIST_LFS_FILTERS`. */
 export function checksOutLfsFiles(filters: string, { GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
   return filters !== '' && !filters.includes('--skip') && !/^(?:1|true|on|yes)$/i.test(GIT_LFS_SKIP_SMUDGE)

@@ -4,6 +4,7 @@ import { untilAborted } from '../../../base/concurrency/until-aborted.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
+import { hasLfsRule, MAX_POINTER_BYTES, parseLfsPointer } from '../../../terraform/protocol/git-lfs.ts'
 import {
   formatRepositoryAddress,
   isFullCommitId,
@@ -18,6 +19,8 @@ export interface CommitFiles {
   readonly tree: SourceTree
   /** The module sources of its git submodules, which clients fetch even if no directory of them is called. */
   readonly submodules: readonly string[]
+  /** The path of one file that is stored in Git LFS, if there is any. */
+  readonly lfsFile: string | undefined
 }
 
 /**
@@ -44,9 +47,10 @@ export async function openCommitFiles(
       await using tree = await copies.open(address, commit, signal)
       return await work(tree)
     })
-  const { names, submodules } = await withTree(async (tree) => ({
+  const { names, submodules, lfsFile } = await withTree(async (tree) => ({
     names: indexDirectories(tree),
     submodules: tree.submodules,
+    lfsFile: await findLfsFile(tree),
   }))
   const texts = new Map<string, string>()
   let bytes = 0
@@ -72,7 +76,21 @@ export async function openCommitFiles(
     },
     describe: (path) => `${formatRepositoryAddress(address)} ${ref ?? 'HEAD'} //${path}`,
   })
-  return { tree, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
+  return { tree, lfsFile, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
+}
+
+/** Reads the small files only if a `.gitattributes` uses Git LFS. Such rules are often left over from a template. */
+async function findLfsFile({ files }: CommitTree): Promise<string | undefined> {
+  let hasRule = false
+  for (const [path, file] of files) {
+    if (posix.basename(path) === '.gitattributes' && file.size <= MAX_FILE_BYTES)
+      hasRule ||= hasLfsRule(await text(file.read()))
+  }
+  if (!hasRule) return undefined
+  for (const [path, file] of files) {
+    if (file.size < MAX_POINTER_BYTES && parseLfsPointer(await text(file.read()))) return path
+  }
+  return undefined
 }
 
 function unreadable(reason: string): MirrorError<'MODULE_INVALID'> {

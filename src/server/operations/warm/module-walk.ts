@@ -28,6 +28,8 @@ import { orRefuse, type WarmWork } from './warm-work.ts'
 const MAX_DEPTH = 10
 /** How many modules and commits keep their parsed files in memory for further calls. */
 const MAX_OPEN = 250
+const LFS_REMEDY =
+  'For clients that cannot reach the host, commit those files without LFS, or set GIT_LFS_SKIP_SMUDGE=1 if the module does not need them.'
 
 export interface ModuleWalkParts {
   readonly choice: VersionChoice
@@ -158,13 +160,18 @@ export class ModuleWalk {
     const next = await orRefuse(work, place, async () => {
       const open = () => repositories.openFiles(address, ref, work.signal)
       const key = `${name} ${ref ?? ''}`
-      const { tree, submodules } = await once(this.#commits, key, open).catch((error: unknown) => {
+      const { tree, submodules, lfsFile } = await once(this.#commits, key, open).catch((error: unknown) => {
         // The origin may limit requests, and then this is tried again.
         if (isMirrorError(error) && error.code.startsWith('UPSTREAM_')) this.#commits.delete(key)
         throw error
       })
       const outage = await repositories.findOutage(address, ref)
       if (outage !== undefined) work.coverage.addOutdated(place, outage)
+      if (lfsFile !== undefined) {
+        const reason = `${nameOf(repository)} has files in Git LFS, such as ${lfsFile}, which clients fetch from its host`
+        const { file, line } = step.origin
+        work.coverage.add({ file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY })
+      }
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
       if (!this.#follows || subfolder === undefined) return steps

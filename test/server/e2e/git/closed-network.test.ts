@@ -136,6 +136,15 @@ describe.skipIf(!ready)('a network with no way out but the mirror', () => {
     expect(await install(sealed, CHAIN)).toMatchObject(END_OF_CHAIN)
   })
 
+  test.skipIf(isRepetition)('is not covered by warm if a module has files in Git LFS', async () => {
+    const large = await stage.publish('large', { '.gitattributes': '*.zip filter=lfs\n' })
+    await large.commit({ 'code.zip': `version https://git-lfs.github.com/spec/v1\noid sha256:${'a'.repeat(64)}\n` })
+    await using mirror = await stage.start()
+    expect((await operate(mirror, 'warm', '--strict', itemOf('large'), 'v1.0.0')).code).toBe(0)
+    const { code, stdout } = await operate(mirror, 'warm', '--strict', itemOf('large'))
+    expect([code, stdout]).toEqual([1, expect.stringContaining('has files in Git LFS, such as code.zip')])
+  })
+
   test.skipIf(isRepetition || terragrunt === undefined)('gives Terragrunt its source', async () => {
     await using mirror = await stage.start()
     await using network = await closeNetwork(mirror)
