@@ -27,6 +27,12 @@ test("OpenTofu needs the version in Terraform's lock file from its own registry"
   )
 })
 
+test('the source of -from-module is needed, although no file names it', async () => {
+  expect(await listNeeds('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
+    'git::https://example.com/acme/net v2',
+  ])
+})
+
 test("the client's search for a name to suggest is not reported as a legacy address", () => {
   const traffic = new Traffic('the mirror')
   traffic.reject('v1/providers/registry.terraform.io/-/awss/versions', { message: 'a legacy address', status: 404 })

@@ -41,7 +41,8 @@ export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, s
   await readRootModule({ tree, path: '' }, reading)
 
   const installed = await listInstalledModules(init.dataDirectory)
-  const modules: Need[] = []
+  const copied = init.fromModule && findModule({ source: init.fromModule, version: undefined }, registry)
+  const modules: Need[] = copied ? [copied] : []
   // Following a call appends the calls of its module.
   for (const call of reading.needs.calls) {
     const { Dir } = installed.find((module) => isInstalledFor(call, module, registry)) ?? {}
@@ -62,7 +63,10 @@ export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, s
 }
 
 /** Undefined unless it is a registry module, or a ref of a repository. */
-function findModule({ source, version = '' }: RemoteCall, registry: Hostname): Need | undefined {
+function findModule(
+  { source, version = '' }: Pick<RemoteCall, 'source' | 'version'>,
+  registry: Hostname,
+): Need | undefined {
   const parsed = parseRegistrySource(source, registry)
   if (parsed?.kind === 'registry') return { address: formatModuleAddress(parsed.address), version }
   const { address, ref = '' } = findRepositoryCall(source) ?? {}
