@@ -52,6 +52,11 @@ describe('standard output', () => {
     expect([code, stderr]).toEqual([1, expect.stringContaining('cannot write the output (ENOSPC)')])
   })
 
+  test('gets only the tar of an export, also under the name /dev/stdout', async () => {
+    api.route('GET export', () => ({ body: 'a tar', headers: { 'terramirror-items': '1' } }))
+    expect((await shell('$program export /dev/stdout --quiet $options | cat')).stdout).toBe('"a tar"')
+  })
+
   test('that does not take an export is told in words', async () => {
     api.route('GET export', () => ({ body: 'a tar' }))
     const { code, stderr } = await shell('$program export - --quiet $options > /dev/full')

@@ -21,6 +21,9 @@ import { unpackMirrorDirectory } from '../mirror-directory.ts'
 /** Writes all that comes. @throws CommandError; what `bytes` throws */
 type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
 
+/** The summary must not follow the tar into these. */
+const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
+
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
   'terramirror export aws.tar hashicorp/aws                               one provider or module',
@@ -69,11 +72,11 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   const { words, pins, since, quiet, json, replica } = options
   // Older mirrors know no layout, and none is needed for an export.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
-  const isPiped = file === '-'
+  const isPiped = STANDARD_OUTPUT.includes(file)
   if (isPiped && layout) throw wrongUse('--layout mirror writes a directory: give its path')
   if (isPiped && json) throw wrongUse('--json uses standard output, so write the tar to a file')
   if (isPiped && process.stdout.isTTY) throw wrongUse('cannot write a tar to a terminal: name a file, or pipe it')
-  const write: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(file)
+  const write: Write = layout ? (bytes) => unpackMirrorDirectory(file, bytes) : await openOutput(isPiped ? '-' : file)
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
