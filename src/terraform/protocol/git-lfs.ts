@@ -16,6 +16,11 @@ export function hasLfsRule(attributes: string): boolean {
 }
 
 /** Whether git replaces pointers with their files. `filters` is what it prints for `LIST_LFS_FILTERS`. */
-export function checksOutLfsFiles(filters: string, { GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
-  return filters !== '' && !filters.includes('--skip') && !/^(?:1|true|on|yes)$/i.test(GIT_LFS_SKIP_SMUDGE)
+export function checksOutLfsFiles(filters: string, env: NodeJS.ProcessEnv): boolean {
+  return filters !== '' && !filters.includes('--skip') && !skipsLfsFiles(env)
+}
+
+/** Whether these variables make git leave the pointers in place. */
+export function skipsLfsFiles({ GIT_LFS_SKIP_SMUDGE = '' }: NodeJS.ProcessEnv): boolean {
+  return /^(?:1|true|on|yes)$/i.test(GIT_LFS_SKIP_SMUDGE)
 }

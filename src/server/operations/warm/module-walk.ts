@@ -29,7 +29,7 @@ const MAX_DEPTH = 10
 /** How many modules and commits keep their parsed files in memory for further calls. */
 const MAX_OPEN = 250
 const LFS_REMEDY =
-  'For clients that cannot reach the host, commit those files without LFS, or set GIT_LFS_SKIP_SMUDGE=1 if the module does not need them.'
+  'For clients that cannot reach the host, commit those files without LFS, or if the module does not need them, set GIT_LFS_SKIP_SMUDGE=1 there and pass it to warm DIR with --env.'
 
 export interface ModuleWalkParts {
   readonly choice: VersionChoice
@@ -58,6 +58,7 @@ export class ModuleWalk {
   readonly #parts: ModuleWalkParts
   readonly #work: WarmWork
   readonly #follows: boolean
+  readonly #needsLfs: boolean
   readonly #separate: TreeProviders[] = []
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
@@ -66,10 +67,14 @@ export class ModuleWalk {
   readonly #commits = new LRUCache<string, Promise<CommitFiles>>({ max: MAX_OPEN })
 
   /** `follows`: whether to fetch what modules call, too. */
-  constructor(parts: ModuleWalkParts, { work, follows }: { work: WarmWork; follows: boolean }) {
+  constructor(
+    parts: ModuleWalkParts,
+    { work, follows, needsLfs }: { work: WarmWork; follows: boolean; needsLfs: boolean },
+  ) {
     this.#parts = parts
     this.#work = work
     this.#follows = follows
+    this.#needsLfs = needsLfs
   }
 
   /** Handles the modules of all trees, and returns the providers of each. @throws the reason of the signal of the work */
@@ -167,7 +172,7 @@ export class ModuleWalk {
       })
       const outage = await repositories.findOutage(address, ref)
       if (outage !== undefined) work.coverage.addOutdated(place, outage)
-      if (lfsFile !== undefined) {
+      if (lfsFile !== undefined && this.#needsLfs) {
         const reason = `${nameOf(repository)} has files in Git LFS, such as ${lfsFile}, which clients fetch from its host`
         const { file, line } = step.origin
         work.coverage.add({ file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY })

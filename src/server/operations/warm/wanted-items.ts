@@ -58,4 +58,6 @@ export interface WantedItems {
   /** Applies to everything except `providers`, which have their own. */
   readonly platforms: Platforms
   readonly followModules: boolean
+  /** False if the clients leave Git LFS files as pointers. */
+  readonly needsLfs: boolean
 }

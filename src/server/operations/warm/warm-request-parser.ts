@@ -3,6 +3,7 @@ import { redactInput } from '../../../base/redaction.ts'
 import { LOCK_FILE, readLockFile } from '../../../terraform/hcl/lock-file.ts'
 import { pause, startReading } from '../../../terraform/hcl/needs.ts'
 import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../../terraform/protocol/default-registry.ts'
+import { skipsLfsFiles } from '../../../terraform/protocol/git-lfs.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { parseItemAddress } from '../../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
@@ -87,6 +88,7 @@ export async function parseWarmRequest(
     ],
     platforms: all,
     followModules: request.followModules,
+    needsLfs: !skipsLfsFiles(request.checkout?.environment ?? {}),
   }
 }
 

@@ -43,10 +43,10 @@ class WarmWalk {
   }
 
   async run(): Promise<void> {
-    const { locked, platforms, trees, followModules, namesClients } = this.#wanted
+    const { locked, platforms, trees, followModules, needsLfs, namesClients } = this.#wanted
     for (const { item, file, reason } of this.#wanted.notCovered)
       if (item !== undefined) this.#work.refuse(item, { outcome: 'failed', reason: `${file}: ${reason}` })
-    const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules }).walk(trees)
+    const walked = await new ModuleWalk(this.#parts, { work: this.#work, follows: followModules, needsLfs }).walk(trees)
     this.#reportOutdatedLocks(walked)
     const locks = new Set([...locked, ...walked.flatMap((tree) => tree.locked({ isClientCertain: namesClients }))])
     await this.#work.each(locks, (lock) => this.#want({ ...lock, platforms, origin: lock }, lock))

@@ -143,6 +143,11 @@ describe.skipIf(!ready)('a network with no way out but the mirror', () => {
     expect((await operate(mirror, 'warm', '--strict', itemOf('large'), 'v1.0.0')).code).toBe(0)
     const { code, stdout } = await operate(mirror, 'warm', '--strict', itemOf('large'))
     expect([code, stdout]).toEqual([1, expect.stringContaining('has files in Git LFS, such as code.zip')])
+    const root = stage.newPath()
+    await mkdir(root)
+    await writeFile(join(root, 'main.tf'), `module "a" { source = "${itemOf('large')}.git" }`)
+    const warmRoot = async (...flags: string[]) => (await operate(mirror, 'warm', '--strict', root, ...flags)).code
+    expect([await warmRoot(), await warmRoot('--env', 'GIT_LFS_SKIP_SMUDGE=1')]).toEqual([1, 0])
   })
 
   test.skipIf(isRepetition || terragrunt === undefined)('gives Terragrunt its source', async () => {
