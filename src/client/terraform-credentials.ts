@@ -3,7 +3,7 @@ import { formatHcl1 } from '../terraform/hcl/hcl1-format.ts'
 import { isBearerToken } from '../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../terraform/protocol/hostname.ts'
 import type { Credentials } from './credentials.ts'
-import { readSharedCliConfiguration } from './exec/user-cli-configuration.ts'
+import { hasPipedConfiguration, readSharedCliConfiguration } from './exec/user-cli-configuration.ts'
 import { readRegistryTokens } from './registry-tokens.ts'
 
 /**
@@ -12,7 +12,8 @@ import { readRegistryTokens } from './registry-tokens.ts'
  */
 export async function findTerraformCredentials({ protocol, host, pathname }: URL): Promise<Credentials | undefined> {
   if (protocol !== 'https:' || pathname !== '/') return undefined
-  const configuration = await readSharedCliConfiguration('terraform', process.env, () => undefined)
+  const isPiped = await hasPipedConfiguration(process.env)
+  const configuration = isPiped ? [] : await readSharedCliConfiguration('terraform', process.env, () => undefined)
   const { credentials } = readClientSettings(formatHcl1(configuration), 'terraform')
   const token =
     readRegistryTokens(process.env).get(host as Hostname) ??

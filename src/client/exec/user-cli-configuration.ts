@@ -1,5 +1,5 @@
 import { existsSync } from 'node:fs'
-import { readdir, readFile } from 'node:fs/promises'
+import { readdir, readFile, stat } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { unlessInvalid } from '../../base/errors.ts'
@@ -61,6 +61,7 @@ export async function readSharedCliConfiguration(
  */
 export async function readConfiguredTokens(env: NodeJS.ProcessEnv): Promise<Map<Hostname, string>> {
   const tokens = new Map<Hostname, string>()
+  if (await hasPipedConfiguration(env)) return tokens
   const toHostname = (label: string) => unlessInvalid(() => parseHostname(label))
   for (const client of ['tofu', 'terraform'] as const) {
     const items = await readUserCliConfiguration(client, env, () => undefined)
@@ -95,6 +96,11 @@ export function findClientDirectory(): string {
   return process.platform === 'win32'
     ? join(process.env.APPDATA ?? '', 'terraform.d')
     : join(findHome(), '.terraform.d')
+}
+
+/** A pipe can be read only once, and that must be for the client. */
+export async function hasPipedConfiguration(env: NodeJS.ProcessEnv): Promise<boolean> {
+  return (await stat(findOverride(env) ?? '').catch(() => undefined))?.isFIFO() ?? false
 }
 
 function findOverride(env: NodeJS.ProcessEnv): string | undefined {
