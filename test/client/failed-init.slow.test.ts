@@ -285,6 +285,14 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     expect((await operate(mirror, 'wanted')).stdout).toBe(`module ${itemOf('plain')} v9.0.0\n`)
   })
 
+  test('a missing git ref that cannot go on the wanted list is still named', async () => {
+    const mirror = await start({ mode: 'sealed' })
+    await using job = await openJob(mirror)
+    await transfer(mirror, '--module', itemOf('plain'))
+    const files = { 'main.tf': `module "a" { source = "${itemOf('plain')}.git?ref=fix/%2312" }` }
+    expect(ownOutput(await run(job, files, init))).toMatch(/cannot check the ref fix\/#12.*\n.*required by main\.tf:1/)
+  })
+
   test('the built-in mirror explains a version that does not exist', async () => {
     await using laptop = await Laptop.create(first)
     await laptop.configureBuiltIn(stage.origin)

@@ -73,8 +73,11 @@ async function findCause(
   { address, version, platform = '', hashes = [] }: Need,
   get: Get,
 ): Promise<string | undefined> {
-  if (isRepositoryName(address))
-    return readCause(await get(`${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version })}`))
+  if (isRepositoryName(address)) {
+    const response = await get(`${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version })}`)
+    if (response.code !== 'INVALID_ADDRESS') return readCause(response)
+    return `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`
+  }
   const kind = findKind(address) ?? 'provider'
   const parse = kind === 'module' ? parseModuleVersionConstraint : parseVersionConstraint
   const constraint = version === '' ? ANY_VERSION : attempt(() => parse(version))

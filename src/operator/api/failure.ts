@@ -42,8 +42,10 @@ export class TooOld extends CommandError {
 
   constructor(mirror: string, unknown: readonly string[] = []) {
     const parts = unknown.length === 0 ? '' : ` (${unknown.join(', ')})`
+    // A request also matches no route if a proxy has removed a part of its path.
+    const proxy = parts ? '' : '. If a reverse proxy serves the admin API below a path, include that path in --server'
     super(
-      `the mirror at ${mirror} is too old and does not support this yet${parts}; use the same version of terramirror as the mirror`,
+      `the mirror at ${mirror} is too old and does not support this yet${parts}; use the same version of terramirror as the mirror${proxy}`,
     )
     this.unknown = unknown
   }
