@@ -1,4 +1,4 @@
-import { stat, writeFile } from 'node:fs/promises'
+import { writeFile } from 'node:fs/promises'
 import { delimiter } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
@@ -24,7 +24,7 @@ import { identifyClient, isDownloading, isTerragrunt, runClient } from './run-cl
 import { SESSION_VARIABLE, Session, type SessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
 import { Traffic } from './traffic.ts'
-import { readSharedCliConfiguration } from './user-cli-configuration.ts'
+import { hasPipedConfiguration, readSharedCliConfiguration } from './user-cli-configuration.ts'
 
 /** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
 const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
@@ -121,12 +121,10 @@ async function intercept(
 /** Writes the CLI configuration for clients that no shim starts, and returns the variable that names it. */
 async function writeFallbackConfiguration(redirection: Redirection & { session: Session }): Promise<NodeJS.ProcessEnv> {
   const { client, session, env, warn } = redirection
-  const { name, value = '' } = session.settings.configVariable
-  // A pipe can be read only once, and that must be for the client.
-  if ((await stat(value).catch(() => undefined))?.isFIFO()) return {}
+  if (await hasPipedConfiguration(env)) return {}
   const configuration = await redirectCliConfiguration(await readSharedCliConfiguration(client, env, warn), redirection)
   await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
-  return { [name]: session.cliConfigFile }
+  return { [session.settings.configVariable.name]: session.cliConfigFile }
 }
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */

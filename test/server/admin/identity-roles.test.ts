@@ -130,7 +130,8 @@ test("a client's credentials go only to the admin API of its own mirror", async 
   expect(await run(['stats', '--mirror', AUDIENCE], { TERRAMIRROR_TOKEN })).toMatch(/^0 /)
   const { env, audiences } = await startJob('acme/network')
   expect(await run(['stats'], { ...env, TERRAMIRROR_URL: AUDIENCE })).toMatch(/^1 .*issued for another audience/s)
-  expect(new Set(audiences)).toEqual(new Set([mirror.adminUrl]))
+  // A rejected token is renewed once.
+  expect(audiences).toEqual([mirror.adminUrl, mirror.adminUrl])
 })
 
 test.for([
