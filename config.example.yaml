@@ -35,7 +35,7 @@ dataDir: ./data # archives, checksums, signatures and records; safe to copy
 #stateDir: ./data/state # TLS keys and other private state; never share it between instances; default: state in dataDir
 mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
 # The origin for names without a host in commands, and for source addresses that begin with this
-# mirror's own host: rarely needed, see docs/protocols.md. Default: the origin if there is exactly one,
+# mirror's own host: rarely needed, see docs/configuration.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.
 #defaultOrigin: registry.acme.example
 
@@ -93,7 +93,7 @@ git:
     #address: 10.1.2.3:8443 # connect here instead of resolving the name; TLS still checks the name
     #allowPrivateAddresses: true # this host may have a private address; default false
 
-# Serves terraform, tofu and terragrunt themselves: see docs/programs.md. "programs: {}" is enough.
+# Serves terraform, tofu and terragrunt themselves: see docs/origins.md. "programs: {}" is enough.
 #programs:
   #terraform: # or tofu, or terragrunt
     #url: https://files.acme.example/terraform/ # replaces the maker's release site
@@ -133,7 +133,7 @@ verification:
   signatures: required # required: the origin must list signing keys; whenListed: if it lists none, checksums are enough
   expiredKeys: accept # accept: the key must have been valid at the time of signing; refuse: reject expired keys
 
-# High availability: several replicas share an S3 bucket, see docs/fleet.md. Credentials come from the environment or a role.
+# High availability: several replicas share an S3 bucket, see docs/high-availability.md. Credentials come from the environment or a role.
 #shared:
   #bucket: terramirror/prod # BUCKET or BUCKET/PREFIX
   #key: ${file:./shared-key} # the same on all replicas; `terramirror token --key` prints one
@@ -170,7 +170,7 @@ verification:
     #- name: staff # people who run "terramirror login"
       #issuer: https://sso.example.com # your OIDC provider
       #audience: terramirror # the client ID, so that ID tokens are accepted
-  #login: # lets people sign in: see docs/login.md
+  #login: # lets people sign in: see docs/company-setup.md
     #identity: staff # the entry of identities that accepts their tokens
     #clientId: terramirror # a public client at the provider
     #publicClientSecret: of-a-desktop-client # only for providers such as Google; anyone can read it

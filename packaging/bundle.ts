@@ -38,7 +38,7 @@ export interface Bundle {
 /**
  * Writes the program with what it imports into `folder`, which is emptied first. Its parent must hold `package.json`,
  * for the version, and the packages that are not in it. `also`: files of more programs that share its code. See
- * docs/adr/0007-one-bundle.md.
+ * docs/internals/adr/0007-one-bundle.md.
  * @throws Error of rolldown, with the place in the sources
  */
 export async function writeBundle(folder: string, { also = [] }: { also?: readonly string[] } = {}): Promise<Bundle> {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 
 /*
  * npm's `prepare` script: builds the program in a clone, and first installs the build tools if npm has not. It is
- * JavaScript, because it starts with the user's Node.js. See docs/adr/0001-node-24-from-npm.md.
+ * JavaScript, because it starts with the user's Node.js. See docs/internals/adr/0001-node-24-from-npm.md.
  */
 
 const { npm_config_global: _global, npm_config_location: _location, ...env } = process.env

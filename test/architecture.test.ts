@@ -124,9 +124,9 @@ describe("the server's layers", () => {
     expect(LAYERS.flat().sort()).toEqual(readdirSync(join(ROOT, 'src/server')).sort())
   })
 
-  it('are drawn in docs/architecture.md', () => {
+  it('are drawn in docs/internals/architecture.md', () => {
     const [, picture = ''] =
-      /## Layers.*?```\n(.*?)\n```/s.exec(readFileSync(join(ROOT, 'docs/architecture.md'), 'utf8')) ?? []
+      /## Layers.*?```\n(.*?)\n```/s.exec(readFileSync(join(ROOT, 'docs/internals/architecture.md'), 'utf8')) ?? []
     expect(picture.split('\n').map((line) => line.replace(/ {3,}.*/, '').split('  '))).toEqual(LAYERS)
   })
 
@@ -138,12 +138,12 @@ describe("the server's layers", () => {
 
 describe('dependencies', () => {
   const manifest = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as Record<string, unknown>
-  const page = readFileSync(join(ROOT, 'docs', 'dependencies.md'), 'utf8')
+  const page = readFileSync(join(ROOT, 'docs/internals/dependencies.md'), 'utf8')
   const names = ['dependencies', 'optionalDependencies', 'devDependencies'].flatMap((kind) =>
     Object.keys(manifest[kind] ?? {}).map((name) => ({ kind, name })),
   )
 
-  it.each(names)('$name ($kind) has its reason in docs/dependencies.md', ({ name }) => {
+  it.each(names)('$name ($kind) has its reason in docs/internals/dependencies.md', ({ name }) => {
     const types = name.startsWith('@types/') && page.includes('`@types/*`')
     expect(types || new RegExp(`(^|[\\s|])${name}(?=[\\s,|(]|$)`, 'm').test(page)).toBe(true)
   })

@@ -1,4 +1,4 @@
-import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { existsSync, globSync, readdirSync, readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
@@ -17,7 +17,7 @@ const pages = [
   'SECURITY.md',
   ...docs.filter((name) => name.endsWith('.md')).map((name) => `docs/${name}`),
 ]
-const errorPage = readFileSync(join(ROOT, 'docs', 'errors.md'), 'utf8')
+const errorPage = readFileSync(join(ROOT, 'docs', 'troubleshooting.md'), 'utf8')
 const errors = readFileSync(join(ROOT, 'src/base/errors.ts'), 'utf8')
 
 /** It ends the process before it serves. */
@@ -26,7 +26,7 @@ const NEVER_ANSWERED = ['CONFIGURATION']
 const union = errors.slice(errors.indexOf('interface ErrorFields'), errors.indexOf('export type ErrorCode'))
 const codes = [...union.matchAll(/^ {2}([A-Z_]+):/gm)].flatMap(([, code = '']) => code)
 
-/** Status by code, as the tables in docs/errors.md have it. */
+/** Status by code, as the tables in docs/troubleshooting.md have it. */
 function documented(): Map<string, string> {
   const rows = errorPage.matchAll(/^\| ((?:`[A-Z_]+`[^|]*)+)\|/gm)
   const statuses = new Map<string, string>()
@@ -39,7 +39,7 @@ function documented(): Map<string, string> {
   return statuses
 }
 
-describe('docs/errors.md', () => {
+describe('docs/troubleshooting.md', () => {
   const statuses = documented()
 
   it.each(codes.filter((code) => !NEVER_ANSWERED.includes(code)))('has %s with the status that is answered', (code) => {
@@ -71,7 +71,7 @@ describe('the client configuration', () => {
   it('the URL of the network mirror ends with a slash in every page', () => {
     const text = pages.map((page) => readFileSync(join(ROOT, page), 'utf8')).join('\n')
     const urls = [...text.matchAll(/(?:\burl += "|-net-mirror=)(https:[^"\s`]+)/g)].flatMap(([, url = '']) => url)
-    expect(urls.length).toBeGreaterThan(8)
+    expect(urls.length).toBeGreaterThan(3)
     for (const url of urls) expect(url).toMatch(/\/providers\/$/)
   })
 })
@@ -99,22 +99,38 @@ describe('what it points to', () => {
     }
   })
 
+  it('exists, where messages, comments and deployment files name a page', () => {
+    const files = globSync(['{src,deploy,packaging}/**/*.{ts,yaml,md}', 'config.example.yaml'], { cwd: ROOT })
+    // That file lists the former pages.
+    for (const file of files.filter((name) => name !== 'src/server/http/manual.ts')) {
+      const text = readFileSync(join(ROOT, file), 'utf8')
+      for (const [link, page = '', anchor] of text.matchAll(/(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
+        expect(pages, `${file} names ${link}`).toContain(page)
+        if (anchor !== undefined) expect(anchorsIn(join(ROOT, page)), `${file} names ${link}`).toContain(anchor)
+      }
+    }
+  })
+
   it('is every page of docs, in the table of the README', () => {
     const listed = pages.filter((page) => /^docs\/[^/]+$/.test(page))
     expect(listed.length).toBeGreaterThan(20)
     for (const page of listed) expect(readme, `README.md lists ${page}`).toContain(`(${page})`)
   })
 
-  it('decisions are numbered without a gap, each with its number in the heading', () => {
-    const decisions = readdirSync(join(ROOT, 'docs', 'adr')).sort()
+  it('decisions are listed and numbered without a gap, each with its number in the heading', () => {
+    const decisions = readdirSync(join(ROOT, 'docs/internals/adr'))
+      .filter((name) => name !== 'README.md')
+      .sort()
+    const list = readFileSync(join(ROOT, 'docs/internals/adr/README.md'), 'utf8')
     for (const [index, name] of decisions.entries()) {
       expect(name).toMatch(new RegExp(`^${String(index + 1).padStart(4, '0')}-[a-z0-9-]+\\.md$`))
-      expect(readFileSync(join(ROOT, 'docs', 'adr', name), 'utf8')).toMatch(new RegExp(`^# ${index + 1}\\. `))
+      expect(list).toContain(`(${name})`)
+      expect(readFileSync(join(ROOT, 'docs/internals/adr', name), 'utf8')).toMatch(new RegExp(`^# ${index + 1}\\. `))
     }
   })
 
   it('files and folders that the architecture and the guide for contributors name are there', () => {
-    const text = ['docs/architecture.md', 'CONTRIBUTING.md']
+    const text = ['docs/internals/architecture.md', 'CONTRIBUTING.md']
       .map((page) => readFileSync(join(ROOT, page), 'utf8'))
       .join()
     const sources = readdirSync(join(ROOT, 'src'), { recursive: true, encoding: 'utf8' })

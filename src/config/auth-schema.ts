@@ -31,7 +31,9 @@ export function auth(path: Path) {
         description:
           'The OIDC tokens (JWTs) to accept from CI systems and clusters; see [identities](access.md#identities).',
       }),
-    login: login().exactOptional().describe('Lets people [sign in](login.md) at your OIDC provider.'),
+    login: login()
+      .exactOptional()
+      .describe('Lets people [sign in](company-setup.md#4-let-people-sign-in) at your OIDC provider.'),
     linksValidFor: time(1_000, 7 * 86_400_000)
       .prefault('1h')
       .describe('How long the signed links in metadata responses are valid.'),
@@ -82,7 +84,7 @@ function login() {
     browser: entry(browserClient())
       .exactOptional()
       .describe(
-        'Lets people [sign in to the catalog and the console](login.md#sign-in-with-a-browser) at the same provider.',
+        'Lets people [sign in to the catalog and the console](access.md#sign-in-with-a-browser) at the same provider.',
       ),
   })
 }

@@ -43,7 +43,7 @@ export function origin(path: Path) {
       }),
       networkMirror: baseUrl(['https:', 'http:']).exactOptional().meta({
         description:
-          'Fetches providers from this [network mirror](in-house.md#a-network-mirror-as-an-origin). It has no signatures, so this origin must set `verification.signatures: whenListed`.',
+          'Fetches providers from this [network mirror](origins.md#a-network-mirror-as-an-origin). It has no signatures, so this origin must set `verification.signatures: whenListed`.',
         example: 'https://files.acme.example/providers/',
       }),
       caFile: path.exactOptional().meta({

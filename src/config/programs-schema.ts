@@ -8,7 +8,7 @@ export function programs(path: Path) {
   const source = z.strictObject({
     url: baseUrl(['https:']).exactOptional().meta({
       description:
-        "Replaces the maker's [release site](programs.md#another-source-or-key). Its credentials go in `hosts`.",
+        "Replaces the maker's [release site](origins.md#another-source-or-key). Its credentials go in `hosts`.",
       example: 'https://files.acme.example/terraform/',
     }),
     keys: path.exactOptional().meta({

@@ -126,7 +126,7 @@ export function createSections(directory: string) {
     programs: programs(path)
       .optional()
       .describe(
-        'Serves [`terraform`, `tofu` and `terragrunt` themselves](programs.md). Off without this section. `programs: {}` serves all three from their makers, and an entry with one of these names changes the source of that program.',
+        'Serves [`terraform`, `tofu` and `terragrunt` themselves](origins.md#programs). Off without this section. `programs: {}` serves all three from their makers, and an entry with one of these names changes the source of that program.',
       ),
     upstream: upstream(path).describe('How the mirror connects to origins.'),
     freshness: section({
@@ -166,7 +166,7 @@ export function createSections(directory: string) {
     prefetch: prefetch()
       .exactOptional()
       .describe(
-        'Fetches new versions of what clients use [before they are requested](warming.md#prefetching). Off without this section.',
+        'Fetches new versions of what clients use [before they are requested](operations.md#warming-and-prefetching). Off without this section.',
       ),
     verification: section({
       signatures: signatures()
@@ -184,7 +184,9 @@ export function createSections(directory: string) {
     ),
     shared: shared(path)
       .exactOptional()
-      .describe('High availability: makes this mirror one replica of a [fleet](fleet.md) that shares an S3 bucket.'),
+      .describe(
+        'High availability: makes this mirror one replica of a [fleet](high-availability.md) that shares an S3 bucket.',
+      ),
     auth: entry(auth(path))
       .optional()
       .describe('Client authentication; see [access](access.md). Without this section, anyone can use the mirror.'),
@@ -209,14 +211,14 @@ export function createSections(directory: string) {
         .describe(
           'Record who fetched each version and whose requests were rejected. `false` also deletes earlier records.',
         ),
-    }).describe('What the [console](console.md#history) records.'),
+    }).describe('What the [console](operations.md#who-uses-what) records.'),
     page: section({
       catalog: choice(['public', 'all'])
         .prefault('public')
         .describe(
           'What is listed without `auth`. `public`: only items from registry.terraform.io and registry.opentofu.org. `all`: other origins and git repositories too.',
         ),
-    }).describe('The [pages for browsers](console.md#catalog-and-manual).'),
+    }).describe('The [pages for browsers](operations.md#catalog-and-manual).'),
     installer: section({
       enabled: flag()
         .prefault(true)

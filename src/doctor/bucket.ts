@@ -24,7 +24,7 @@ export async function checkBucket(
     if (!isMirrorError(error)) throw error
     const remedy = error.is('BUCKET_UNAVAILABLE')
       ? 'Check shared.endpoint, the network and the S3 server. shared.useProxy decides whether a proxy is used; loopback and upstream.noProxy bypass it.'
-      : 'A replica cannot start until this is fixed. docs/fleet.md says what the bucket needs.'
+      : 'A replica cannot start until this is fixed. docs/high-availability.md says what the bucket needs.'
     return [about.problem(error.message, remedy)]
   }
 }

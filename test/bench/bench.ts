@@ -17,9 +17,9 @@ import {
   describeMachine,
   formatFigures,
   formatPlainSection,
-  formatSummary,
   parseFigures,
   replaceSections,
+  replaceSummary,
 } from './report.ts'
 import type { Section } from './row.ts'
 import { openStage, type Stage } from './stage.ts'
@@ -33,7 +33,7 @@ Measures terraform init and the server against their peers on this machine, and 
 
   --only     some of: SECTIONS
   --rounds   how often each comparison runs; default 5. One round of init or roots takes up to 2 minutes
-  --write    put the measured sections into docs/performance-figures.md, and write docs/performance.md from it
+  --write    put the measured sections into docs/internals/performance-figures.md, and their summary into docs/comparison.md
   --help     this text
 `
 const DOCS = new URL('../../docs/', import.meta.url)
@@ -108,10 +108,11 @@ async function measureAll(
 }
 
 function writePages(section: Section): void {
-  const figures = new URL('performance-figures.md', DOCS)
+  const figures = new URL('internals/performance-figures.md', DOCS)
   const sections = replaceSections(parseFigures(readFileSync(figures, 'utf8')), [section])
   writeFileSync(figures, formatFigures(sections))
-  writeFileSync(new URL('performance.md', DOCS), formatSummary(sections))
+  const summary = new URL('comparison.md', DOCS)
+  writeFileSync(summary, replaceSummary(readFileSync(summary, 'utf8'), sections))
 }
 
 /** @throws Error that says what is missing */

@@ -5,59 +5,81 @@ import { findMeasured, type Row, type Section } from './row.ts'
 import { formatSizing } from './sizing.ts'
 import { pathOf } from './tools.ts'
 
-const SUMMARY = `# Performance
+const MARKER = '<!-- The rest of this page is written by `npm run bench -- --write`, from test/bench/report.ts. -->\n'
 
-<!-- Written by \`npm run bench -- --write\` from test/bench/report.ts: change that, not this page. -->
+const SUMMARY = `## Performance
 
-These figures are from machines with two cores, which the clients, the origin and the mirror shared over loopback. Each is a median, with the
-lowest and highest value in brackets. Speeds on shared machines vary by a factor of two from hour to hour, so rely on the ratios.
-Each ratio compares two setups that ran in the same round of the benchmark.
+These figures are medians from machines with two cores, which the clients, the origin and the mirror shared over loopback. Speeds on shared machines vary
+by a factor of two, so compare only the rows of one table. [All figures](internals/performance-figures.md) has the ranges and the hardware. Run
+\`npm run bench\` to measure on your own machine.
 `
 
-const INIT = `## terraform init
+interface SummaryTable {
+  readonly introduction: string
+  /** What the summary says, and the section and the beginning of the row that has the figure. */
+  readonly rows: readonly (readonly [what: string, section: string, row: string])[]
+}
 
-With a lock file and a provider as large as hashicorp/aws, most of the time goes into the client, which decompresses the archive twice. Without
-a lock file, it does so once. A faster server cannot change that, but [\`terramirror exec\`](exec.md#faster-init) can. Even with \`exec\`, the client still hashes the unpacked
-provider. On a CPU without SHA extensions, that hashing takes about four times as long, and an unpacked provider gets less than half the speedup
-shown here. The [method](performance-figures.md#terraform-init) names the CPU.
-`
+const TABLES: readonly SummaryTable[] = [
+  {
+    introduction: `### One root module
 
-const MANY_ROOTS = `## Many root modules
+\`terraform init\` runs in a new directory, with a lock file and a provider as large as hashicorp/aws. The origin sends 50 MB/s. The client spends most of
+the time unpacking, which a faster server cannot change. Any cache of unpacked providers avoids that work. The client still hashes the provider, so
+all caches gain less on a CPU without SHA extensions.
+`,
+    rows: [
+      ['empty runner, from the origin', 'terraform init', 'from the origin'],
+      [
+        "empty runner, from the origin, with Terragrunt's provider cache",
+        'terraform init',
+        "Terragrunt's provider cache, empty",
+      ],
+      ['empty runner, from the origin, with `exec`', 'terraform init', '`exec`, nothing cached'],
+      ['empty runner, from the mirror, with `network_mirror`', 'terraform init', 'through the network mirror'],
+      ['empty runner, from the mirror, with `exec`', 'terraform init', '`exec`, empty runner'],
+      ['warm `plugin_cache_dir`', 'terraform init', 'with a warm'],
+      ['warm provider cache of Terragrunt', 'terraform init', "Terragrunt's provider cache, warm"],
+      ['warm cache of `exec`', 'terraform init', '`exec`, already unpacked'],
+    ],
+  },
+  {
+    introduction: `### Many root modules
 
 Terragrunt initializes twelve units that share a provider of 400 MB, on an empty runner. \`exec\` starts a Node.js process for each unit, so it is
 a little slower than Terragrunt's provider cache. In return, it writes the same lock files as a plain \`init\`.
-`
+`,
+    rows: [
+      'without lock files, through the network mirror',
+      "without lock files, Terragrunt's provider cache",
+      'without lock files, `exec`',
+      "with lock files, Terragrunt's provider cache",
+      'with lock files, `exec`',
+    ].map((row) => [row, 'Many root modules', row]),
+  },
+  {
+    introduction: `### The server
 
-/** The rows of the summary: what is said there, and the section and the beginning of the row that it is taken from. */
-const EXPECTED: readonly (readonly [what: string, section: string, row: string])[] = [
-  ['metadata responses from one core', 'Metadata', '`VERSION.json`, mirror'],
-  ['metadata throughput, compared with nginx and static files', 'Metadata', '`VERSION.json` ('],
-  ['throughput of cached archives over TLS, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
-  [
-    'time of a first download at 50 MB/s, compared with a direct download',
-    'Uncached archives',
-    'origin at 50 MB/s, verified',
-  ],
-  [
-    'time of a first download from a fast origin, compared with nginx',
-    'Uncached archives',
-    'fast origin, verified, compared',
-  ],
-  ['startup with 100,000 cached packages', 'Startup', '100,000 packages, warm'],
-  ['memory when idle', 'Memory', 'idle'],
-  ['memory while an archive of 150 MB is fetched', 'Memory', 'fetching an archive'],
-  ['memory while 200 clients download', 'Memory with many clients', '200 clients'],
-  ['memory while 200 clients download, right after a fetch', 'Memory with many clients', '200 clients, right after'],
-  ['throughput of 200 concurrent `init`s with five cached providers', 'A morning of CI', 'cached, `init`s'],
-  ['memory during 200 concurrent `init`s with an empty cache', 'A morning of CI', 'cold, peak memory'],
+The peer is nginx, with the same files and TLS in the same run. The mirror verifies an archive before it sends it, so a first download takes longer.
+`,
+    rows: [
+      ['throughput of metadata, compared with nginx', 'Metadata', '`VERSION.json` ('],
+      ['throughput of cached archives, compared with nginx', 'Cached archives', '8 clients, compared with nginx'],
+      [
+        'time of a first download at 50 MB/s, compared with a direct download',
+        'Uncached archives',
+        'origin at 50 MB/s, verified',
+      ],
+      [
+        'time of a first download from a fast origin, compared with nginx',
+        'Uncached archives',
+        'fast origin, verified, compared',
+      ],
+      ['memory when idle', 'Memory', 'idle'],
+      ['memory during 200 concurrent `init`s with an empty cache', 'A morning of CI', 'cold, peak memory'],
+    ],
+  },
 ]
-
-const AFTER_SUMMARY = `Memory does not grow with the size of archives. Downloads [share their buffers](adr/0020-memory-of-downloads.md), but each connection needs
-some memory of its own. \`npm start\`, the container image and the offline package apply [two memory settings](operations.md#as-a-service), and
-these figures include them.
-
-[All figures](performance-figures.md) has the methods, the targets and the hardware. Run \`npm run bench\` to measure on your own machine.
-`
 
 const TABLE_HEAD = '| | target | measured | met |\n|---|---|---|---|'
 
@@ -65,31 +87,20 @@ const FIGURES = `# Performance figures
 
 <!-- Written by \`npm run bench -- --write\`: do not edit. -->
 
-These are the measurements behind the [performance](performance.md) page. The mirror runs with the options of \`npm start\`. One nginx is the
+These are the measurements behind the [performance](../comparison.md#performance) page. The mirror runs with the options of \`npm start\`. One nginx is the
 origin. A second nginx is the peer, with the same files, certificate and TLS 1.3 as the mirror. Each ratio is calculated within one round.
 `
 
-/** The page with what to expect, in Markdown. Leaves out sections that were never measured. @throws Error if one lacks a row */
-export function formatSummary(sections: readonly Section[]): string {
+/** The page, with everything after its marker replaced. Leaves out sections that were never measured. @throws Error if one lacks a row */
+export function replaceSummary(page: string, sections: readonly Section[]): string {
   const titled = (title: string): Section[] => sections.filter((section) => section.title === title)
-  const rows = EXPECTED.flatMap(([what, title, start]) =>
-    titled(title).map((section) => `| ${what} | ${findMeasured(section, start)} |`),
-  )
-  const table = (lines: readonly string[]): string => ['| | |', '|---|---|', ...lines, ''].join('\n')
-  const whole = (title: string, introduction: string): string[] =>
-    titled(title).flatMap((section) => [
-      introduction,
-      table(section.rows.map(({ what, measured }) => `| ${what} | ${measured} |`)),
-    ])
-  return [
-    SUMMARY,
-    ...whole('terraform init', INIT),
-    ...whole('Many root modules', MANY_ROOTS),
-    '## The server\n',
-    table(rows),
-    AFTER_SUMMARY,
-    ...titled('A morning of CI').map(formatSizing),
-  ].join('\n')
+  const tables = TABLES.map(({ introduction, rows }) => {
+    const medians = rows.flatMap(([what, title, start]) =>
+      titled(title).map((section) => `| ${what} | ${findMeasured(section, start).replace(/ \[.*\]/, '')} |\n`),
+    )
+    return `${introduction}\n| case | median |\n|---|---|\n${medians.join('')}`
+  })
+  return [page.split(MARKER)[0] + MARKER, SUMMARY, ...tables, ...titled('A morning of CI').map(formatSizing)].join('\n')
 }
 
 /** The page with all figures, in Markdown. */

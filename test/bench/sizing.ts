@@ -19,9 +19,9 @@ export function formatSizing(morning: Section): string {
     const cores = Math.ceil(inits / perCore)
     return `| ${inits * MINUTES_PER_JOB} | ${inits} | ${gbit} Gbit/s | ${cores} | ${cores} x ${memory} MiB |`
   })
-  return `## Sizing
+  return `### Sizing
 
-This table is calculated from the CPU time and memory of [a morning of CI](performance-figures.md#a-morning-of-ci), with the network and the cores
+This table is calculated from the CPU time and memory of [a morning of CI](internals/performance-figures.md#a-morning-of-ci), with the network and the cores
 ${LOAD * 100}% busy. Each runner downloads ${initMB} MB every ${MINUTES_PER_JOB} minutes. If your runners download twice as much, the same machine serves half as many runners.
 For comparison, hashicorp/aws alone is 150 MB.
 
@@ -29,7 +29,7 @@ For comparison, hashicorp/aws alone is 150 MB.
 |---|---|---|---|---|
 ${rows.join('\n')}
 
-One process can use only one core for TLS. To use more cores, add [replicas](fleet.md) or a reverse proxy that terminates TLS. The memory is for
+One process can use only one core for TLS. To use more cores, add [replicas](high-availability.md) or a reverse proxy that terminates TLS. The memory is for
 200 concurrent \`init\`s in each process. Add room for the kernel's socket buffers, and for the most used archives in the page cache.
 To handle peaks of git and admin requests too, [allow 1 GiB](limits.md#memory) for each process.
 

@@ -1,21 +1,15 @@
-import { readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { runCommand } from '../fixtures/run-command.ts'
 import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../fixtures/terraform-cli.ts'
+import { blocksOf } from './guide.ts'
 
 const HOSTS = ['registry.terraform.io', 'registry.acme.example'] as const
 const PROVIDERS = ['hashicorp/null', `${HOSTS[1]}/payments/ledger`, `${HOSTS[1]}/search/index`] as const
-const page = readFileSync(new URL('../../docs/access.md', import.meta.url), 'utf8')
 const opened = new AsyncDisposableStack()
 let mirror: LocalMirror
-
-function blocksOf(heading: string): string[] {
-  const section = page.split(/^## /m).find((each) => each.startsWith(heading)) ?? ''
-  return [...section.matchAll(/^```\w+\n(.*?)^```$/gms)].map(([, text = '']) => text)
-}
 
 /** Runs the commands that create tokens, and gives the mirror the configuration with their digests. */
 async function configure(commands: string, yaml: string): Promise<string[]> {
@@ -53,16 +47,13 @@ describe.runIf(terraformAvailable())('the set-ups of docs/access.md work as they
   })
   afterAll(() => opened.disposeAsync())
 
-  test('one team with one token', async () => {
-    const [commands = '', yaml = '', client = ''] = blocksOf('One team')
-    const [token] = await configure(commands, yaml)
-    expect(await installs(PROVIDERS[0], { cliConfig: adapt(client, token) })).toBe(true)
-    expect((await mirror.index(PROVIDERS[0])).status).toBe(401)
-  })
-
-  test('two teams', async () => {
-    const [commands = '', yaml = '', client = ''] = blocksOf('Two teams')
+  test('each of two teams installs the common providers and its own', async () => {
+    const [commands = '', yaml = ''] = ['sh', 'yaml'].flatMap((kind) => blocksOf('access.md', kind, 'Static tokens'))
+    const client = ['Network mirror', 'Credentials']
+      .map((part) => blocksOf('client-configuration.md', 'hcl', part)[0])
+      .join('')
     const tokens = await configure(commands, yaml)
+    expect((await mirror.index(PROVIDERS[0])).status).toBe(401)
     const tried = tokens.flatMap((token) =>
       PROVIDERS.map((each) => installs(each, { cliConfig: adapt(client, token) })),
     )

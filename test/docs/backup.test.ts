@@ -1,5 +1,4 @@
 import { execFile } from 'node:child_process'
-import { readFileSync } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { Readable } from 'node:stream'
@@ -12,9 +11,10 @@ import { fetchModule } from '../fixtures/module-client.ts'
 import { useEngine } from '../server/fleet/fleet.suite.ts'
 import { cacheWidget, download, jobEnd, operate, publishWidget } from '../server/fleet/fleet-client.ts'
 import { NET, publishNet, WIDGET } from '../server/fleet/fleet-fixture.ts'
+import { blocksOf } from './guide.ts'
 
-const PAGE = readFileSync(new URL('../../docs/backup.md', import.meta.url), 'utf8')
-const [BACK_UP = '', RESTORE = ''] = Array.from(PAGE.matchAll(/```sh\n(.*?)```/gs), ([, script]) => script)
+const [BACK_UP = '', RESTORE = ''] = blocksOf('operations.md', 'sh', 'Back up')
+
 const openFleet = useEngine('memory')
 
 async function addModuleAndPin(mirror: TestMirror): Promise<void> {

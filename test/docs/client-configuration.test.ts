@@ -1,30 +1,15 @@
-import { readFileSync } from 'node:fs'
-import { mkdir } from 'node:fs/promises'
-import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { parse } from 'yaml'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, createWorkspace, terraformAvailable } from '../fixtures/terraform-cli.ts'
-import { makeTempFolder } from '../server/store/temp-folder.ts'
+import { blocksOf } from './guide.ts'
 
 const REGISTRY = 'registry.terraform.io'
 const EXAMPLE = 'https://mirror.example.com:8443/'
 const INSTALLED = `${REGISTRY}/hashicorp/null/3.2.4/${CURRENT_PLATFORM}`
-const page = readFileSync(new URL('../../docs/client-configuration.md', import.meta.url), 'utf8')
-
-/** Blocks of one language, each with the heading above it. */
-function blocksOf(language: string) {
-  const pattern = new RegExp(`^\`\`\`${language}\\n(.*?)^\`\`\`$`, 'gms')
-  return [...page.matchAll(pattern)].map(([, text = ''], index, { [index]: match }) => {
-    const heading = page
-      .slice(0, match?.index)
-      .match(/^## .*$/gm)
-      ?.at(-1)
-      ?.slice(3)
-    return { name: `${index + 1}, ${heading}`, text }
-  })
-}
+const PAGE = 'client-configuration.md'
+const CREDENTIALS = blocksOf(PAGE, 'hcl', 'Credentials').join('')
+const SETUPS = blocksOf(PAGE, 'hcl').filter((block) => block !== CREDENTIALS)
 
 let origin: TestOrigin
 let mirror: TestMirror
@@ -39,21 +24,9 @@ afterAll(async () => {
   await origin?.[Symbol.asyncDispose]()
 })
 
-/** A block as a reader would have it, with the address of the mirror here. */
-async function adapt(text: string, folder: string): Promise<string> {
-  const cache = join(folder, 'plugin-cache')
-  await mkdir(cache, { recursive: true })
-  const { host } = new URL(mirror.url)
-  return text
-    .replaceAll(EXAMPLE, mirror.url)
-    .replaceAll(new URL(EXAMPLE).host, host)
-    .replaceAll('/path/to/plugin-cache', cache)
-}
-
 describe.skipIf(terraformAvailable() === undefined)('the client configurations of docs/client-configuration.md', () => {
-  test.for(blocksOf('hcl'))('terraform installs with block $name', async ({ text }) => {
-    await using folder = await makeTempFolder()
-    const cliConfig = await adapt(text, folder.path)
+  test.for(SETUPS)('terraform installs with setup %$', async (setup) => {
+    const cliConfig = (setup + CREDENTIALS).replaceAll(new URL(EXAMPLE).host, new URL(mirror.url).host)
     const providers = { null: { source: 'hashicorp/null' } }
     // Past the mirror there is nothing: what does not come from it fails.
     const env = { HTTPS_PROXY: 'http://127.0.0.1:9' }
@@ -65,7 +38,7 @@ describe.skipIf(terraformAvailable() === undefined)('the client configurations o
   })
 
   test('the command that records more platforms does', async () => {
-    const [command = ''] = blocksOf('sh').map(({ text }) => text.trim())
+    const [command = ''] = blocksOf(PAGE, 'sh', 'Lock files').map((text) => text.trim())
     const [, ...args] = command.replaceAll(EXAMPLE, mirror.url).split(' ')
     const providers = { null: { source: 'hashicorp/null' } }
     await using workspace = await createWorkspace({ providers, cliConfig: '', caPem: mirror.caPem })
@@ -75,13 +48,6 @@ describe.skipIf(terraformAvailable() === undefined)('the client configurations o
   })
 
   test('a token of the client is in no log', () => {
-    expect(mirror.logText).not.toContain('the-token')
-  })
-})
-
-describe('the CI snippets', () => {
-  test.each(blocksOf('yaml'))('are YAML that sets both variables: $name', ({ text }) => {
-    expect(() => parse(text)).not.toThrow()
-    for (const name of ['TF_CLI_CONFIG_FILE:', 'SSL_CERT_FILE:', 'terraform init']) expect(text).toContain(name)
+    expect(mirror.logText).not.toContain('YOUR_TOKEN')
   })
 })

@@ -11,9 +11,10 @@ import { PROGRAM } from '../programs.ts'
 
 type Variables = Readonly<Record<string, string>>
 
-/** The code blocks of a page in `docs`, in one language. */
-export function blocksOf(page: string, language: string): string[] {
-  const markdown = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8')
+/** The code blocks in one language of a page in `docs`, or of the section whose heading begins with `heading`. */
+export function blocksOf(page: string, language: string, heading = ''): string[] {
+  const sections = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8').split(/^## /m)
+  const markdown = sections.filter((section) => section.startsWith(heading)).join('')
   return Array.from(
     markdown.matchAll(new RegExp(`^\`\`\`${language}\n(.*?)^\`\`\`$`, 'gms')),
     ([, block = '']) => block,

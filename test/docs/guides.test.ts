@@ -1,5 +1,5 @@
 import { cp, mkdir, readFile } from 'node:fs/promises'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import { zipSync } from 'fflate'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { parse, stringify } from 'yaml'
@@ -45,8 +45,8 @@ const server = (name: string) => Machine.create(join(folder, name), S3_ENV)
 /** A machine whose proxy lets it reach nothing but localhost. */
 const client = (name: string) => Machine.create(join(folder, name), runner.env)
 
-/** Writes a guide's `config.yaml` with free loopback ports, and the test origin in place of the Internet. Returns the mirror's host. */
-async function configure(machine: Machine, yaml: string): Promise<string> {
+/** Writes a guide's `config.yaml` with free loopback ports, and the test origin in place of the Internet. Returns a function that puts those ports into a script. */
+async function configure(machine: Machine, yaml: string): Promise<(script: string) => string> {
   const [port, adminPort] = await freePorts(2)
   const config = parse(yaml)
   config.publicUrl = `https://localhost:${port}/`
@@ -55,11 +55,13 @@ async function configure(machine: Machine, yaml: string): Promise<string> {
   if (config.mode !== 'sealed') {
     const { address } = origin
     config.upstream = { caFile: join(folder, 'origin', 'ca.pem') }
-    config.origins = Object.fromEntries(REGISTRIES.map((host) => [host, { address }]))
+    config.origins = { ...config.origins, ...Object.fromEntries(REGISTRIES.map((host) => [host, { address }])) }
+    for (const identity of config.auth?.identities ?? []) identity.address = address
     if (config.git) Object.assign(config.git['github.com'], { address, url: 'https://github.com/git/' })
   }
   await machine.write('config.yaml', stringify(config))
-  return `localhost:${port}`
+  return (script) =>
+    script.replaceAll(/\w+\.example\.com:(844[34])/g, (_, old) => `localhost:${old === '8443' ? port : adminPort}`)
 }
 
 /** Makes the machine's command look installed. The script then replaces it, instead of writing to /usr/local/bin. */
@@ -67,8 +69,8 @@ async function keepInstallsIn(machine: Machine): Promise<void> {
   await mkdir(join(machine.home, 'bin/.terramirror'))
 }
 
-function copy(name: string, from: Machine, to: Machine): Promise<void> {
-  return cp(join(from.home, name), join(to.home, name), { recursive: true })
+function copy(path: string, from: Machine, to: Machine): Promise<void> {
+  return cp(join(from.home, path), join(to.home, basename(path)))
 }
 
 describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the guides work as written', () => {
@@ -91,44 +93,41 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
   afterAll(() => opened.disposeAsync())
 
   // The packaging tests cover the blocks that install the program.
-  test('a company mirror, and a sealed mirror that it fills', { timeout: TIMEOUT_MS }, async () => {
-    const [, createToken = '', start = '', createFiles = '', connect = '', exec = ''] = blocksOf(
-      'company-setup.md',
-      'sh',
-    )
+  test('a company mirror, a published module, and a sealed mirror', { timeout: TIMEOUT_MS }, async () => {
+    const [createToken = '', start = ''] = blocksOf('company-setup.md', 'sh')
     const [online, laptop] = [await server('online'), await client('laptop')]
     const printed = await online.run(createToken)
     const [TERRAMIRROR_TOKEN = ''] = /tmr_[\w-]{43}/.exec(printed) ?? []
     const [digest = ''] = /[0-9a-f]{64}/.exec(printed) ?? []
-    const host = await configure(
-      online,
-      blocksOf('company-setup.md', 'yaml')
-        .join('')
-        .replace(/(9f2c)+/, digest),
-    )
+    const settings = blocksOf('company-setup.md', 'yaml').join('').replace('auth:\n  identities', '  identities')
+    const atOnline = await configure(online, settings.replace(/(9f2c)+/, digest))
     await online.write('github-token', 'github-secret\n')
     await using _ = await online.serve(start)
-    await online.run(createFiles)
-    await copy('client', online, laptop)
-    for (const name of ['exec', 'files']) await laptop.write(`${name}/main.tf`, PROVIDER + MODULES)
-    await keepInstallsIn(laptop)
-    const execHere = exec.replace('mirror.example.com:8443', host)
-    expect(await laptop.run(`cd exec\n${execHere}`, { TERRAMIRROR_TOKEN })).toContain(INITIALIZED)
-    expect(await laptop.run(`cd files\n${connect}`, { TERRAMIRROR_TOKEN })).toContain(INITIALIZED)
 
-    const [warm = '', exportAll = '', , , startSealed = '', importAll = '', ...rest] = blocksOf('air-gapped.md', 'sh')
-    const [createSealedFiles = '', connectSealed = '', exportNews = ''] = rest
+    const [install = '', , exec = ''] = blocksOf('laptop.md', 'sh')
+    const [publish = ''] = blocksOf('in-house.md', 'sh').join('').split('\n')
+    const [published = ''] = /^module .*/ms.exec(blocksOf('in-house.md', 'hcl').join('')) ?? []
+    const TERRAMIRROR_ADMIN_TOKEN = (await online.run('cat data/state/admin-token')).trim()
+    await copy('data/trust/ca.pem', online, laptop)
+    await keepInstallsIn(laptop)
+    await laptop.write('network/main.tf', 'locals {}\n')
+    await laptop.run(atOnline(install + publish), { TERRAMIRROR_ADMIN_TOKEN })
+    await laptop.write('main.tf', PROVIDER + MODULES + published)
+    expect(await laptop.run(exec, { TERRAMIRROR_TOKEN })).toContain('Downloading tf.acme.example/team/network/aws')
+
+    const [warm = '', exportAll = '', startSealed = '', importAll = '', connect = ''] = blocksOf('air-gapped.md', 'sh')
     const [sealed, inside] = [await server('sealed'), await client('inside')]
-    await online.write('infra/main.tf', PROVIDER + MODULES)
-    const exported = await online.run(warm + exportAll + exportNews)
+    await online.write('infra/main.tf', PROVIDER + MODULES + published)
+    const exported = await online.run(warm + exportAll + blocksOf('air-gapped.md', 'sh', 'Keep it').join(''))
     await copy('mirror.tar', online, sealed)
-    await configure(sealed, blocksOf('air-gapped.md', 'yaml').join(''))
+    const atSealed = await configure(sealed, blocksOf('air-gapped.md', 'yaml').join(''))
     await using mirror = await sealed.serve(startSealed)
     expect(mirror.output).toContain('sealed')
-    expect(exported).toContain((await sealed.run(importAll + createSealedFiles)).slice(0, 64))
-    await copy('client', sealed, inside)
-    await inside.write('main.tf', PROVIDER + MODULES)
-    expect(await inside.run(connectSealed)).toContain(INITIALIZED)
+    expect(exported).toContain((await sealed.run(importAll)).slice(0, 64))
+    await copy('data/trust/ca.pem', sealed, inside)
+    await keepInstallsIn(inside)
+    await inside.write('main.tf', PROVIDER + MODULES + published)
+    expect(await inside.run(atSealed(connect))).toContain(INITIALIZED)
   })
 
   test('CI jobs that authenticate with OIDC', { timeout: TIMEOUT_MS }, async () => {

@@ -1,14 +1,14 @@
 import { readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
-import { formatFigures, formatSummary, parseFigures, replaceSections } from '../bench/report.ts'
+import { formatFigures, parseFigures, replaceSections, replaceSummary } from '../bench/report.ts'
 import { told } from '../bench/row.ts'
 
 const read = (page: string): string => readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8')
-const sections = parseFigures(read('performance-figures.md'))
+const sections = parseFigures(read('internals/performance-figures.md'))
 
 test('both pages are what the benchmark writes from their figures', () => {
-  expect(formatFigures(sections)).toBe(read('performance-figures.md'))
-  expect(formatSummary(sections)).toBe(read('performance.md'))
+  expect(formatFigures(sections)).toBe(read('internals/performance-figures.md'))
+  expect(replaceSummary(read('comparison.md'), sections)).toBe(read('comparison.md'))
 })
 
 test('a section that is measured again replaces only itself', () => {
@@ -25,6 +25,6 @@ test('the size of a machine follows from a morning of CI', () => {
     told('cached, peak memory', '150 MB'),
     told('cold, peak memory', '200 MB'),
   ]
-  const page = formatSummary(replaceSections(sections, [{ title: 'A morning of CI', method: '', rows }]))
+  const page = replaceSummary('', replaceSections(sections, [{ title: 'A morning of CI', method: '', rows }]))
   expect(page).toContain('| 13000 | 2600 | 25 Gbit/s | 7 | 7 x 256 MiB |')
 })

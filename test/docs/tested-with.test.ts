@@ -7,9 +7,9 @@ const at = (path: string) => new URL(`../../${path}`, import.meta.url)
 const read = (path: string) => readFileSync(at(path), 'utf8')
 
 /** Each as `Terraform 1.15`. */
-const named = /^\| every CI run \| (.+) \|$/m.exec(read('docs/compatibility.md'))?.[1]?.split(', ')
+const named = /^\| every CI run \| (.+) \|$/m.exec(read('docs/limits.md'))?.[1]?.split(', ')
 
-test('docs/compatibility.md names the clients that CI installs', () => {
+test('docs/limits.md names the clients that CI installs', () => {
   const products: Readonly<Record<string, string>> = { terraform: 'Terraform', opentofu: 'OpenTofu' }
   const installed = [...read('test/install-clients.sh').matchAll(/\binstall (terraform|opentofu) =([\d.]+)/g)]
   expect(installed.length).toBeGreaterThan(1)
@@ -17,7 +17,7 @@ test('docs/compatibility.md names the clients that CI installs', () => {
 })
 
 test.runIf(requires('build/clients', existsSync(at('build/clients'))))(
-  'docs/compatibility.md names the clients that this test run has, and no others',
+  'docs/limits.md names the clients that this test run has, and no others',
   () => {
     const found = findClients().map(({ product, version }) => `${product} ${version.split('.', 2).join('.')}`)
     expect(new Set(named)).toEqual(new Set(found))

@@ -41,7 +41,7 @@ const explained = [
   }),
 ]
 
-/** What the mirror logs in troubles that docs/errors.md explains by their code. */
+/** What the mirror logs in troubles that the page explains by their code. */
 const LOGGED: Readonly<Record<string, string>> = {
   'unknown-authority': "INFO a client aborted the TLS handshake: does it trust the mirror's CA?",
   'wrong-path':
@@ -122,7 +122,7 @@ describe.skipIf(!ready)('the texts of docs/troubleshooting.md', () => {
 })
 
 describe('the lines of a mirror that does not start', () => {
-  const [, table = ''] = page.split('## The mirror does not start')
+  const [, table = ''] = /## The mirror does not start(.*?)^## /ms.exec(page) ?? []
   const quoted = [...table.matchAll(/^\| `(.+?)` \|/gm)].map(([, line = '']) => line)
   const lines: string[] = []
 

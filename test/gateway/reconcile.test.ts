@@ -36,7 +36,7 @@ describe('classes', () => {
 
   test('the claimed features are sorted, and are those that the manual lists', () => {
     const names = statusOf(plan([]), 'GatewayClass ours').supportedFeatures.map(({ name }: Resource) => name)
-    const page = readFileSync(new URL('../../docs/gateway.md', import.meta.url), 'utf8')
+    const page = readFileSync(new URL('../../docs/internals/gateway.md', import.meta.url), 'utf8')
     const rows =
       page
         .split('## Conformance')[1]

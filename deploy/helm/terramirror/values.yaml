@@ -142,7 +142,7 @@ httpRoute:
   # HTTPRoute rules without backendRefs. Default: only the client protocols.
   rules: []
 
-# Publishes the mirror through a Gateway of its own. The CRDs are installed separately (docs/gateway.md).
+# Publishes the mirror through a Gateway of its own. The CRDs are installed separately (docs/kubernetes.md).
 gateway:
   enabled: false
   # Required: the name that clients use.

@@ -1,4 +1,4 @@
-# Publishes the mirror of ../base through Terramirror's own gateway. See docs/gateway.md.
+# Publishes the mirror of ../base through Terramirror's own gateway. See docs/kubernetes.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

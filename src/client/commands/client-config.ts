@@ -158,7 +158,7 @@ function printInstallerConfiguration({ baseUrl, programs, hasOwnAuthority, needs
     throw wrongUse('the mirror serves no programs; add "programs: {}", or pass its configuration with --config')
   process.stdout.write(formatInstallerConfiguration(baseUrl, programs))
   const needs = [needsCredentials && 'a token', hasOwnAuthority && "the mirror's CA"].filter(Boolean).join(' and ')
-  if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/programs.md#other-installers\n`)
+  if (needs) process.stderr.write(`Installers also need ${needs}; see ${baseUrl}docs/other-tools.md#version-managers\n`)
 }
 
 /** A configuration comes before a login, because an operator who has both means the configuration. */

@@ -2,18 +2,12 @@ import { readdir, readFile } from 'node:fs/promises'
 
 /** The pages that the mirror's own page links to, the most needed first. */
 const PAGES: readonly ManualPage[] = [
-  { name: 'quick-start.md', title: 'Quick start' },
-  { name: 'exec.md', title: 'Run a command through the mirror' },
+  { name: 'laptop.md', title: 'Connect your laptop' },
   { name: 'ci.md', title: 'Use it in CI' },
-  { name: 'client-configuration.md', title: 'Client configuration' },
-  { name: 'protocols.md', title: 'Protocols' },
-  { name: 'modules.md', title: 'Modules' },
+  { name: 'client-configuration.md', title: 'Connect without the command' },
+  { name: 'other-tools.md', title: 'Terragrunt, scanners and other tools' },
+  { name: 'in-house.md', title: 'Publish your own providers and modules' },
   { name: 'troubleshooting.md', title: 'Troubleshooting' },
-  { name: 'errors.md', title: 'Errors' },
-  { name: 'configuration.md', title: 'Configuration' },
-  { name: 'operations.md', title: 'Operations' },
-  { name: 'security.md', title: 'Security model' },
-  { name: 'limits.md', title: 'Limits' },
 ]
 
 /** Files outside of `docs/` that the pages link to. */
@@ -29,16 +23,37 @@ export const OTHER_FILES = [
 /** Where the content of each former page is now. Links to the former page keep working. */
 const RENAMED: Readonly<Record<string, string>> = {
   'docs/README.md': 'README.md',
-  'docs/browsing.md': 'docs/console.md#catalog-and-manual',
-  'docs/git-hosts.md': 'docs/git.md#git-hosts',
+  'docs/architecture.md': 'docs/internals/architecture.md',
+  'docs/backup.md': 'docs/operations.md#back-up-and-restore',
+  'docs/browsing.md': 'docs/operations.md#catalog-and-manual',
+  'docs/client-behavior.md': 'docs/internals/client-behavior.md',
+  'docs/compatibility.md': 'docs/limits.md#tested-with',
+  'docs/console.md': 'docs/operations.md#console',
+  'docs/dependencies.md': 'docs/internals/dependencies.md',
+  'docs/doctor.md': 'docs/troubleshooting.md#doctor',
+  'docs/errors.md': 'docs/troubleshooting.md#error-codes',
+  'docs/fleet.md': 'docs/high-availability.md',
+  'docs/gateway.md': 'docs/kubernetes.md#the-built-in-gateway',
+  'docs/git.md': 'docs/origins.md#git-repositories',
+  'docs/git-hosts.md': 'docs/origins.md#git-hosts',
   'docs/git-sandbox.md': 'docs/security.md#git-sandbox',
+  'docs/glossary.md': 'docs/internals/README.md#terms-in-the-source',
   'docs/image.md': 'docs/install.md#container-image',
+  'docs/lock.md': 'docs/laptop.md#complete-lock-files-for-several-platforms',
+  'docs/login.md': 'docs/laptop.md#2-sign-in',
+  'docs/modules.md': 'docs/origins.md#registry-modules',
   'docs/offline-package.md': 'docs/install.md#offline-package',
-  'docs/prefetch.md': 'docs/warming.md#prefetching',
-  'docs/provider-registry-door.md': 'docs/protocols.md',
+  'docs/performance.md': 'docs/comparison.md#performance',
+  'docs/performance-figures.md': 'docs/internals/performance-figures.md',
+  'docs/prefetch.md': 'docs/operations.md#warming-and-prefetching',
+  'docs/programs.md': 'docs/origins.md#programs',
+  'docs/protocols.md': 'docs/internals/protocols.md',
+  'docs/provider-registry-door.md': 'docs/internals/protocols.md',
+  'docs/warming.md': 'docs/air-gapped.md#what-warm-reads',
   'docs/releasing.md': 'CONTRIBUTING.md#releasing',
-  'docs/adr/0003-own-version-order.md': 'docs/adr/0003-versions-by-semver.md',
-  'docs/adr/0010-hcl-by-tree-sitter.md': 'docs/adr/0010-own-hcl-reader.md',
+  'docs/adr/': 'docs/internals/adr/README.md',
+  'docs/adr/0003-own-version-order.md': 'docs/internals/adr/0003-versions-by-semver.md',
+  'docs/adr/0010-hcl-by-tree-sitter.md': 'docs/internals/adr/0010-own-hcl-reader.md',
 }
 
 export interface ManualPage {
@@ -77,5 +92,5 @@ export class Manual {
 
 /** The path that a page has today. For a page that became a section of another, it ends with `#` and that section. */
 export function currentPath(path: string): string {
-  return RENAMED[path] ?? path
+  return RENAMED[path] ?? path.replace(/^docs\/adr\//, 'docs/internals/adr/')
 }

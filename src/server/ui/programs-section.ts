@@ -10,7 +10,7 @@ export function programsSection(baseUrl: URL, programs: readonly string[]): Mark
 <div class="content">
 <p>This mirror also serves ${programs.join(', ')}. With the variables of <a href="#exec"><code>exec</code></a>, this command downloads a program and verifies its signature.</p>
 ${codeBlock({ caption: 'With Terramirror', code: `terramirror install ${programs[0]}@latest\n` })}
-<p>Version managers work too. <a href="${baseUrl.href}docs/programs.md#other-installers">The manual</a> explains how they get a token and trust a private CA.</p>
+<p>Version managers work too. <a href="${baseUrl.href}docs/other-tools.md#version-managers">The manual</a> explains how they get a token and trust a private CA.</p>
 ${codeBlock({ caption: 'With a version manager', code: formatInstallerConfiguration(baseUrl.href, programs) })}
 </div>
 </section>`

@@ -21,7 +21,7 @@ import {
 } from './installation.ts'
 import { replicas } from './kubelet.ts'
 
-/* `npm run bench:gateway`: prints the figures of docs/gateway.md with their targets. It needs curl and a quiet machine. */
+/* `npm run bench:gateway`: prints the figures of docs/internals/gateway.md with their targets. It needs curl and a quiet machine. */
 
 const TRAEFIK_PORT = 9443
 

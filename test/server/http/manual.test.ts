@@ -15,7 +15,8 @@ const PUBLISHED = `
   adr/0010-hcl-by-tree-sitter adr/0010-own-hcl-reader adr/0011-inventory-in-memory adr/0012-what-is-evicted-and-when
   adr/0013-jobs-are-journals adr/0014-an-admin-api-of-its-own adr/0015-an-import-is-another-way-to-ask
   adr/0016-who-asks-comes-first adr/0017-a-gateway-without-a-leader adr/0018-a-bucket-behind-the-folders
-  adr/0019-git-refs-move-last adr/0020-memory-of-downloads adr/0021-a-launcher-starts-git`
+  adr/0019-git-refs-move-last adr/0020-memory-of-downloads adr/0021-a-launcher-starts-git programs
+  adr/0022-built-in-mirror-instances laptop origins other-tools`
   .trim()
   .split(/\s+/)
   .map((name) => `docs/${name}.md`)

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { commandOf, finish, Laptop, LOCK_FILE } from '../../client/laptop.ts'
 import { findClients } from '../../clients.ts'
+import { blocksOf } from '../../docs/guide.ts'
 import { askAdmin } from '../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
 import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
@@ -141,10 +142,8 @@ describe.runIf(requires('terraform', clients.length > 0))('real clients', () => 
   test.runIf(requires('terraform-provider-random', realProvider !== undefined))(
     'the commands of docs/in-house.md lead a real provider and a module to a plan',
     async () => {
-      const page = readFileSync(new URL('../../../docs/in-house.md', import.meta.url), 'utf8')
-      const [shell = '', hcl = ''] = ['sh', 'hcl'].map((kind) => page.split(`\`\`\`${kind}\n`)[1]?.split('```')[0])
-      const [configure = '', , ...commands] = shell.trim().split('\n')
-      expect(commands.length + 2).toBeLessThanOrEqual(5)
+      const [shell = '', hcl = ''] = ['sh', 'hcl'].map((kind) => blocksOf('in-house.md', kind)[0])
+      const { origins } = parse(blocksOf('company-setup.md', 'yaml', '7. Add a private registry').join(''))
       const [client] = clients
       if (client === undefined) return
       await using laptop = await Laptop.create(client)
@@ -155,13 +154,15 @@ describe.runIf(requires('terraform', clients.length > 0))('real clients', () => 
         join(cwd, 'dist'),
         await release('1.0.0', { type: 'random', platforms: [CURRENT_PLATFORM], program, sums: true }),
       )
-      await finish(laptop.start(['sh', '-c', configure], { cwd }))
-      const config = { ...parse(await readFile(join(cwd, 'config.yaml'), 'utf8')), mode: 'sealed' }
+      const config = { origins, mode: 'sealed' }
       await using own = await startMirror({ origin: NO_ORIGIN, config })
       await expect.poll(() => own.logText).toContain('the mirror signs the providers')
       await laptop.use(own)
-      for (const command of commands.filter((line) => line.startsWith('terramirror publish'))) {
-        const [, , path = '', ...rest] = command.replace('tool', 'random').replace(/ *#.*/, '').split(' ')
+      for (const command of shell.trim().split('\n')) {
+        const [, , path = '', ...rest] = command
+          .replace('tool', 'random')
+          .replace(/ --server.*/, '')
+          .split(' ')
         expect(await runCommand(await publishing(own, [join(cwd, path), ...rest]))).toMatchObject({ code: 0 })
       }
       expect(await laptop.exec([commandOf(client), 'init'], { cwd })).toMatchObject({ code: 0 })

@@ -112,7 +112,7 @@ describe('the manual', () => {
       if (id !== undefined) expect.soft(pages.get(path)?.includes(`id="${id}"`), link).toBe(true)
     }
     expect([...pages.keys()]).toEqual(
-      expect.arrayContaining(['/README.md', '/docs/fleet.md', '/docs/images/page-desktop.png']),
+      expect.arrayContaining(['/README.md', '/docs/high-availability.md', '/docs/images/page-desktop.png']),
     )
   }, 120_000)
 

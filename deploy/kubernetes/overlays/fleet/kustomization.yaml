@@ -1,5 +1,5 @@
 # Three replicas that share one S3 bucket, without persistent volumes (Kubernetes 1.30 or newer). Set your bucket in
-# config.yaml, and create the Secrets that docs/kubernetes.md names.
+# config.yaml, and create the Secrets that docs/high-availability.md names.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ci

@@ -26,7 +26,7 @@ export interface AnnouncedDeletionsParts {
 
 /**
  * Deletes objects that another replica may start to need at any moment. A name is announced from before the decision to delete
- * it until no DELETE request for it can arrive anymore. docs/adr/0024-deletions-are-announced.md explains why that is enough.
+ * it until no DELETE request for it can arrive anymore. docs/internals/adr/0024-deletions-are-announced.md explains why that is enough.
  * Methods throw MirrorError `BUCKET_UNAVAILABLE` and `BUCKET_REFUSED`.
  */
 export class AnnouncedDeletions {

@@ -66,7 +66,7 @@ ${originSelect(page, query.origin)}
 <button class="primary">Search</button>
 </form>
 ${page.rows.length === 0 ? nothingFound(visit, kind, page) : html`${list}${pager(url, summary, page)}`}
-${!visit.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${visit.site.root}docs/console.md#who-sees-what">Operators can change this.</a></p>`}`
+${!visit.listsAll && kind !== 'program' && html`<p class="note">Only items from registry.terraform.io and registry.opentofu.org are listed. <a href="${visit.site.root}docs/operations.md#catalog-and-manual">Operators can change this.</a></p>`}`
 }
 
 /** The newest cached version, and how many there are. */

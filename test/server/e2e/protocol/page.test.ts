@@ -191,7 +191,7 @@ describe('/docs/', () => {
         reached.add(new URL(link, `https://mirror/${path}`).pathname)
       }
     }
-    expect([...reached]).toEqual(expect.arrayContaining(['/README.md', '/config.example.yaml', '/docs/monitoring.md']))
+    expect([...reached]).toEqual(expect.arrayContaining(['/docs/install.md', '/docs/policies.md']))
     for (const path of reached) {
       const { status, body } = await mirror.ask(path)
       expect([path, status, body.toString()]).toEqual([path, 200, await readFile(new URL(`..${path}`, manual), 'utf8')])
@@ -199,7 +199,7 @@ describe('/docs/', () => {
   })
 
   test.each([
-    ['/docs/provider-registry-door.md', 'protocols.md'],
+    ['/docs/provider-registry-door.md', 'internals/protocols.md'],
     ['/docs/README.md', '../README.md'],
   ])('links to the former page %s lead to %s', async (path, current) => {
     const { status, body } = await mirror.ask(path)
