@@ -36,7 +36,7 @@ test('the commands back up a running mirror without its secrets, and restore it'
   const digest = await publishWidget(origin, '1.0.0')
   publishNet(origin, '1.0.0')
   await using mirror = await startMirror({ origin })
-  await download(mirror, '1.0.0')
+  expect(await download(mirror, '1.0.0')).toBe(digest)
   await addModuleAndPin(mirror)
   const [BACKUP, folder] = [join(mirror.folder, 'backup.tar'), join(mirror.folder, 'restored')]
   const restoredDir = join(folder, relative(mirror.folder, mirror.dataDir))
