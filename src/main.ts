@@ -1,92 +1,33 @@
 #!/usr/bin/env node
 import { existsSync, readFileSync } from 'node:fs'
-import { Command, CommanderError } from 'commander'
+import { CommanderError } from 'commander'
 import type { Log } from './base/log.ts'
 import { pinProgramFiles } from './base/runtime/program-files.ts'
 import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
-import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
-import { addClientConfig } from './client/commands/client-config.ts'
 import { CommandError } from './command-line/command-error.ts'
-import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
-import { HELP_LAYOUT } from './command-line/help.ts'
-import { addLazyCommands } from './command-line/lazy-commands.ts'
+import { type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
 import { reportFailure } from './command-line/report-failure.ts'
 import { describeConfig } from './config/describe.ts'
-import { findNearestWord } from './config/nearest-word.ts'
 import { hasEndMarker, watchFile } from './config/watch.ts'
-import { addDoctor } from './doctor/command.ts'
-import { addGateway } from './gateway/command.ts'
-import { addCompletion } from './operator/commands/completion.ts'
-import { addConfig } from './operator/commands/config.ts'
-import { OPERATOR_COMMANDS } from './operator/commands/operator-commands.ts'
-import { addToken } from './operator/commands/token.ts'
+import { createProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
 
 /** npm and sudo forward a signal that the whole process group got, so a repetition within this time does not count. */
 const SAME_SIGNAL_MS = 500
 /** Running downloads get this long when the process is told to stop. */
 const STOP_GRACE_MS = 30_000
-/** For people who expect an option for each setting. */
-const HOW_TO_SET = 'pass settings like this: --set listen.port=9000'
-
-/** The first line of `terramirror` alone: many try that to see what there is. */
-const NO_COMMAND =
-  'No command: running the mirror, as "terramirror serve" does. "terramirror --help" lists the commands.\n'
 
 const { version } = JSON.parse(readFileSync(new URL('package.json', PROJECT_FOLDER), 'utf8')) as { version: string }
 /** The build leaves it beside this file. */
 const COMMIT = new URL('commit.txt', import.meta.url)
 
-const program = new Command('terramirror')
-  .description(
-    'A caching pull-through mirror for Terraform and OpenTofu that verifies everything it serves.\nWithout a command it runs the mirror, as "terramirror serve" does.',
-  )
-  .version(existsSync(COMMIT) ? `${version} (commit ${readFileSync(COMMIT, 'utf8')})` : version)
-  .exitOverride()
-  .configureHelp(HELP_LAYOUT)
-
-addConfigOptions(program.command('serve', { isDefault: true }))
-  .description('run the mirror (the default command)')
-  // What is no command comes here, because it is the default.
-  .argument('[nothing...]')
-  .usage('[options]')
-  .showHelpAfterError(`(${HOW_TO_SET})`)
-  .action(async ([unknown]: string[], options: ConfigOptions) => {
-    if (unknown !== undefined) program.error(`error: ${explainUnknown(unknown)}`, { exitCode: 2 })
-    if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)
-    await serve(options)
-  })
-
-addConfigOptions(program.command('healthcheck'))
-  .description('check the health of the local mirror that uses this configuration; exit code 1 if it is not healthy')
-  .action(async (options: ConfigOptions) => {
-    const { findHealthProblem } = await import('./server/startup/health-check.ts')
-    const problem = await findHealthProblem(await loadConfigFor(options))
-    if (problem === undefined) return
-    process.stderr.write(`terramirror: ${problem}\n`)
-    process.exitCode = 1
-  })
-
-// The arguments of `exec` are another program's, and name none of our commands.
 const args = process.argv.slice(2)
-const words = args[0] === 'exec' ? args.slice(0, 1) : args
-await addLazyCommands(program, CLIENT_COMMANDS, words)
-addClientConfig(program)
-addConfig(program)
-addDoctor(program)
-addGateway(program)
-addToken(program)
-await addLazyCommands(program, OPERATOR_COMMANDS, words)
-await addCompletion(program, words)
-
-/** A setting without its option comes from `npm start --set …`: npm keeps options for itself. */
-function explainUnknown(word: string): string {
-  if (word.includes('=')) return `'${word}' must follow --set; with npm: npm start -- --set ${word}`
-  if (program.args[0] === 'serve') return `serve does not accept '${word}'; ${HOW_TO_SET}`
-  const names = program.commands.map((command) => command.name())
-  const nearest = findNearestWord(word, names)
-  return `unknown command '${word}'; ${nearest === undefined ? `the commands are ${names.join(', ')}` : `did you mean ${nearest}?`}`
-}
+const program = await createProgram({
+  version: existsSync(COMMIT) ? `${version} (commit ${readFileSync(COMMIT, 'utf8')})` : version,
+  // The arguments of `exec` are another program's, and name none of our commands.
+  words: args[0] === 'exec' ? args.slice(0, 1) : args,
+  serve,
+})
 
 /** Serves until SIGTERM or SIGINT, then stops in good order. A second signal ends it at once. */
 async function serve(options: ConfigOptions): Promise<void> {

@@ -9,7 +9,8 @@ const SHARED = ['command-line', 'config', 'admin-api', 'terraform', 'base']
 /** What each entry of `src/` may import. */
 const PARTS: Readonly<Record<string, readonly string[]>> = {
   'terramirror.ts': ['main.ts', 'client', 'base'],
-  'main.ts': ['server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
+  'main.ts': ['program.ts', 'server', ...SHARED],
+  'program.ts': ['server', 'client', 'operator', 'doctor', 'gateway', ...SHARED],
   server: ['config', 'admin-api', 'terraform', 'base'],
   client: ['server', ...SHARED],
   operator: ['client', ...SHARED],

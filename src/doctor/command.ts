@@ -31,13 +31,13 @@ interface Options extends ConfigOptions {
 /** `terramirror doctor`: looks for what goes wrong in practice, whether the mirror runs or not. Changes nothing. */
 export function addDoctor(program: Command): void {
   addConfigOptions(program.command('doctor'))
-    .description('find common problems with a mirror and its clients, and say how to fix them')
+    .description('diagnose a mirror or a client, and suggest fixes')
     .option('--client-config <file>', 'also check this Terraform or OpenTofu CLI configuration, such as ~/.terraformrc')
     .option('--token-file <file>', 'show what the holder of this token or JWT would see; default: TERRAMIRROR_TOKEN')
     .option('--base-url <url>', 'the URL that clients use, which may be a reverse proxy; default: publicUrl')
     .option(
       '--provider <address>',
-      'a provider to request from its origin, HOST/NAMESPACE/TYPE; may be repeated',
+      'a provider to request from its origin, HOST/NAMESPACE/TYPE; repeatable',
       collect,
       [],
     )

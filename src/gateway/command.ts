@@ -25,21 +25,21 @@ export function addGateway(program: Command): void {
   const logLevel = new Option('--log-level <level>', 'how much to log')
   program
     .command('gateway')
-    .description('expose a mirror in Kubernetes: a small implementation of the Gateway API')
+    .description('expose a mirror in Kubernetes through the Gateway API')
     .option('--controller-name <name>', 'serve GatewayClasses with this name', controller, 'terramirror.dev/gateway')
     .addOption(serviceType.choices(['ClusterIP', 'LoadBalancer']).default('ClusterIP'))
-    .option('--certificate-domain <domain>', 'a domain for generated certificates; may be repeated', repeated(name))
+    .option('--certificate-domain <domain>', 'a domain for generated certificates; repeatable', repeated(name))
     .option(
       '--authority-secret <name>',
       'the Secret for the CA of generated certificates',
       name,
       'terramirror-gateway-authority',
     )
-    .option('--watch-namespace <name>', 'serve only this namespace; may be repeated; default: all', repeated(name))
+    .option('--watch-namespace <name>', 'serve only this namespace; repeatable; default: all', repeated(name))
     .option('--namespace <name>', "the namespace of the gateway's pods; default: the current one", name)
     .option(
       '--pod-label <key=value>',
-      `a label that selects the gateway's pods; may be repeated; default: ${POD_LABEL}`,
+      `a label that selects the gateway's pods; repeatable; default: ${POD_LABEL}`,
       repeated(label),
     )
     .addOption(new Option('--kubeconfig <file>', "use this instead of the pod's service account").env('KUBECONFIG'))

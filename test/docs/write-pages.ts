@@ -1,4 +1,5 @@
 import { readFile, writeFile } from 'node:fs/promises'
+import { renderCommandsPage } from './commands-page.ts'
 import { renderConfigurationPage } from './configuration-page.ts'
 import { renderJsonSchemas } from './json-schemas.ts'
 import { renderMonitoringPage } from './monitoring-page.ts'
@@ -6,6 +7,7 @@ import { renderMonitoringPage } from './monitoring-page.ts'
 /** `npm run docs`: writes the pages, the parts of pages and the JSON Schemas that are made from the code. */
 const docs = new URL('../../docs/', import.meta.url)
 await writeFile(new URL('configuration.md', docs), renderConfigurationPage())
+await writeFile(new URL('commands.md', docs), await renderCommandsPage())
 const monitoring = new URL('monitoring.md', docs)
 await writeFile(monitoring, renderMonitoringPage(await readFile(monitoring, 'utf8')))
 for (const { file, text } of renderJsonSchemas()) await writeFile(file, text)

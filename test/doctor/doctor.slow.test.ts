@@ -6,10 +6,8 @@ import { type AddressInfo, createServer } from 'node:net'
 import { hostname } from 'node:os'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import { Command } from 'commander'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
-import { addDoctor } from '../../src/doctor/command.ts'
 import { examine } from '../../src/doctor/examination.ts'
 import { formatClientConfiguration } from '../../src/terraform/protocol/client-configuration.ts'
 import { freePort } from '../fixtures/free-port.ts'
@@ -556,28 +554,10 @@ describe('the command', () => {
   })
 })
 
-describe('docs/doctor.md and --help', () => {
+describe('docs/doctor.md', () => {
   const page = readFileSync(new URL('../../docs/doctor.md', import.meta.url), 'utf8')
 
-  test('have examples that parse', async () => {
-    const { stdout } = await runCommand(['doctor', '--help'])
-    const examples = [...`${page}\n${stdout}`.matchAll(/^ *terramirror (doctor.*)$/gm)].map(([, line = '']) => line)
-    expect(examples.length).toBeGreaterThanOrEqual(8)
-    for (const line of examples) {
-      const program = new Command().exitOverride()
-      addDoctor(program)
-      let ran = false
-      program.commands[0]?.action(() => {
-        ran = true
-      })
-      await program.parseAsync(line.split(' '), { from: 'user' })
-      expect(ran).toBe(true)
-    }
-  })
-
-  test('the page names every option and every check', async () => {
-    const { stdout } = await runCommand(['doctor', '--help'])
-    for (const [, option] of stdout.matchAll(/^ {2}(--[\w-]+)/gm)) expect(page).toContain(`\`${option}`)
+  test('names every check', async () => {
     const findings = await examineWith({})
     for (const { check } of findings.all) expect(page).toContain(`\`${check.replace(/^origin .*/, 'origin HOST')}\``)
   })

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: terramirror
-description: A caching pull-through mirror for Terraform and OpenTofu that verifies everything it serves
+description: A caching pull-through mirror for Terraform and OpenTofu
 type: application
 version: 0.1.0
 appVersion: 0.1.0

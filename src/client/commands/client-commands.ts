@@ -4,22 +4,22 @@ import type { LazyCommand } from '../../command-line/lazy-commands.ts'
 export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   {
     name: 'exec',
-    description: 'run terraform, tofu or any other command through a mirror, with no setup',
+    description: 'run terraform, tofu or any other command through a mirror',
     load: async () => (await import('./exec.ts')).defineExec,
   },
   {
     name: 'lock',
-    description: 'complete lock files for several platforms, without downloading providers',
+    description: 'complete lock files with the hashes of several platforms',
     load: async () => (await import('./lock.ts')).defineLock,
   },
   {
     name: 'install',
-    description: "install terraform, tofu or terragrunt through a mirror, and verify the maker's signature",
+    description: "download, verify and install terraform, tofu or terragrunt",
     load: async () => (await import('./install.ts')).defineInstall,
   },
   {
     name: 'login',
-    description: "sign in to a mirror with your company's OIDC provider, and make it the default",
+    description: "sign in to a mirror with your company's OIDC provider",
     load: async () => (await import('./login.ts')).defineLogin,
   },
   {
@@ -29,7 +29,7 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'local',
-    description: "show or stop the built-in mirror that exec uses without a team's mirror",
+    description: 'show or stop the built-in mirror of "terramirror exec"',
     load: async () => (await import('./local.ts')).defineLocal,
   },
 ]

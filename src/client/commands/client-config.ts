@@ -25,6 +25,7 @@ import {
   findAudience,
   formatJobConfiguration,
   type JobCredentials,
+  listJobIdentities,
 } from '../../terraform/protocol/job-client-configuration.ts'
 import { JOB_SYSTEMS, type JobSystem } from '../../terraform/protocol/job-system.ts'
 import { PROGRAM_NAMES } from '../../terraform/protocol/programs.ts'
@@ -35,20 +36,19 @@ import { addTrustOptions } from './connection-options.ts'
 import { explainDefault } from './mirror-options.ts'
 
 const EXAMPLES = `
-Protocols (choose one):
-  mirror  the network mirror protocol: official, for providers only
-  host    host blocks: providers and modules, lock files for all platforms, and the warnings of the registry
+Start with the default, a network_mirror block. It covers providers, and needs nothing installed on the client.
+To get modules, git sources and sign-in too, use "terramirror exec", which needs no configuration file.
+Use host blocks (--protocol host) only as a fallback, if you need modules and cannot install terramirror.
 
 Examples:
   terramirror client-config > ~/.terraformrc
   terramirror client-config --for tofu --direct --base-url https://mirror.example.com/ > ~/.tofurc
-  terramirror client-config --protocol host --config /etc/terramirror/config.yaml
-  terramirror client-config --protocol host --mirror https://mirror.example.com/
-  terramirror client-config --git gitconfig >> ~/.gitconfig
-  terramirror client-config --programs >> ~/.profile
-  terramirror client-config --token --protocol host > ~/.terraformrc
+  terramirror client-config --token --config /etc/terramirror/config.yaml
   terramirror client-config --job gitlab --token
   terramirror client-config --job github --jwt
+  terramirror client-config --programs >> ~/.profile
+  terramirror client-config --protocol host --mirror https://mirror.example.com/
+  terramirror client-config --git gitconfig >> ~/.gitconfig
 `
 
 const PROTOCOLS = ['mirror', 'host', 'both']
@@ -81,20 +81,20 @@ interface MirrorFacts {
 /** `terramirror client-config`: prints a CLI configuration for clients of this mirror, and nothing else, to stdout. */
 export function addClientConfig(program: Command): void {
   const command = addConfigOptions(program.command('client-config'))
-    .description('print a configuration for Terraform or OpenTofu that uses this mirror')
+    .description('print a CLI configuration for Terraform or OpenTofu')
     .addOption(
       new Option('--for <client>', 'the client that reads it').choices(['terraform', 'tofu']).default('terraform'),
     )
     .addOption(
-      new Option('--protocol <name>', 'how the client connects to the mirror').choices(PROTOCOLS).default('mirror'),
+      new Option('--protocol <name>', 'network mirror or host blocks; "both" is not recommended')
+        .choices(PROTOCOLS)
+        .default('mirror'),
     )
     .addOption(new Option('--door <name>', 'another name for --protocol').choices(PROTOCOLS).default('mirror'))
     .option('--direct', 'allow clients to fetch from the origin what this mirror does not serve', false)
     .option('--base-url <url>', 'the URL that clients use; default: publicUrl, otherwise this machine')
     .addOption(
-      new Option('--git <where>', 'print a configuration for git instead, for modules with git sources').choices(
-        GIT_TARGETS,
-      ),
+      new Option('--git <where>', 'print a configuration for git instead, or add it to --job').choices(GIT_TARGETS),
     )
     .addOption(
       new Option('--programs', 'print the settings of tfenv, tenv, mise and other installers instead').conflicts([
@@ -145,7 +145,7 @@ async function printConfiguration(options: Options): Promise<void> {
     )
   }
   if (text.includes(TOKEN_PLACEHOLDER)) {
-    process.stderr.write(`Replace ${TOKEN_PLACEHOLDER} with a token from the operator of the mirror.\n`)
+    process.stderr.write(`${TOKEN_PLACEHOLDER} is a placeholder. Each user replaces it with their own token.\n`)
   } else if (mirror.needsCredentials && !hasCredentials && username === '') {
     process.stderr.write(
       `This mirror ${mirror.wasQueried ? 'was queried with' : 'requires'} credentials; add --token, or --jwt for a job.\n`,
@@ -185,7 +185,7 @@ async function readFacts(options: Options): Promise<MirrorFacts> {
     programs: config.programs && PROGRAM_NAMES,
     hasOwnAuthority: listen.tls !== 'off' && 'auto' in listen.tls,
     needsCredentials: auth?.anonymous === 'refuse',
-    identities: auth?.identities ?? [],
+    identities: auth === undefined ? [] : listJobIdentities(auth),
   }
 }
 

@@ -33,10 +33,10 @@ interface Options {
 export function defineExec(command: Command): void {
   addMirrorOptions(command)
     .usage('[options] -- <command> [arguments...]')
-    .argument('<command...>', 'terraform, tofu, terragrunt, make or any other program, with its arguments')
+    .argument('<command...>', 'any program, with its arguments')
     .option(
       '--origin <host>',
-      'a registry that the mirror serves by a pattern such as *.corp.example; may be repeated',
+      'a registry that the mirror serves by a pattern such as *.corp.example; repeatable',
       collect,
       [],
     )

@@ -44,7 +44,7 @@ export function defineLock(command: Command): void {
     .argument('[paths...]', 'directories to search, or lock files; default: the current directory')
     .option('--platform <os_arch>', "may be repeated, or separated by commas; default: this machine's", collect, [])
     .option('--check', 'change nothing, and fail if a lock file is incomplete', false)
-    .option('--exclude <glob>', 'skip matching directories; may be repeated', collect, [])
+    .option('--exclude <glob>', 'skip matching directories; repeatable', collect, [])
     .option(
       '--skip-unavailable',
       'only warn about unpublished platforms, and about registries that the mirror does not serve',

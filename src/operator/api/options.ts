@@ -28,23 +28,23 @@ export interface AdminOptions extends ConfigOptions, TokenOptions {
 
 const WHERE = `
 Finding the mirror:
-  Without --server, the configuration (--config, or ./config.yaml) gives the address of the admin API. The default is
-  https://localhost:8444/. The token is read from --token-file, the variable ${ADMIN_TOKEN_VARIABLE}, the
-  configuration (admin.token), or the file admin-token in stateDir, which the mirror creates. Avoid --token on a shared
-  machine, because other users can see command-line arguments. Without a token, "terramirror login" or a CI job's OIDC
-  token is used. That needs --server, and an identity with an admin role.
+  Without --server, the configuration gives the address of the admin API, by default https://localhost:8444/.
+  The first token found is used: --token, --token-file, ${ADMIN_TOKEN_VARIABLE}, and for a mirror on this machine,
+  admin.token or the file admin-token in stateDir. Without a token, "terramirror login" or a CI job's OIDC token is
+  used. That needs --server, and an identity with an admin role.
 
 Exit codes:
   0 success   1 the command or some items failed   2 usage error   130 interrupted
 `
 
-/** Adds the options by which a command finds its mirror's admin API, the examples, and what all commands have in common. */
-export function addAdminOptions(command: Command, examples: readonly string[]): Command {
+/** Adds the options by which a command finds its mirror's admin API, its notes and examples, and what all commands have in common. */
+export function addAdminOptions(command: Command, examples: readonly string[], notes?: string): Command {
+  if (notes !== undefined) command.addHelpText('after', notes)
   return addConfigOptions(command)
-    .option('--server <url>', 'the admin API, https://HOST:PORT/ or unix:PATH; default: from the configuration')
+    .option('--server <url>', 'the admin API, https://HOST:PORT/ or unix:PATH')
     .addOption(new Option('--local', 'the built-in mirror of "terramirror exec"').conflicts(['server', 'config']))
     .option('--token-file <file>', 'file with the token of the admin API')
-    .option('--token <token>', `the token itself; prefer --token-file or ${ADMIN_TOKEN_VARIABLE}`)
+    .option('--token <token>', 'the token itself, which other users can see in the process list')
     .option('--mirror <url>', 'with --server: the mirror whose login to use, if the admin API has another host name')
     .option('--audience <text>', "for the OIDC token of a GitHub Actions job; default: the mirror's URL, else --server")
     .option('--ca-file <file>', 'CA certificate to trust instead of the public roots')

@@ -17,7 +17,7 @@ Exit codes:
 /** `terramirror config`: validates the configuration as `serve` reads it, and prints the result. */
 export function addConfig(program: Command): void {
   addConfigOptions(program.command('config'))
-    .description('validate the configuration, and print it with all defaults and without secrets')
+    .description('validate the configuration, and print it without secrets')
     .option('--json', 'print JSON instead of YAML', false)
     .option('-q, --quiet', 'print only errors and warnings', false)
     .addHelpText('after', HELP)

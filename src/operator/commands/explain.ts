@@ -11,6 +11,9 @@ interface Options extends AdminOptions {
   readonly policy?: string
 }
 
+const NOTES = `
+The origin is not contacted. In the output, "-" marks something absent, and "!" a problem.`
+
 const EXAMPLES = [
   'terramirror explain hashicorp/aws                    its version list',
   'terramirror explain hashicorp/aws 5.100.0            why it is served, or not',
@@ -21,11 +24,8 @@ const EXAMPLES = [
 
 /** `terramirror explain`: why clients see what they see, with the facts behind it. Contacts no origin. */
 export function defineExplain(command: Command): void {
-  command.option(
-    '--policy <name>',
-    'explain for clients with this named policy; default: only the global policy applies',
-  )
-  addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES).action(
+  command.option('--policy <name>', 'also apply this named policy')
+  addAdminOptions(command.argument('<item...>', 'ADDRESS [VERSION]'), EXAMPLES, NOTES).action(
     (words: string[], options: Options) => explain(command, words, options),
   )
 }

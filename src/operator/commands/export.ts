@@ -24,6 +24,10 @@ type Write = (bytes: AsyncIterable<Uint8Array>) => Promise<void>
 /** The summary must not follow the tar into these. */
 const STANDARD_OUTPUT = ['-', '/dev/stdout', '/dev/fd/1']
 
+const NOTES = `
+A name with a host is a prefix, so registry.terraform.io/hashicorp/aws also selects awscc.
+If no item matches all filters, the command writes nothing and exits with 1.`
+
 const EXAMPLES = [
   'terramirror export mirror.tar                                          everything cached or published',
   'terramirror export aws.tar hashicorp/aws                               one provider or module',
@@ -49,11 +53,7 @@ export function defineExport(command: Command): void {
       .argument('<file>', 'the tar to write, - for standard output; with --layout mirror, a directory')
       .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
       .option('--pins <set>', 'only what this pin set includes')
-      .option(
-        '--since <time>',
-        'only what was cached since this time: 2026-12-01, or 14d for the last two weeks',
-        parseSince,
-      )
+      .option('--since <time>', 'only what was cached since then, e.g. 2026-12-01 or 14d', parseSince)
       .addOption(
         new Option(
           '--layout <name>',
@@ -65,6 +65,7 @@ export function defineExport(command: Command): void {
       .option('--replica', 'in a fleet: only what this replica has, not the whole bucket', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
+    NOTES,
   ).action((file: string, words: string[], options: Options) => exportTo(command, file, { ...options, words }))
 }
 

@@ -11,7 +11,7 @@ export interface FleetOption {
 
 /** `--fleet`, for commands that show one replica by default. */
 export function fleetOption(): Option {
-  return new Option('--fleet', 'in a fleet: everything in the bucket, not only this replica').default(false)
+  return new Option('--fleet', 'cover the whole fleet, not only this replica').default(false)
 }
 
 /** The `scope` of a query. Undefined by default, so that older mirrors accept the request. */

@@ -22,7 +22,8 @@ const EXAMPLES = [
 
 const NOTES = `
 A directory must be the output of "terraform providers mirror" or "tofu providers mirror". Its archives are verified against
-the checksums from their origins or from an earlier import. If neither is available, they must match a lock file.`
+the checksums from their origins or from an earlier import. If neither is available, they must match a lock file.
+To resume an interrupted import, run it again.`
 
 interface Options extends AdminOptions {
   readonly lockFile: readonly string[]
@@ -34,10 +35,10 @@ export function defineImport(command: Command): void {
   addAdminOptions(
     command
       .argument('<file...>', 'a file from "terramirror export", - for standard input, or a directory')
-      .option('--lock-file <file>', 'a lock file to verify the archives of a directory; may be repeated', collect, [])
-      .option('-q, --quiet', 'do not show progress', false)
-      .addHelpText('after', NOTES),
+      .option('--lock-file <file>', 'a lock file to verify the archives of a directory; repeatable', collect, [])
+      .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
+    NOTES,
   ).action((files: string[], options: Options) => importAll(command, files, options))
 }
 

@@ -69,9 +69,10 @@ function defineShow(command: Command): void {
       .description('show a job and its items')
       .argument('<id>', 'the job ID')
       .addOption(
-        new Option('--outcome <outcome>', 'only items with this outcome; failed: everything that went wrong').choices(
-          JobOutcome.options,
-        ),
+        new Option(
+          '--outcome <outcome>',
+          'only items with this outcome; "held" means already cached, and "failed" selects every failure',
+        ).choices(JobOutcome.options),
       )
       .option('--all', 'all items', false),
     ['terramirror jobs show JOB', 'terramirror jobs show JOB --outcome failed --all'],
@@ -107,7 +108,7 @@ function formatJob(job: Job): string {
 function defineWatch(command: Command): void {
   addAdminOptions(
     command
-      .description('show the progress of a job until it ends')
+      .description('follow a job until it ends, and exit with its result')
       .argument('<id>', 'the job ID')
       .option('-q, --quiet', 'do not show progress', false),
     [

@@ -54,7 +54,7 @@ export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'unpublish',
-    description: 'delete every copy of a version of an in-house provider or module',
+    description: 'delete a version of an in-house provider or module',
     load: async () => (await import('./unpublish.ts')).defineUnpublish,
   },
   {
@@ -74,7 +74,7 @@ export const OPERATOR_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'wanted',
-    description: 'list what callers needed and the mirror lacks, for "warm --from-file"',
+    description: 'list what callers needed and the mirror lacks',
     load: async () => (await import('./wanted.ts')).defineWanted,
   },
   {

@@ -38,9 +38,12 @@ function defineSet(command: Command): void {
     command
       .description('create or replace a pin set')
       .argument('<name>', 'the name of the set: a-z, 0-9, dot, dash, underscore')
-      .argument('[item...]', "quoted: 'ADDRESS VERSION PLATFORM', 'ADDRESS VERSION' or ADDRESS")
-      .option('--lock-file <file>', 'everything in a lock file; may be repeated', collect, [])
-      .option('--job <id>', 'everything that a job fetched or found; may be repeated', collect, []),
+      .argument(
+        '[item...]',
+        "'ADDRESS [VERSION [PLATFORM]]', in quotes; also covers matching items that are cached later",
+      )
+      .option('--lock-file <file>', 'everything in a lock file; repeatable', collect, [])
+      .option('--job <id>', 'everything that a job fetched or found; repeatable', collect, []),
     [
       'terramirror pin set prod --lock-file infra/.terraform.lock.hcl',
       "terramirror pin set base 'hashicorp/aws 5.100.0' hashicorp/random",

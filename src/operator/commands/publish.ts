@@ -50,9 +50,9 @@ export function definePublish(command: Command): void {
       .option('--exclude <pattern>', 'leave out these files of a module; repeatable', collect, [])
       .option('--dry-run', 'list and check the files without contacting the mirror', false)
       .option('--force', 'publish even if the release looks broken', false)
-      .option('-q, --quiet', 'do not show progress or the published files', false)
-      .addHelpText('after', NOTES),
+      .option('-q, --quiet', 'do not show progress or the published files', false),
     EXAMPLES,
+    NOTES,
   ).action((words: string[], options: Options) => publish(command, words, options))
 }
 

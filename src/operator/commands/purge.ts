@@ -14,6 +14,9 @@ import { findCachedRepository, parseWholeRepository } from '../repository.ts'
 /** A purge of thousands of files takes its time. */
 const LIMIT_MS = 600_000
 
+const NOTES = `
+Pinned items are kept, and the command then exits with 1.`
+
 const EXAMPLES = [
   'terramirror purge hashicorp/aws 5.99.0',
   'terramirror purge hashicorp/aws 5.99.0 windows_amd64 --yes',
@@ -37,8 +40,9 @@ export function definePurge(command: Command): void {
         'also delete checksums and signatures, so that the version may be fetched again with different content',
         false,
       )
-      .option('-y, --yes', 'do not ask for confirmation', false),
+      .option('-y, --yes', 'skip the confirmation; required in scripts', false),
     EXAMPLES,
+    NOTES,
   ).action((words: string[], options: Options) => purge(command, words, options))
 }
 

@@ -10,6 +10,9 @@ import { parseRepository } from '../repository.ts'
 /** Origins may be slow, and all retries are within it. */
 const LIMIT_MS = 300_000
 
+const NOTES = `
+If the origin has changed a version, the command exits with 1 unless you pass --accept.`
+
 const EXAMPLES = [
   'terramirror refresh hashicorp/aws                         the list of versions',
   'terramirror refresh hashicorp/aws 5.100.0                 its platforms, checksums and signature',
@@ -28,6 +31,7 @@ export function defineRefresh(command: Command): void {
       .argument('<item...>', 'ADDRESS [VERSION]')
       .option('--accept', 'replace a version that the origin republished with different content', false),
     EXAMPLES,
+    NOTES,
   ).action((words: string[], options: Options) => refresh(command, words, options))
 }
 

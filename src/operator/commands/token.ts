@@ -35,7 +35,7 @@ export function addToken(program: Command): void {
   program
     .command('token')
     .description('create a token for a client or an operator, or a random key')
-    .argument('[name]', 'the name of the token in the configuration, the log and the audit')
+    .argument('[name]', 'its name in the configuration and logs')
     .option('--policy <name>', 'the policy that limits what this client sees')
     .option('--expires <when>', 'a date (valid through that day in UTC), a timestamp, or a time from now such as 90d')
     .option('--in-path', 'allow the token in the path of URLs')
@@ -46,7 +46,7 @@ export function addToken(program: Command): void {
     )
     .option(
       '--address <pattern>',
-      'an address pattern that the publish role may publish; may be repeated',
+      'an address pattern that the publish role may publish; repeatable',
       (pattern, earlier: readonly string[] = []) => [...earlier, pattern],
     )
     .option('--json', 'print the result as JSON')

@@ -40,7 +40,7 @@ export function defineUnpublish(command: Command): void {
       .argument('<item...>', 'HOST/ADDRESS VERSION, as one argument or two')
       .option('--dry-run', 'only show where the version is, and who fetched it', false)
       .option('--forget', 'also allow the version number to be published again', false)
-      .option('-y, --yes', 'do not ask for confirmation', false),
+      .option('-y, --yes', 'skip the confirmation; required in scripts', false),
     EXAMPLES,
   ).action((words: string[], options: Options) => unpublish(command, words, options))
 }

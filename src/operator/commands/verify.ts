@@ -28,7 +28,7 @@ export function defineVerify(command: Command): void {
       .argument('[item...]', 'one item (hashicorp/aws 5.100.0) or a name prefix (registry.terraform.io/hashicorp/)')
       .option('--no-repair', 'only report damage; do not fetch or remove anything')
       .option('--rate <size>', 'the maximum to read per second, e.g. 50MB; default: as configured', parseRate)
-      .option('--detach', 'print the id of the job and let it run in the background', false)
+      .option('--detach', 'print the job ID without waiting', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
   ).action((words: string[], options: Options) => verify(command, words, options))

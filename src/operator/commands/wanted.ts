@@ -5,10 +5,10 @@ import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 
 const EXAMPLES = [
-  'terramirror wanted --clear                 forget all entries, such as typos',
   'terramirror wanted > wanted.txt            at the sealed mirror',
   'terramirror warm --from-file wanted.txt    at the online mirror',
   'terramirror wanted --json                  also who needed each item, and when',
+  'terramirror wanted --clear                 forget all entries, such as typos',
 ]
 
 /** `terramirror wanted`: what callers needed and the mirror does not have, as a list for `warm --from-file`. */

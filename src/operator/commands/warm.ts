@@ -35,18 +35,12 @@ const EXAMPLES = [
 ]
 
 const NOTES = `
-What to warm:
-  A provider or module as in the other commands, optionally with a host, a version and a platform: hashicorp/aws 5.100.0
-  linux_amd64. The version uses Terraform's syntax: 5.100.0, '~> 5.0' (in quotes, because > is special to the shell),
-  '>= 5.0, < 6.0', or latest, the default.
-  A program is named in the same way: terraform, tofu or terragrunt. In a directory, version files name programs too.
-  An argument that begins with ./, ../ or / is a directory. Every root module, Terraform Stack, and Terragrunt unit or stack in
-  and below it is read as init would. What cannot be fetched or resolved is listed as "not covered".
-  An address without a host means registry.terraform.io for Terraform and registry.opentofu.org for OpenTofu. In a directory,
-  .tofu files and lock files determine the registry; elsewhere it is the mirror's defaultOrigin. --for overrides both.
-  --from-file has one provider per line, or "module" and a module; # begins a comment.
+A version is exact, a constraint such as '~> 5.0', or latest, the default.
+An argument that begins with ./, ../ or / is a directory. Its root modules, Terraform Stacks, Terragrunt units and
+stacks, and version files are read. What cannot be fetched or resolved is listed as "not covered".
+In --from-file, write "module" before a module, and # before a comment.
 
-Ctrl-C cancels the job; what it has fetched stays cached. A second Ctrl-C leaves the job running.`
+Ctrl-C cancels the job, and finished downloads stay cached. Closing the terminal leaves the job running.`
 
 interface Options extends AdminOptions, Omit<WarmSelection, 'words'> {
   readonly detach: boolean
@@ -61,41 +55,36 @@ export function defineWarm(command: Command): void {
     command
       .argument(
         '[what...]',
-        "providers, modules and programs, e.g. hashicorp/aws 5.100.0 or 'hashicorp/aws@~> 5.0', or ./DIR",
+        'providers, modules and programs, e.g. hashicorp/aws 5.100.0 or terraform@1.15.5, or ./DIR',
       )
-      .option('--module <source>', 'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; may be repeated', collect, [])
-      .option('--lock-file <file>', 'everything in a lock file; may be repeated', collect, [])
-      .option('--from-file <file>', 'a list, one item per line; - is standard input; may be repeated', collect, [])
-      .option('--platform <os_arch>', 'may be repeated; all: every platform; default: linux_amd64', collect, [])
+      .option('--module <source>', 'a module, e.g. terraform-aws-modules/vpc/aws@5.1.0; repeatable', collect, [])
+      .option('--lock-file <file>', 'everything in a lock file; repeatable', collect, [])
+      .option('--from-file <file>', 'a list, one item per line; - is standard input; repeatable', collect, [])
+      .option('--platform <os_arch>', 'a platform, or all; repeatable; default: linux_amd64', collect, [])
       .addOption(
         new Option(
           '--for <client>',
-          'the client that will use it, which determines the registry of addresses without a host; may be repeated',
+          'selects the registry for addresses without a host; repeatable; default: inferred from a directory, else defaultOrigin',
         )
           .choices(CLIENT_NAMES)
           .argParser(collectClient),
       )
-      .option('--no-recursive', 'read only the directory itself, not the root modules below it')
-      .option(
-        '--exclude <glob>',
-        'skip the root modules in and below matching directories; may be repeated',
-        collect,
-        [],
-      )
+      .option('--no-recursive', 'skip subdirectories')
+      .option('--exclude <glob>', 'skip the root modules in and below matching directories; repeatable', collect, [])
       .option(
         '--env <name=value>',
-        'a variable that sources depend on: TF_VAR_…, TF_CLI_ARGS, or for get_env(); may be repeated',
+        'a variable that sources depend on: TF_VAR_…, TF_CLI_ARGS, or for get_env(); repeatable',
         collect,
         [],
       )
       .option('--strict', 'exit with 1 if anything is not covered', false)
       .option('--no-follow-modules', 'do not fetch the dependencies of modules')
-      .option('--dry-run', 'fetch nothing; only show what would be fetched', false)
-      .option('--detach', 'print the id of the job and let it run in the background', false)
-      .option('--pin <name>', 'when the job is done, pin its items under this name to protect them from eviction')
-      .option('-q, --quiet', 'do not show progress', false)
-      .addHelpText('after', NOTES),
+      .option('--dry-run', 'only list what would be fetched; stops after one minute', false)
+      .option('--detach', 'print the job ID without waiting', false)
+      .option('--pin <name>', 'when the job is done, pin its items under this name')
+      .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
+    NOTES,
   ).action((words: string[], options: Options) => warm(command, words, options))
 }
 

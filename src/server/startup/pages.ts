@@ -2,6 +2,7 @@ import type { TlsIdentity } from '../../base/tls/tls-identity.ts'
 import type { AuthConfig } from '../../config/auth-schema.ts'
 import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { listJobIdentities } from '../../terraform/protocol/job-client-configuration.ts'
 import { findProgramAt } from '../../terraform/protocol/programs.ts'
 import { createClientProfile } from '../access/client-profile.ts'
 import type { Manual } from '../http/manual.ts'
@@ -81,7 +82,9 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
  * An audience may name a team. A visitor sees that of its own identity, or those of the identities with the policy of its
  * token. If there are none, audiences other than the mirror's URL are hidden.
  */
-function identitiesShownTo({ auth, baseUrl }: Omit<PageVisit, 'view'>, { identities, tokens }: AuthConfig) {
+function identitiesShownTo({ auth, baseUrl }: Omit<PageVisit, 'view'>, config: AuthConfig) {
+  const { tokens } = config
+  const identities = listJobIdentities(config)
   const [, token] = Object.entries(tokens).find(([name]) => name === auth?.caller) ?? []
   const own = identities.filter(({ name, policy }) => name === auth?.caller || (token && token.policy === policy))
   if (own.length > 0) return own

@@ -22,6 +22,8 @@ export interface RunningServer {
   readonly port: number
   /** PEM file with our CA, for clients; undefined unless `tls: auto`. */
   readonly caFile: string | undefined
+  /** The certificate in `caFile` when the server started. */
+  readonly authorityPem: string | undefined
   /** The same with the public roots. */
   readonly caBundleFile: string | undefined
   /** Where commands on this machine reach the admin API; ends with `/`. `unix:PATH` for a socket, undefined for `off`. */
@@ -86,6 +88,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     url: config.publicUrl ?? urlOf(config.listen, { port: listener.port, secure: identity !== undefined }),
     port: listener.port,
     caFile: identity?.caFile,
+    authorityPem: identity?.authorityPem?.(),
     caBundleFile: identity?.caBundleFile,
     adminUrl: admin?.url,
     reload: createReload(mirror, admin, (result) => {

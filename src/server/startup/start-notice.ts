@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
 import { isEveryAddress } from '../../base/tls/certificate-names.ts'
 import type { Config } from '../../config/schema.ts'
@@ -6,6 +7,7 @@ import {
   formatShellSetup,
   networkMirrorUrl,
   TOKEN_PLACEHOLDER,
+  TOKEN_VARIABLE,
 } from '../../terraform/protocol/client-configuration.ts'
 import { ADMIN_TOKEN_FILE } from './admin-token.ts'
 
@@ -15,6 +17,8 @@ export interface StartedServer {
   readonly url: string
   readonly caBundleFile: string | undefined
   readonly caFile: string | undefined
+  /** The mirror's own CA, if it has one. */
+  readonly authorityPem?: string | undefined
   /** URL of the admin API; undefined if it is off. */
   readonly adminUrl: string | undefined
 }
@@ -45,7 +49,7 @@ export function startNotice(config: Config, server: StartedServer, file?: string
   }
   const token = config.auth?.anonymous === 'refuse' ? TOKEN_PLACEHOLDER : undefined
   lines.push(
-    `To use it, ${token ? `replace ${token} and ` : ''}paste this into a shell (OpenTofu reads the same file and variables):`,
+    `To start with providers, ${token ? `replace ${token} and ` : ''}paste this into a shell (OpenTofu reads the same file and variables):`,
     '',
     ...formatShellSetup(
       formatClientConfiguration({
@@ -59,16 +63,37 @@ export function startNotice(config: Config, server: StartedServer, file?: string
     ),
   )
   if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${quote(server.caBundleFile)}`)
-  lines.push('terraform init', '')
+  lines.push('terraform init', '', ...execLines(config, server), '')
   if (isEveryAddress(config.listen.host) && config.publicUrl === undefined) {
     lines.push(
       'Other machines cannot use the name localhost: set publicUrl, so that the setup page and the certificate contain the right name.',
     )
   }
-  lines.push(`How to set up other machines, modules, CI and OpenTofu: ${server.url}`)
-  if (server.caFile !== undefined) lines.push(`(other machines must trust ${server.caFile}; that page has it too).`)
+  lines.push(`The setup page explains installation, other machines and CI: ${server.url}`, ...trustLines(server))
   lines.push(...operatorLines(config, server), '')
   return lines.join('\n')
+}
+
+function execLines({ auth }: Config, { url, caFile }: StartedServer): string[] {
+  const mirror = `${quote(url)}${caFile === undefined ? '' : ` --ca-file ${quote(caFile)}`}`
+  const token = auth?.anonymous === 'refuse' ? `${TOKEN_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
+  return [
+    'To get everything, including modules, git sources and sign-in, use the terramirror command instead:',
+    '',
+    ...(auth?.login === undefined
+      ? [`${token}terramirror exec --mirror ${mirror} -- terraform init`]
+      : [`terramirror login ${mirror}`, 'terramirror exec -- terraform init']),
+    '',
+    'If you need modules and cannot install that command, the setup page has host blocks as a fallback.',
+  ]
+}
+
+function trustLines({ caFile, authorityPem }: StartedServer): string[] {
+  if (authorityPem === undefined) return []
+  return [
+    `Other machines must trust the CA in ${caFile}. Give your users its SHA-256 fingerprint:`,
+    new X509Certificate(authorityPem).fingerprint256,
+  ]
 }
 
 function authLines({ auth }: Config): string[] {

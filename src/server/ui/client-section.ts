@@ -8,7 +8,7 @@ import {
 import { type Choice, choiceButtons } from './choice.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 
-type Form = Pick<ClientConfigurationOptions, 'door' | 'direct'> & {
+type Form = Pick<ClientConfigurationOptions, 'direct'> & {
   readonly value: string
   readonly label: string
   readonly about: string
@@ -33,25 +33,15 @@ export const FORMS: readonly Form[] = [
   {
     value: 'mirror',
     label: 'Network mirror',
-    door: 'mirror',
     direct: false,
-    about: 'The official protocol. Every provider comes from this mirror, but modules do not.',
+    about: 'Every provider comes from this mirror, but modules do not.',
   },
   {
     value: 'direct',
     label: 'Network mirror, others directly',
-    door: 'mirror',
     direct: true,
     about:
       'Clients connect directly to registries that this mirror does not serve. This is not a fallback for outages: clients try the next source only after a “not found” response.',
-  },
-  {
-    value: 'host',
-    label: 'Host blocks',
-    door: 'host',
-    direct: false,
-    about:
-      'Providers and modules come from this mirror. “init” writes lock files for all platforms, and shows the warnings of the registry.',
   },
 ]
 
@@ -59,25 +49,48 @@ export const FORMS: readonly Form[] = [
 export const CLIENT_CHOICE: Choice = { name: 'client', legend: 'Your client', options: CLIENTS }
 export const FORM_CHOICE: Choice = { name: 'form', legend: 'Setup', options: FORMS }
 
-/** The configurations to copy, for every client and form. A token is always a placeholder. */
-export function clientSection(baseUrl: URL, origins: readonly string[], { withToken }: { withToken: boolean }): Markup {
-  const token = withToken ? TOKEN_PLACEHOLDER : undefined
-  const blocks = CLIENTS.flatMap(({ value: client, label, file }) =>
-    FORMS.map(({ value, door, direct }) => {
-      const code = formatClientConfiguration({ client, door, direct, baseUrl: baseUrl.href, origins, token })
-      const caption = `${label} · ${file}`
-      return html`<div data-client="${client}" data-form="${value}">${codeBlock({ caption, code })}</div>`
+const TOKEN_ADVICE = html`<p>Replace each <code>${TOKEN_PLACEHOLDER}</code> with your token, and make the file readable only by you.</p>`
+
+/** The network mirror configurations to copy, for every client and form. */
+export function clientSection(setup: ClientSetup, origins: readonly string[]): Markup {
+  const blocks = CLIENTS.flatMap((client) =>
+    FORMS.map(({ value, direct }) => {
+      const block = configurationBlock(setup, client, { door: 'mirror', direct, origins })
+      return html`<div data-client="${client.value}" data-form="${value}">${block}</div>`
     }),
   )
   return html`<section aria-labelledby="configure">
-<h2 id="configure">Set up your client</h2>
+<h2 id="configure">Start with providers</h2>
 <div class="content">
-<p>Put this into the client’s own configuration, not into your <code>.tf</code> files. Source addresses stay as they are.</p>
+<p>A network mirror needs no extra software. Put this into the client’s own configuration, not into your <code>.tf</code> files${setup.authorityPem && html`, and <a href="#trust">trust the mirror’s certificate</a>`}. Source addresses stay as they are.</p>
 <div class="choices">${choiceButtons(CLIENT_CHOICE)}${choiceButtons(FORM_CHOICE)}</div>
 ${FORMS.map(({ value, about }) => html`<p class="about" data-form="${value}">${about}</p>`)}
 ${blocks}
-${withToken ? html`<p>Replace each <code>${token}</code> with your token, and make the file readable only by you.</p>` : ''}
+${setup.withToken && TOKEN_ADVICE}
 <p class="note">Keep the trailing slash in each URL. Without it, clients drop the last segment of the path.</p>
 </div>
 </section>`
+}
+
+/** The `host` blocks to copy, for every client. */
+export function hostSection(setup: ClientSetup, origins: readonly string[]): Markup {
+  return html`<section aria-labelledby="host">
+<h2 id="host">Fallback: modules without exec</h2>
+<div class="content">
+<p>Use <code>host</code> blocks only if you need modules and cannot install <code>terramirror</code>. They replace the network mirror configuration, and cover providers too.</p>
+${CLIENTS.map((client) => html`<div data-client="${client.value}">${configurationBlock(setup, client, { door: 'host', direct: false, origins })}</div>`)}
+${setup.withToken && TOKEN_ADVICE}
+</div>
+</section>`
+}
+
+/** A token is always a placeholder. */
+function configurationBlock(
+  { baseUrl, withToken }: ClientSetup,
+  { value: client, label, file }: (typeof CLIENTS)[number],
+  options: Pick<ClientConfigurationOptions, 'door' | 'direct' | 'origins'>,
+): Markup {
+  const token = withToken ? TOKEN_PLACEHOLDER : undefined
+  const code = formatClientConfiguration({ ...options, client, baseUrl: baseUrl.href, token })
+  return codeBlock({ caption: `${label} · ${file}`, code })
 }

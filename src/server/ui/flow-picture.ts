@@ -16,13 +16,13 @@ const TEXT = {
   mirror: {
     title: 'Terramirror',
     lines: ['Cached: served at once.', 'Not cached: fetched once.'],
-    check: ['Verified here:', 'signature and SHA-256'],
+    check: ['Providers verified:', 'signature and SHA-256'],
   },
   origin: { title: 'Origin registries', lines: ['contacted only for', 'what is not cached'] },
 }
 
 const DESCRIPTION =
-  'The client sends requests to Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of every archive, caches it, and then sends it to the client.'
+  'The client sends requests to Terramirror. Terramirror serves what is cached. It fetches everything else once from the origin registry, verifies the publisher’s signature and the SHA-256 of providers, and caches what it sends to the client.'
 
 /** A picture of how a request is served: a row for wide windows, a column for narrow ones. */
 export function flowPicture(): Markup {
@@ -35,9 +35,9 @@ function wide(): Markup {
     box({ x: 332, y: 5, width: 296, height: 200, role: 'mirror', ...TEXT.mirror }),
     box({ x: 768, y: 45, width: 190, height: 120, role: 'edge', ...TEXT.origin }),
     arrow('M200 85H324', 'requests', [262, 74]),
-    arrow('M324 130H200', 'verified bytes', [262, 152], 'safe'),
+    arrow('M324 130H200', 'cached files', [262, 152], 'safe'),
     arrow('M636 85H760', 'if not cached', [698, 74]),
-    arrow('M760 130H636', 'bytes', [698, 152]),
+    arrow('M760 130H636', 'files', [698, 152]),
     check(372, 138, 216),
   ])
 }
@@ -48,9 +48,9 @@ function narrow(): Markup {
     box({ x: 12, y: 166, width: 296, height: 180, role: 'mirror', ...TEXT.mirror }),
     box({ x: 60, y: 398, width: 200, height: 100, role: 'edge', ...TEXT.origin }),
     arrow('M130 108V160', 'requests', [90, 139]),
-    arrow('M190 160V108', 'verified bytes', [252, 139], 'safe'),
+    arrow('M190 160V108', 'cached files', [252, 139], 'safe'),
     arrow('M130 352V392', 'if not cached', [84, 377]),
-    arrow('M190 392V352', 'bytes', [226, 377]),
+    arrow('M190 392V352', 'files', [226, 377]),
     check(52, 282, 216),
   ])
 }

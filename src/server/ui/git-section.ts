@@ -19,9 +19,9 @@ export function gitSection({ baseUrl, withToken, authorityPem }: ClientSetup, ho
     token,
   })
   return html`<section aria-labelledby="git">
-<h2 id="git">Set up git</h2>
+<h2 id="git">Fallback: git without exec</h2>
 <div class="content">
-<p>Modules with a <code>git::</code> source are fetched by git. Add this to its configuration, and they come from this mirror too.</p>
+<p>Modules with a <code>git::</code> source are fetched by git. If you cannot use <code>exec</code>, add this to git’s configuration, and they come from this mirror too.</p>
 ${codeBlock({ caption: '~/.gitconfig', code })}
 ${hasOwnAuthority && html`<p class="note">Replace <code>${CA_PLACEHOLDER}</code> with the path of your copy of <a href="${baseUrl.href}ca-bundle.pem">ca-bundle.pem</a>.</p>`}
 </div>

@@ -69,15 +69,24 @@ function section(content: Markup): Markup {
 <h2 id="jobs">In CI</h2>
 <div class="content">
 ${content}
+<p>This covers providers. For modules and git sources too, run <a href="#exec"><code>terramirror exec</code></a> in the job instead.</p>
 </div>
 </section>`
 }
 
 function jobBlocks(subject: JobSubject, credentials: JobCredentials): Markup[] {
   return CLIENTS.flatMap(({ value: client, label: clientName }) =>
-    FORMS.flatMap(({ value: form, door, direct }) =>
+    FORMS.flatMap(({ value: form, direct }) =>
       SYSTEMS.map(({ value: system, label }) => {
-        const code = formatJobConfiguration({ ...subject, client, door, direct, system, credentials, gitHosts: {} })
+        const code = formatJobConfiguration({
+          ...subject,
+          client,
+          door: 'mirror',
+          direct,
+          system,
+          credentials,
+          gitHosts: {},
+        })
         return html`<div data-client="${client}" data-form="${form}" data-job="${system}" data-credentials="${credentials.kind}">${codeBlock({ caption: `${label} · ${clientName}`, code })}</div>`
       }),
     ),

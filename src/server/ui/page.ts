@@ -2,7 +2,7 @@ import { html } from 'hono/html'
 import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
 import type { HtmlPage, Visitor } from '../http/page-routes.ts'
 import { choiceStyle } from './choice.ts'
-import { CLIENT_CHOICE, clientSection, FORM_CHOICE } from './client-section.ts'
+import { CLIENT_CHOICE, clientSection, FORM_CHOICE, hostSection } from './client-section.ts'
 import type { Markup } from './code-block.ts'
 import { execSection } from './exec-section.ts'
 import { flowPicture } from './flow-picture.ts'
@@ -75,23 +75,24 @@ function sections(subject: PageSubject, { baseUrl, auth }: PageVisit): Markup {
     return html`${nothingServedSection({ canSignIn: auth !== undefined && !withToken })}${trust}`
   const jobs = { baseUrl: baseUrl.href, origins, identities, hasOwnAuthority: authorityPem !== undefined }
   const setup = { baseUrl, withToken, authorityPem }
-  return html`${execSection({ ...setup, withLogin: auth?.user !== undefined }, subject.servesInstaller)}
-${clientSection(baseUrl, origins, { withToken })}
-${gitSection(setup, subject.gitHosts ?? {})}
+  return html`${clientSection(setup, origins)}
+${execSection({ ...setup, withLogin: auth?.user !== undefined }, subject.servesInstaller)}
 ${programsSection(baseUrl, subject.programs ?? [])}
 ${trust}
 ${withToken ? authenticatedJobSection(jobs) : jobSection(jobs)}
+${hostSection(setup, origins)}
+${gitSection(setup, subject.gitHosts ?? {})}
 ${servedSection(subject.origins)}`
 }
 
 function introduction(supply: Supply, baseUrl: URL): Markup {
   const place = html`It runs at <code>${baseUrl.host}</code>, between your client and the registries that you install from.`
   return html`<div class="intro">
-<h1>A verifying mirror for Terraform and OpenTofu</h1>
+<h1>A caching mirror for Terraform and OpenTofu</h1>
 ${
   supply.mode === 'sealed'
-    ? html`<p class="lead">${place} It is sealed: it serves ${sealedScope(supply)}, which was verified on arrival, and never contacts a registry.</p>`
-    : html`<p class="lead">${place} It fetches each archive once, verifies and caches it, and serves it even while a registry is slow or down.</p>
+    ? html`<p class="lead">${place} It is sealed: it serves ${sealedScope(supply)}, and never contacts a registry.</p>`
+    : html`<p class="lead">${place} It fetches each archive once, and serves it even while a registry is slow or down. Providers are verified, and modules are trusted on first use.</p>
 ${flowPicture()}`
 }
 </div>`

@@ -36,6 +36,15 @@ export function formatJobConfiguration(options: JobOptions): string {
   return `${[...hint, ...format(options)].join('\n')}\n`
 }
 
+/** The identities that jobs use. The login identity is for people, so it counts only if there is no other. */
+export function listJobIdentities<Identity extends { readonly name: string }>(auth: {
+  readonly identities: readonly Identity[]
+  readonly login?: { readonly identity: string } | undefined
+}): readonly Identity[] {
+  const others = auth.identities.filter(({ name }) => name !== auth.login?.identity)
+  return others.length > 0 ? others : auth.identities
+}
+
 /** The audience that all identities share; `baseUrl` if there are none, and undefined if they differ. */
 export function findAudience(
   identities: readonly { readonly audience: string }[],

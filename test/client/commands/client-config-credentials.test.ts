@@ -11,7 +11,7 @@ function run(line: string, token = '') {
 test('--token without a value takes the variable, or prints a placeholder and says so', async () => {
   const { stdout, stderr } = await run('--token')
   expect(stdout).toContain('credentials "localhost:8443" {\n  token = "YOUR_TOKEN"\n}')
-  expect(stderr).toContain('Replace YOUR_TOKEN')
+  expect(stderr).toContain('YOUR_TOKEN is a placeholder')
   expect(await run('--token', 'abc\n')).toEqual({ code: 0, stdout: stdout.replaceAll('YOUR_TOKEN', 'abc'), stderr: '' })
 })
 
@@ -32,6 +32,18 @@ test('the label is spelled as clients want it', async () => {
 
 test('a configuration that the mirror would refuse comes with a hint', async () => {
   expect((await run('--set auth.anonymous=refuse')).stderr).toContain('add --token')
+})
+
+test('--jwt selects the audience of the jobs, not that of the login', async () => {
+  const identity = (name: string) => ({
+    name,
+    issuer: `https://${name}.test`,
+    audience: `for-${name}`,
+    claims: { sub: 'a' },
+  })
+  const auth = { identities: [identity('staff'), identity('ci')], login: { identity: 'staff', clientId: 'for-staff' } }
+  const result = await run(`--job github --jwt --set auth=${JSON.stringify(auth)}`)
+  expect(result).toMatchObject({ code: 0, stdout: expect.stringContaining('for-ci') })
 })
 
 test('a job expands nothing but its token, into a private folder', async () => {

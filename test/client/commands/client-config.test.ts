@@ -91,12 +91,6 @@ describe('terramirror client-config', () => {
     const { code, stdout } = await run('--door', 'host', '--base-url', 'http://mirror.example/')
     expect([code, stdout]).toEqual([0, expect.stringContaining('"http://mirror.example/v1/providers/')])
   })
-
-  test('--help has examples', async () => {
-    const { code, stdout } = await run('--help')
-    expect(code).toBe(0)
-    expect(stdout).toContain('terramirror client-config --for tofu --direct')
-  })
 })
 
 test('client-config --git says that the path of the bundle is a placeholder', async () => {

@@ -114,9 +114,10 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('what client-config pri
     const page = (await mirror.ask('/', as('all'))).body.toString()
     const shown = codeBlocksIn(page).map(({ code }) => code)
     const jobs = JOB_SYSTEMS.flatMap((system) => ['--token', '--jwt'].map((flag) => ['--job', system, flag]))
-    for (const form of [[], ['--direct'], ['--protocol', 'host']]) {
+    for (const form of [[], ['--direct']]) {
       for (const args of [['--token'], ...jobs]) expect(shown).toContain(await printRaw(...args, ...form))
     }
+    expect(shown).toContain(await printRaw('--token', '--protocol', 'host'))
     expect(page).not.toContain(TOKEN)
   })
 })

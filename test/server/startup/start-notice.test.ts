@@ -1,10 +1,12 @@
 import { spawnSync } from 'node:child_process'
+import { X509Certificate } from 'node:crypto'
 import { mkdir, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { loadConfig } from '../../../src/config/load.ts'
 import { type StartedServer, startNotice } from '../../../src/server/startup/start-notice.ts'
 import { makeTempFolder } from '../store/temp-folder.ts'
+import { AUTHORITY_PEM } from '../ui/authority-pem.ts'
 
 const server: StartedServer = {
   url: 'https://localhost:8443/',
@@ -43,6 +45,16 @@ describe('what is printed at the start', () => {
     const open = await notice(['auth.anonymous=public', 'policies.public.preReleases=false'])
     expect(open).toContain('clients without a token get the policy public')
     expect(open).not.toContain('credentials')
+  })
+
+  it('recommends the network mirror, then exec, and host blocks last', async () => {
+    expect(await notice([])).toMatch(/network_mirror.*\nterramirror exec --mirror .*host blocks as a fallback/s)
+  })
+
+  it('has the fingerprint that the setup page tells users to compare', async () => {
+    expect(await notice([], { authorityPem: AUTHORITY_PEM })).toContain(
+      new X509Certificate(AUTHORITY_PEM).fingerprint256,
+    )
   })
 
   it('names the origins that are served and the address', async () => {

@@ -60,9 +60,9 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
       await page.getByRole('link', { name: 'Sign in' }).click()
     }
     await page.getByText('Signed in as red').waitFor()
-    for (const name of ['Host blocks', 'GitLab CI', 'Its own JWT']) await page.getByRole('radio', { name }).check()
+    for (const name of ['others directly', 'GitLab CI', 'Its own JWT']) await page.getByRole('radio', { name }).check()
     const jobs = await page.locator('[data-job]:visible').allInnerTexts()
-    expect(jobs).toEqual([expect.stringMatching(new RegExp(`id_tokens.*credentials "${RED_HOST}"`, 's'))])
+    expect(jobs).toEqual([expect.stringMatching(new RegExp(`id_tokens.*${RED_HOST}`, 's'))])
     expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(PHONE.width)
     expect(problems).toEqual([])
   })
@@ -113,8 +113,8 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
     expect(await code.textContent()).toContain('~/.terraformrc')
     await page.getByRole('radio', { name: 'OpenTofu' }).check()
     expect(await code.textContent()).toContain('~/.tofurc')
-    await page.getByRole('radio', { name: 'Host blocks' }).check()
-    expect(await code.textContent()).toContain('modules.v1')
+    await page.getByRole('radio', { name: 'others directly' }).check()
+    expect(await code.textContent()).toContain('direct {')
     await page.getByRole('radio', { name: 'macOS' }).check()
     expect(await page.locator('figure.code:visible', { hasText: 'add-trusted-cert' }).count()).toBe(1)
   })
@@ -144,7 +144,7 @@ describe.skipIf(chromiumAvailable() === undefined)('the page in a real browser',
   test('a screen reader finds its way', async () => {
     await using opened = await openPage(browser, mirror.url, { viewport: PHONE })
     const { page } = opened
-    for (const name of ['Set up your client', 'Trust its certificate', 'In CI', 'Served registries']) {
+    for (const name of ['Start with providers', 'Trust its certificate', 'In CI', 'Served registries']) {
       expect(await page.getByRole('region', { name }).getByRole('heading', { name }).count(), name).toBe(1)
     }
     for (const name of ['Your client', 'Setup', 'Your system']) {

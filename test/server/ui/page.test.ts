@@ -55,7 +55,6 @@ describe('what the page says', () => {
       for (const [form, door, direct] of [
         ['mirror', 'mirror', false],
         ['direct', 'mirror', true],
-        ['host', 'host', false],
       ] as const) {
         const found = blocks.filter(({ part }) => part === `data-client="${client}" data-form="${form}"`)
         const hosts = origins.map(({ host }) => host)
@@ -64,6 +63,15 @@ describe('what the page says', () => {
         ])
       }
     }
+  })
+
+  it.each(['terraform', 'tofu'] as const)('offers %s the network mirror, then exec, and host blocks last', (client) => {
+    const blocks = codeBlocksIn(render().html).filter(({ part }) => part?.includes(`"${client}"`))
+    const hosts = origins.map(({ host }) => host)
+    expect(blocks.map(({ code }) => code).join()).toMatch(/network_mirror.*terramirror exec.*modules\.v1/s)
+    expect(blocks.at(-1)?.code).toBe(
+      formatClientConfiguration({ client, door: 'host', direct: false, baseUrl: baseUrl.href, origins: hosts }),
+    )
   })
 
   it.each([

@@ -60,8 +60,8 @@ function explainRecord(release: Release | undefined): Fact {
 function explainFreeze({ frozen }: CachedVersion): Fact[] {
   if (frozen === undefined) return []
   const text =
-    `An archive of generation ${frozen.generation} is or was cached, so no file of this version may change. ` +
-    'Only a refresh with `accept` replaces them.'
+    'The mirror recorded the checksums when it first cached this version, and rejects files that differ. ' +
+    'To accept a republished version, use `terramirror refresh` with `--accept`.'
   return [{ about: 'first copy', verdict: 'ok', text, at: frozen.pinnedAt }]
 }
 

@@ -1,0 +1,116 @@
+import { fileURLToPath } from 'node:url'
+import { Command } from 'commander'
+import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
+import { CLIENT_COMMANDS } from './client/commands/client-commands.ts'
+import { addClientConfig } from './client/commands/client-config.ts'
+import { findDefaultUrl } from './client/login/default-mirror.ts'
+import { addConfigOptions, type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
+import { groupCommands, HELP_LAYOUT } from './command-line/help.ts'
+import { addLazyCommands } from './command-line/lazy-commands.ts'
+import { findNearestWord } from './config/nearest-word.ts'
+import { addDoctor } from './doctor/command.ts'
+import { addGateway } from './gateway/command.ts'
+import { addCompletion } from './operator/commands/completion.ts'
+import { addConfig } from './operator/commands/config.ts'
+import { OPERATOR_COMMANDS } from './operator/commands/operator-commands.ts'
+import { addToken } from './operator/commands/token.ts'
+
+/** The order of the commands in `--help` and in the manual. */
+export const COMMAND_GROUPS = {
+  'For developers': ['exec', 'login', 'logout', 'lock', 'install', 'publish', 'unpublish', 'client-config', 'local'],
+  'For operators: run a mirror': ['serve', 'config', 'token', 'doctor', 'healthcheck', 'gateway'],
+  'For operators: inspect a mirror': ['stats', 'list', 'show', 'explain', 'usage', 'policy', 'origins'],
+  'For operators: manage the cache': ['warm', 'pin', 'refresh', 'purge', 'verify', 'jobs'],
+  'For operators: supply an air-gapped mirror': ['export', 'import', 'wanted'],
+  Other: ['completion'],
+}
+
+const EXAMPLES = `
+Examples:
+  terramirror exec -- terraform init     run init through a mirror
+  terramirror login mirror.example.com   sign in to your company's mirror
+  terramirror serve                      run your own mirror
+  terramirror warm --help                show a command's options and examples`
+
+const SERVE_HELP = `
+Examples:
+  terramirror serve --config /etc/terramirror/config.yaml --set listen.port=9443
+`
+
+/** For people who expect an option for each setting. */
+const HOW_TO_SET = 'pass settings like this: --set listen.port=9000'
+
+/** The first line of `terramirror` alone: many try that to see what there is. */
+const NO_COMMAND =
+  'No command: running the mirror, as "terramirror serve" does. "terramirror --help" lists the commands.\n'
+
+interface ProgramParts {
+  readonly version: string
+  /** The arguments of the program. Only the commands that they name are loaded completely. */
+  readonly words: readonly string[]
+  readonly serve: (options: ConfigOptions) => Promise<void>
+}
+
+/** Joins the commands of all parts into one command line. */
+export async function createProgram({ version, words, serve }: ProgramParts): Promise<Command> {
+  const program = new Command('terramirror')
+    .description(
+      'A caching pull-through mirror for Terraform and OpenTofu.\nWithout a command it runs the mirror, as "terramirror serve" does.',
+    )
+    .version(version)
+    .exitOverride()
+    .configureHelp(HELP_LAYOUT)
+    .addHelpText('after', EXAMPLES)
+    .addHelpText('after', describeManual)
+  addServerCommands(program, serve)
+  await addLazyCommands(program, CLIENT_COMMANDS, words)
+  addClientConfig(program)
+  addConfig(program)
+  addDoctor(program)
+  addGateway(program)
+  addToken(program)
+  await addLazyCommands(program, OPERATOR_COMMANDS, words)
+  await addCompletion(program, words)
+  groupCommands(program, COMMAND_GROUPS)
+  return program
+}
+
+function describeManual(): string {
+  const mirror = findDefaultUrl()
+  const served = mirror ? `${mirror}docs/` : '/docs/ on your mirror, such as https://localhost:8443/docs/'
+  return `\nManual:\n  ${served}\n  ${fileURLToPath(new URL('docs', PROJECT_FOLDER))}`
+}
+
+function addServerCommands(program: Command, serve: ProgramParts['serve']): void {
+  addConfigOptions(program.command('serve', { isDefault: true }))
+    .description('run the mirror (the default command)')
+    // What is no command comes here, because it is the default.
+    .argument('[nothing...]')
+    .usage('[options]')
+    .addHelpText('after', SERVE_HELP)
+    .showHelpAfterError(`(${HOW_TO_SET})`)
+    .action(async ([unknown]: string[], options: ConfigOptions) => {
+      if (unknown !== undefined) program.error(`error: ${explainUnknown(program, unknown)}`, { exitCode: 2 })
+      if (program.args[0] !== 'serve') process.stdout.write(NO_COMMAND)
+      await serve(options)
+    })
+
+  addConfigOptions(program.command('healthcheck'))
+    .description('exit with 0 if the mirror on this machine is healthy, else 1')
+    .action(async (options: ConfigOptions) => {
+      const { findHealthProblem } = await import('./server/startup/health-check.ts')
+      const problem = await findHealthProblem(await loadConfigFor(options))
+      if (problem === undefined) return
+      process.stderr.write(`terramirror: ${problem}\n`)
+      process.exitCode = 1
+    })
+}
+
+/** A setting without its option comes from `npm start --set …`: npm keeps options for itself. */
+function explainUnknown(program: Command, word: string): string {
+  if (word.includes('=')) return `'${word}' must follow --set; with npm: npm start -- --set ${word}`
+  if (program.args[0] === 'serve') return `serve does not accept '${word}'; ${HOW_TO_SET}`
+  const names = program.commands.map((command) => command.name())
+  const nearest = findNearestWord(word, names)
+  return `unknown command '${word}'; ${nearest === undefined ? `the commands are ${names.join(', ')}` : `did you mean ${nearest}?`}`
+}

@@ -1,0 +1,27 @@
+import { readFileSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { COMMAND_GROUPS } from '../../src/program.ts'
+import { listCommands, loadProgram, readHelp, renderCommandsPage } from './commands-page.ts'
+
+test('docs/commands.md is what `npm run docs` writes', async () => {
+  expect(readFileSync(new URL('../../docs/commands.md', import.meta.url), 'utf8')).toBe(await renderCommandsPage())
+})
+
+test('--help lists every command in its group, below one "Commands:" line', async () => {
+  const [, list = ''] = (await loadProgram()).helpInformation().split(/^Commands:$/m)
+  const listed = list.match(/(?<=^ )\S.*|(?<=^ {2})\S+/gm)
+  expect(listed).toEqual([...Object.entries(COMMAND_GROUPS).flat(2), 'help'])
+})
+
+test('every example in the help of a command is a valid command line', async () => {
+  const examples = listCommands(await loadProgram()).flatMap((command) => readHelp(command).examples)
+  expect(examples.length).toBeGreaterThan(80)
+  for (const example of examples.filter((line) => line.startsWith('terramirror '))) {
+    const [line = ''] = example.split(/ [|>]+ /)
+    const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
+    const program = await loadProgram()
+    for (const command of listCommands(program)) command.action(() => undefined)
+    await expect(program.parseAsync(words, { from: 'user' }), example).resolves.toBe(program)
+    expect(Object.values(COMMAND_GROUPS).flat()).toContain(words[0])
+  }
+})
