@@ -14,13 +14,13 @@ test('--help lists every command in its group, below one "Commands:" line', asyn
 })
 
 test('every example in the help of a command is a valid command line', async () => {
-  const examples = listCommands(await loadProgram()).flatMap((command) => readHelp(command).examples)
+  const program = await loadProgram()
+  for (const command of listCommands(program)) command.action(() => undefined)
+  const examples = listCommands(program).flatMap((command) => readHelp(command).examples)
   expect(examples.length).toBeGreaterThan(80)
   for (const example of examples.filter((line) => line.startsWith('terramirror '))) {
     const [line = ''] = example.split(/ [|>]+ /)
     const words = [...line.matchAll(/'([^']*)'|\S+/g)].map(([word, quoted]) => quoted ?? word).slice(1)
-    const program = await loadProgram()
-    for (const command of listCommands(program)) command.action(() => undefined)
     await expect(program.parseAsync(words, { from: 'user' }), example).resolves.toBe(program)
     expect(Object.values(COMMAND_GROUPS).flat()).toContain(words[0])
   }

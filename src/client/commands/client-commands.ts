@@ -14,7 +14,7 @@ export const CLIENT_COMMANDS: readonly LazyCommand[] = [
   },
   {
     name: 'install',
-    description: "download, verify and install terraform, tofu or terragrunt",
+    description: 'download, verify and install terraform, tofu or terragrunt',
     load: async () => (await import('./install.ts')).defineInstall,
   },
   {

@@ -92,5 +92,5 @@ function configurationBlock(
 ): Markup {
   const token = withToken ? TOKEN_PLACEHOLDER : undefined
   const code = formatClientConfiguration({ ...options, client, baseUrl: baseUrl.href, token })
-  return codeBlock({ caption: `${label} · ${file}`, code })
+  return codeBlock({ caption: `${label}${options.door === 'host' ? ' host blocks' : ''} · ${file}`, code })
 }
