@@ -59,7 +59,7 @@ export interface HtmlPage {
 export interface Pages {
   setup(visit: PageVisit): HtmlPage
   catalog(visit: BrowseVisit): Promise<HtmlPage>
-  /** `path` is that of a Markdown file, or `docs/` for the table of contents. Undefined if there is no such page. */
+  /** `path` is that of a Markdown file, or `docs/` for the index and the search. Undefined if there is no such page. */
   manual(path: string, visit: BrowseVisit): Promise<HtmlPage | undefined>
   /** `links` is set if the visitor can sign in at an OIDC provider. */
   signIn(denial: ErrorDocument, links?: Readonly<Record<'home' | 'sso' | 'token', string>>): HtmlPage
@@ -114,7 +114,7 @@ async function sendManual(context: Context<HttpEnv>, parts: PageParts): Promise<
   const path = context.req.path.slice(1)
   const vary = { Vary: 'Accept' }
   if (isBrowser(context)) {
-    const current = ['docs', 'docs/adr/'].includes(path) ? 'docs/' : currentPath(path)
+    const current = path === 'docs' ? 'docs/' : currentPath(path)
     if (current !== path) return redirectBrowser(context, parts, current)
     const page = await (await parts.pages()).manual(path, browseVisitOf(context, parts))
     if (page !== undefined) return sendHtml(context, page, vary)

@@ -72,7 +72,7 @@ export function createPages(mirror: Mirror, identity: TlsIdentity | undefined, m
         listsAll: listsAll(),
         now: mirror.now(),
       }),
-    manual: (path, visit) => renderManual(manual, path, siteFor(visit)),
+    manual: (path, visit) => renderManual(manual, path, siteFor(visit), visit.url),
     signIn: renderSignIn,
   }
 }

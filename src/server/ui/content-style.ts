@@ -83,9 +83,20 @@ table + .note { margin-top: 1rem }
 .prose td code { overflow-wrap: break-word }
 .manual { display: grid; grid-template-columns: minmax(0, 1fr); gap: 1.5rem 3rem; padding: 2.25rem 0 }
 .manual nav { font-size: .875rem }
-.manual nav ul, .contents { list-style: none; margin: .5rem 0 0; padding: 0 }
-.manual nav li, .contents li { padding: .2rem 0; overflow-wrap: anywhere }
-.contents { columns: 16rem }
+.manual nav ul { list-style: none; margin: .5rem 0 0; padding: 0 }
+.manual nav li { padding: .2rem 0; overflow-wrap: anywhere }
+.manual .search input, .head .search input { flex-basis: 10rem; width: 16rem }
+.manual .search :focus-visible { outline-offset: -2px }
+.head .search { flex-wrap: nowrap; max-width: 100% }
+:is(.manual, .contents) a + a { margin-left: 0 }
+.manual td + td code { overflow-wrap: anywhere }
+.contents thead { display: none }
+.contents table { border-top: 1px solid var(--line); font-size: 1rem; line-height: 1.7 }
+.contents td:first-child { width: 16rem; font-weight: 600 }
+.results { list-style: none; margin: 0; padding: 0 }
+.results li { padding: 1rem 0; border-top: 1px solid var(--line); overflow-wrap: anywhere }
+.results p { margin: .35rem 0 0; max-width: 80ch }
+mark { border-radius: 3px; background: var(--accent-soft); color: inherit; font-weight: 600 }
 
 /* Things to do, steps, plots */
 .concerns { list-style: none; margin: 0 0 2.25rem; padding: 0 1.25rem; border: 1px solid var(--line); border-radius: 10px; background: var(--raised) }
@@ -139,6 +150,7 @@ progress::-moz-progress-bar { background: var(--accent) }
   .facts { grid-template-columns: 1fr 1fr }
   section > :first-child .legend { display: block }
   .manual { grid-template-columns: 13rem minmax(0, 1fr) }
+  .manual .search button { display: none }
   .manual nav { position: sticky; top: 1rem; align-self: start; max-height: calc(100vh - 2rem); overflow-y: auto }
 }
 
@@ -158,6 +170,14 @@ progress::-moz-progress-bar { background: var(--accent) }
   .list td { position: relative; margin-top: .3rem; padding-left: 7.5rem; text-align: left }
   .list td::before { content: attr(data-label); position: absolute; left: 0; color: var(--soft); font-size: .875rem }
   .list :is(.number, .short) { white-space: normal; text-align: left }
+  .manual thead { display: none }
+  :is(.manual, .contents) :is(table, tbody, tr, td) { display: block }
+  :is(.manual, .contents) tr { padding: .75rem 0; border-bottom: 1px solid var(--line) }
+  :is(.manual, .contents) tr:last-child { border: 0 }
+  :is(.manual, .contents) tr td { padding: .1rem 0; border: 0; text-align: left !important }
+  :is(.manual, .contents) td:first-child { width: auto; font-weight: 600 }
+  .manual td:empty { display: none }
+  .manual td + td:not([data-label=""])::before { content: attr(data-label) ": "; color: var(--soft); font-size: .875rem }
   .line small { display: inline; margin-left: .5rem }
   .matrix tr { grid-template-columns: 1fr 1fr; gap: .2rem 1rem }
   .matrix th, .matrix [colspan] { grid-column: 1 / -1 }

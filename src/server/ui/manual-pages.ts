@@ -2,46 +2,77 @@ import { html, raw } from 'hono/html'
 import type { Manual } from '../http/manual.ts'
 import type { HtmlPage } from '../http/page-routes.ts'
 import type { Markup } from './code-block.ts'
-import { heading, section } from './elements.ts'
-import { renderMarkdown } from './markdown.ts'
+import { emptyState, heading } from './elements.ts'
+import { MAX_QUERY_LENGTH, type SearchResult, searchManual } from './manual-search.ts'
+import { type RenderedMarkdown, renderMarkdown } from './markdown.ts'
 import { renderPublicPage, type Site } from './public-frame.ts'
 
 /** Stands in for the mirror while relative links are resolved. */
 const BASE = 'https://manual.invalid/'
+const INDEX_IN_README = /\n## Documentation\r?\n(.*?)(?:\n## |$)/s
+/** The place before a relative URL in sanitized HTML. */
+const RELATIVE_URL = /(<(?:a|img) [^>]*?(?:href|src)=")(?!\w+:)(#?)/g
 
-/** Renders a Markdown file of the manual, or for `docs/` the table of contents. Undefined for any other path. */
-export async function renderManual(manual: Manual, path: string, site: Site): Promise<HtmlPage | undefined> {
-  if (path === 'docs/') return renderPublicPage(site, 'Manual', { title: 'Manual', main: await contents(manual, site) })
+/** Renders a Markdown file of the manual, or for `docs/` the index or the results for `?q=`. Undefined for any other path. */
+export async function renderManual(manual: Manual, path: string, site: Site, url: URL): Promise<HtmlPage | undefined> {
+  if (path === 'docs/') {
+    const query = (url.searchParams.get('q') ?? '').trim().slice(0, MAX_QUERY_LENGTH)
+    const main = html`${heading('Manual', 'The documentation of the version that runs here.', searchForm(site, query))}
+${query === '' ? raw(await renderIndex(manual, site)) : resultList(await searchManual(manual, query), site)}`
+    return renderPublicPage(site, 'Manual', { title: query === '' ? 'Manual' : `${query} · Manual`, main })
+  }
   const text = path.endsWith('.md') ? await manual.read(path) : undefined
   if (text === undefined) return undefined
-  const isServed = (url: string): boolean => {
-    const [target = ''] = URL.parse(url, BASE + path)?.href.split('#') ?? []
-    return [...manual.paths, 'docs/adr/'].some((each) => BASE + each === target)
-  }
-  const { html: content, headings } = renderMarkdown(text.toString(), { isServed, topLevel: 1, idPrefix: '' })
+  const { html: content, headings } = render(manual, path, text.toString(), 1)
   const sections = headings.filter(({ level }) => level === 2)
   const main = html`<div class="manual">
-<nav aria-label="On this page"><a href="${site.root}docs/">All pages</a>
+<nav aria-label="On this page">${searchForm(site)}<a href="${site.root}docs/">All pages</a>
 ${sections.length > 0 && html`<ul>${sections.map(({ id, text }) => html`<li><a href="#${id}">${text}</a></li>`)}</ul>`}</nav>
-<article class="prose">${raw(content)}</article>
+<article class="prose">${raw(fitTables(content))}</article>
 </div>`
   return renderPublicPage(site, 'Manual', { title: headings[0]?.text ?? path, main })
 }
 
-async function contents(manual: Manual, { root }: Site): Promise<Markup> {
-  const first = ['README.md', ...manual.pages.map(({ name }) => `docs/${name}`)]
-  const rest = manual.paths.filter((path) => path.endsWith('.md') && !first.includes(path)).sort()
-  const list = async (paths: readonly string[]): Promise<{ links: Markup }> => {
-    const items: Markup[] = []
-    for (const path of paths) {
-      const [, title] = /^# (.+)/.exec(String(await manual.read(path))) ?? []
-      if (title !== undefined) items.push(html`<li><a href="${root}${path}">${title.replaceAll('`', '')}</a></li>`)
-    }
-    return { links: html`<ul class="contents">${items}</ul>` }
+function render(manual: Manual, path: string, text: string, topLevel: number): RenderedMarkdown {
+  const isServed = (url: string): boolean => {
+    const [target = ''] = URL.parse(url, BASE + path)?.href.split('#') ?? []
+    return manual.paths.some((each) => BASE + each === target)
   }
-  const isDecision = (path: string) => path.startsWith('docs/adr/')
-  return html`${heading('Manual', 'The documentation of the version that runs here.')}
-${section('Start here', '', (await list(first)).links)}
-${section('More topics', '', (await list(rest.filter((path) => !isDecision(path)))).links)}
-${section('Design decisions', '', (await list(rest.filter(isDecision))).links)}`
+  return renderMarkdown(text, { isServed, topLevel, idPrefix: '' })
+}
+
+/** The README's section, with its links adjusted to work from `docs/`. */
+async function renderIndex(manual: Manual, { root }: Site): Promise<string> {
+  const [, section = ''] = INDEX_IN_README.exec(String(await manual.read('README.md'))) ?? []
+  const { html: content } = render(manual, 'README.md', section.replaceAll(/^##/gm, ''), 2)
+  const linked = content.replaceAll(RELATIVE_URL, (_, tag, hash) => tag + root + (hash && 'README.md#'))
+  return `<div class="prose contents">${linked}</div>`
+}
+
+/** Lets long names wrap at their dots. Gives each cell the title of its column, because a phone shows a row's cells one below the other. */
+function fitTables(content: string): string {
+  return content.replaceAll(/<table.*?<\/table>/gs, (table) => {
+    const labels = (table.match(/<th\b.*?<\/th>/gs) ?? []).map((title) => title.replaceAll(/<[^>]*>|"/g, ''))
+    let cell = 0
+    return table
+      .replaceAll(/<td><code>[^<]{26,}/g, (name) => name.replaceAll('.', '.<wbr>'))
+      .replaceAll('<td', () => `<td data-label="${labels[cell++ % labels.length] ?? ''}"`)
+  })
+}
+
+function searchForm({ root }: Site, query = ''): Markup {
+  return html`<form class="search" role="search" action="${root}docs/"><input type="search" name="q" value="${query}" maxlength="${MAX_QUERY_LENGTH}" aria-label="Search the manual" placeholder="Search the manual"><button>Search</button></form>`
+}
+
+function resultList(results: readonly SearchResult[], { root }: Site): Markup {
+  if (results.length === 0)
+    return emptyState(
+      'Nothing in the manual matches',
+      html`<p>Try other words, a setting or an error code, or see <a href="${root}docs/">all pages</a>.</p>`,
+    )
+  return html`<ol class="results" aria-label="Search results">${results.map(
+    ({ path, page, id, heading, excerpt }) =>
+      html`<li>${page !== heading && html`<small>${page}</small>`}<h2><a href="${root}${path}#${id}">${heading}</a></h2>
+<p>${excerpt.map((part, index) => (index % 2 === 1 ? html`<mark>${part}</mark>` : part))}</p></li>`,
+  )}</ol>`
 }

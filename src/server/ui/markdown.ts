@@ -46,15 +46,44 @@ export function renderMarkdown(text: string, options: HtmlOptions): RenderedMark
   return { html, headings }
 }
 
+/** A heading, and the plain text up to the next heading. */
+export interface Section {
+  readonly id: string
+  readonly heading: string
+  /** Paragraphs, code blocks and table rows. */
+  readonly blocks: string[]
+}
+
+/** Splits trusted Markdown at its headings. The ids are those of `renderMarkdown`. */
+export function splitSections(text: string): Section[] {
+  const tokens = markdown.parse(text, {})
+  const sections = identifyHeadings(tokens).map(({ id, text }): Section => ({ id, heading: text, blocks: [] }))
+  const cells: string[] = []
+  let current = -1
+  for (const [index, { type, content }] of tokens.entries()) {
+    const blocks = sections[current]?.blocks ?? []
+    if (type === 'heading_open') current++
+    else if (type === 'paragraph_open') blocks.push(plainText(tokens[index + 1]))
+    else if (type === 'fence') blocks.push(content.replaceAll(/\s+/g, ' ').trim())
+    else if (type === 'td_open') cells.push(plainText(tokens[index + 1]))
+    else if (type === 'tr_close' && cells.length > 0) blocks.push(cells.splice(0).join(' · '))
+  }
+  return sections
+}
+
+function plainText(inline: Token | undefined): string {
+  return (inline?.children ?? [])
+    .map(({ type, content }) => (type === 'html_inline' ? '' : type.endsWith('break') ? ' ' : content))
+    .join('')
+    .trim()
+}
+
 /** Gives the headings the ids that they have on GitHub. */
 function identifyHeadings(tokens: readonly Token[]): RenderedMarkdown['headings'] {
   const uses = new Map<string, number>()
   return tokens.flatMap((token, index) => {
     if (token.type !== 'heading_open') return []
-    const text = (tokens[index + 1]?.children ?? [])
-      .map(({ type, content }) => (type === 'html_inline' ? '' : content))
-      .join('')
-      .trim()
+    const text = plainText(tokens[index + 1])
     const slug = text
       .toLowerCase()
       .replaceAll(/[^\p{L}\p{N} _-]/gu, '')

@@ -48,7 +48,7 @@ export function renderPublicPage(
     header: publicHeader(site, current),
     main,
     footer: html`<p>All times are UTC. Terramirror ${site.version}.</p>`,
-    allows: [current === 'Manual' ? 'images' : 'forms'],
+    allows: current === 'Manual' ? ['forms', 'images'] : ['forms'],
   })
 }
 

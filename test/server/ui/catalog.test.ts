@@ -116,6 +116,22 @@ describe('the manual', () => {
     )
   }, 120_000)
 
+  test('has the index of the README, with links that work behind a path prefix', async () => {
+    const [index, readme] = await Promise.all([visit(mirror, '/docs/'), visit(mirror, '/README.md')])
+    expect(readme.text).toContain(`Documentation ${index.text.split(' Search ')[1]}`)
+    expect(index.html).toContain('href="../docs/configuration.md"')
+    expect(index.html).toContain('action="../docs/"')
+  })
+
+  test('links a search result to its section, marks the words, and shows the query as text', async () => {
+    expect((await visit(mirror, '/docs/?q=not_cached')).html).toMatch(
+      /href="\.\.\/docs\/[\w-]+\.md#[\w-]+".*\n<p><mark>NOT_CACHED<\/mark>/,
+    )
+    const { status, html } = await visit(mirror, `/docs/?${new URLSearchParams({ q: `">${MARKUP}([\\`.repeat(9) })}`)
+    expect(status).toBe(200)
+    expect(html).not.toMatch(/<img|<script>alert/)
+  })
+
   test('leads a browser from a former page to the current one', async () => {
     expect((await visit(mirror, '/docs/README.md')).headers.location).toBe(`${mirror.url}README.md`)
     const { location } = (await visit(mirror, '/docs/git-sandbox.md')).headers
@@ -139,6 +155,7 @@ describe('who sees what', () => {
     const { status, headers, text } = await visit(mirror, WIDGET)
     expect([status, headers['www-authenticate']]).toEqual([401, expect.stringContaining('Basic')])
     expect(text).toContain('your token as the password')
+    expect((await visit(mirror, '/docs/?q=token')).status).toBe(401)
     expect((await visit(mirror, '/', as('expired'))).text).toContain('TOKEN_EXPIRED')
     expect((await mirror.ask(WIDGET)).json().code).toBe('CREDENTIALS_MISSING')
   })

@@ -1,0 +1,31 @@
+import { expect, test } from 'vitest'
+import { Manual } from '../../../src/server/http/manual.ts'
+import { searchManual } from '../../../src/server/ui/manual-search.ts'
+
+const manual = await Manual.open(new URL('../../../', import.meta.url))
+
+test.each([
+  ['minimum release age', /^Minimum (?:release )?age/],
+  ['minimumAge', /: policy\.minimumAge · /],
+  ['NOT_CACHED', /: NOT_CACHED/],
+  ['--strict', /--strict/],
+  ['x509 unknown authority', /x509: certificate signed by unknown authority/],
+  ['how do I back up', /^Back ?up/],
+  ['terragrunt', /^Terragrunt/],
+  ['airgap', /air-gapped/i],
+])('one of the first three results for "%s" has the answer', async (query, answer) => {
+  const first = (await searchManual(manual, query)).slice(0, 3)
+  expect(first.map(({ heading, excerpt }) => `${heading}: ${excerpt.join('')}`)).toContainEqual(
+    expect.stringMatching(answer),
+  )
+})
+
+test('a search returns at most 20 results, and only from the pages for users', async () => {
+  expect(await searchManual(manual, 'mirror')).toHaveLength(20)
+  for (const { path } of await searchManual(manual, 'decision releasing'))
+    expect(path).toMatch(/^(?:README|docs\/[^/]+)\.md$/)
+})
+
+test.each(['xyzzy', 'how do I', '.*'])('"%s" finds nothing', async (query) => {
+  expect(await searchManual(manual, query)).toEqual([])
+})
