@@ -20,7 +20,7 @@ Takes some seconds, uses free ports, and touches nothing outside a temporary fol
   --keep      keep that folder (configurations and the mirror's data), and print its path
   --plain     no colours and no pictures
   --svg FILE  also draw the output into FILE
-  --serve     instead, keep a filled mirror running, to look at its catalog and console in a browser
+  --serve     instead, run the mirror of a made-up company, to look at its catalog and console in a browser
   --help      this text
 
 Exit code: 0 all promises kept; 1 one was broken, or the demo failed; 2 wrong use; 130 interrupted.

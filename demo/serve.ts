@@ -1,11 +1,14 @@
 import { once } from 'node:events'
 import { join } from 'node:path'
-import { openShowcase } from './showcase.ts'
+import { causeTrouble, openShowcase } from './showcase.ts'
 
 /** Keeps a filled mirror running until the signal fires, then removes it. */
 export async function serveShowcase(write: (text: string) => void, signal: AbortSignal): Promise<void> {
-  write('Filling a mirror with a month of invented traffic…\n')
-  await using showcase = await openShowcase({ days: 30, archiveBytes: 1_500_000 })
+  write(`Filling the mirror of a made-up company with a month of traffic. All files, signing keys and callers are invented,
+and nothing is downloaded from the network. This takes about a minute and 1.2 GB of temporary space…
+`)
+  await using showcase = await openShowcase('full', signal)
+  await causeTrouble(showcase)
   const { mirror, tokens } = showcase
   if (signal.aborted) return
   write(`
@@ -14,7 +17,8 @@ export async function serveShowcase(write: (text: string) => void, signal: Abort
   Token:    ${tokens.write}   (read-only: ${tokens.read})
 
 Your browser will warn about the mirror's own CA: ${join(mirror.dataDir, 'trust', 'ca.pem')}
-To see a job, warm acme/dns in the console. Press Ctrl-C to stop and remove everything.
+In the catalog, hashicorp/aws 6.22.0 waits for its minimum age. To see a job, warm hashicorp/dns in the console.
+Press Ctrl-C to stop and remove everything.
 `)
   await once(signal, 'abort')
 }

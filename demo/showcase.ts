@@ -1,154 +1,175 @@
 import { hash, randomBytes } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdir, mkdtempDisposable } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { connect } from 'node:tls'
+import manifest from '../package.json' with { type: 'json' }
 import { askAdmin } from '../test/fixtures/admin-client.ts'
 import { type Ask, type LocalMirror, startMirror } from '../test/fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../test/fixtures/origin/origin.ts'
 import { createOriginKey } from '../test/fixtures/origin/origin-key.ts'
-import { publishFiles } from '../test/fixtures/origin/sample-modules.ts'
-import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
 import { IssuerKey, identityEntry } from '../test/server/access/issuer.ts'
 import { ISSUER_HOST } from '../test/server/access/two-teams.ts'
+import { CALLERS, type Caller, IN_HOUSE, MODULES, PROVIDERS, REGISTRY, VENDOR } from './company.ts'
+import { daysAgo, PLATFORMS, platformOf, publishModules, publishProviders } from './company-releases.ts'
 
-const HOUR = 3_600_000
-const [HOST, CORP] = ['registry.example.test', 'registry.corp.example.test']
-const PLATFORMS = [...new Set(['linux_amd64', 'darwin_arm64', CURRENT_PLATFORM])]
-/** Invented providers with their versions, the oldest first. */
-const PROVIDERS: Readonly<Record<string, readonly string[]>> = {
-  'acme/cloud': ['4.67.0', '5.99.1', '5.100.0', '6.2.0'],
-  'acme/random': ['3.7.2', '3.8.1'],
-  'brightwharf/dockyard': ['2.4.1'],
-  [`${CORP}/corp/network`]: ['4.3.0'],
+const MINIMUM_AGE_DAYS = 3
+const OLD_ENOUGH = { platforms: PLATFORMS, signedAt: daysAgo(10) }
+const SIZES = {
+  full: { days: 30, callers: CALLERS, scale: 1 },
+  /** For tests. */
+  small: { days: 0, callers: CALLERS.slice(0, 1), scale: 0.0001 },
 }
-const PROJECTS = ['acme/payments', 'acme/web', 'acme/data-platform']
-const README = `# VPC module
-
-Creates a VPC with public and private subnets.
-
-## Usage
-
-\`\`\`hcl
-module "vpc" {
-  source = "${HOST}/acme/vpc/cloud"
-  cidr   = "10.0.0.0/16"
-}
-\`\`\`
-
-<!-- BEGIN_TF_DOCS -->
-## Inputs
-
-| Name | Description | Type | Default |
-|------|-------------|------|---------|
-| <a name="input_cidr"></a> [cidr](#input\\_cidr) | The IPv4 CIDR block of the VPC | \`string\` | \`"10.0.0.0/16"\` |
-| <a name="input_zones"></a> [zones](#input\\_zones) | Availability zones | \`list(string)\` | <pre>[<br/>  "a"<br/>]</pre> |
-<!-- END_TF_DOCS -->
-`
 
 /** A running mirror with its origin. Disposing stops both and removes their files. */
 export interface Showcase extends AsyncDisposable {
   readonly mirror: LocalMirror
   readonly origin: TestOrigin
+  /** The credentials of a CI job. */
+  readonly asJob: Ask
   /** Admin tokens by role. */
   readonly tokens: { readonly write: string; readonly read: string }
 }
 
 /**
- * Starts a mirror on this machine and fills it by real requests. Its clock is set back meanwhile, so that it has `days` days of
- * history. One release is badly signed, one was published again, and one origin is failing.
+ * Starts the mirror of a made-up company on this machine, and fills it by real requests. Its clock is set back meanwhile, so that it has a
+ * history. The newest releases wait for their minimum age.
  */
-export async function openShowcase({ days, archiveBytes }: { days: number; archiveBytes: number }): Promise<Showcase> {
+export async function openShowcase(size: keyof typeof SIZES, signal?: AbortSignal): Promise<Showcase> {
+  const { days, callers, scale } = SIZES[size]
   await using opened = new AsyncDisposableStack()
-  const origin = opened.use(await startOrigin({ hosts: [HOST, CORP, ISSUER_HOST] }))
-  await publish(origin, archiveBytes)
+  const origin = opened.use(await startOrigin({ hosts: [REGISTRY, VENDOR, IN_HOUSE, ISSUER_HOST] }))
+  const folder = opened.use(await mkdtempDisposable(join(tmpdir(), 'terramirror-showcase-'))).path
+  const stage = { origin, inHouseDir: join(folder, 'in-house'), callers, scale, signal }
+  await mkdir(stage.inHouseDir)
+  await publishProviders(stage)
+  await publishModules(stage)
   const issuer = new IssuerKey().publishAt(origin)
-  const tokens = { write: randomBytes(16).toString('hex'), read: randomBytes(16).toString('hex') }
-  const operator = (role: keyof typeof tokens) => ({ role, sha256: hash('sha256', tokens[role]) })
-  let behindMs = days * 24 * HOUR
-  const config = {
-    defaultOrigin: HOST,
-    archives: { maxSize: `${Math.ceil((archiveBytes * 16) / 1e6) + 5}MB` },
+  const secret = randomBytes(16)
+  const tokenOf = (name: string) => hash('sha256', secret.toString('hex') + name).slice(0, 32)
+  const headersOf = ({ name, team, isLaptop }: Caller) => ({
+    authorization: `Bearer ${isLaptop ? tokenOf(name) : issuer.jwt({ repository: name, team, sub: `repo:${name}` })}`,
+  })
+  let daysBehind = days
+  const mirror = opened.use(
+    await startMirror({
+      origin: { address: origin.address, caPem: origin.caPem, hosts: [REGISTRY, VENDOR] },
+      folder,
+      config: configure(origin, callers, (name) => hash('sha256', tokenOf(name))),
+      version: manifest.version,
+      now: () => daysAgo(daysBehind).getTime(),
+    }),
+  )
+  for (const { caller, age } of scheduleRuns(callers, days)) {
+    daysBehind = age
+    signal?.throwIfAborted()
+    await Promise.all(listDownloads(caller, age).map((path) => download(mirror, path, headersOf(caller).authorization)))
+    // Reading the history books the traffic under the current hour.
+    await askAdmin(mirror, '/usage?limit=1')
+  }
+  await askAdmin(mirror, '/pins/production', { method: 'PUT', body: { items: ['hashicorp/random 3.8.1'] } })
+  await askAdmin(mirror, '/warm', {
+    method: 'POST',
+    body: { providers: [{ source: 'hashicorp/random', version: '3.7.2' }] },
+  })
+  await origin.publish({ ...OLD_ENOUGH, provider: 'hashicorp/dns', version: '3.4.3', archiveBytes: 6_400_000 * scale })
+  // A version list makes the mirror look up the age of the newest release.
+  const asJob = { headers: headersOf(callers[0] as Caller) }
+  await mirror.index('hashicorp/aws', asJob)
+  await mirror.version('hashicorp/aws', '6.22.0', asJob)
+  const resources = opened.move()
+  const tokens = { write: tokenOf('oncall'), read: tokenOf('auditor') }
+  return { mirror, origin, asJob, tokens, [Symbol.asyncDispose]: () => resources.disposeAsync() }
+}
+
+/** Gives the operator something to look into: one release is badly signed, one is published again, and an origin fails. */
+export async function causeTrouble({ origin, mirror, asJob }: Showcase): Promise<void> {
+  const listedKeys = [await createOriginKey()]
+  await origin.publish({ ...OLD_ENOUGH, provider: 'lumenfold/beacon', version: '0.9.3', listedKeys })
+  await mirror.version('lumenfold/beacon', '0.9.3', asJob)
+  await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: PLATFORMS })
+  await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: 'brightwharf/dockyard', version: '2.4.1' } })
+  origin.fault({ host: VENDOR }, { status: 503 })
+  await mirror.index(`${VENDOR}/lumenfold/waf`, asJob)
+}
+
+/** Discards the response in one reused buffer. An HTTP client would allocate gigabytes, which takes much longer. */
+async function download({ url, caPem }: LocalMirror, path: string, authorization: string): Promise<void> {
+  const { host, port } = new URL(url)
+  const buffer = Buffer.alloc(16_384)
+  let start = ''
+  const callback = (length: number): boolean => {
+    start ||= buffer.toString('latin1', 0, length)
+    return true
+  }
+  const options = {
+    host: '127.0.0.1',
+    port: Number(port),
+    ca: caPem,
+    ecdhCurve: 'X25519',
+    onread: { buffer, callback },
+  }
+  const socket = connect(options).resume()
+  socket.write(`GET ${path} HTTP/1.1\r\nHost: ${host}\r\nAuthorization: ${authorization}\r\nConnection: close\r\n\r\n`)
+  await once(socket, 'close', { signal: AbortSignal.timeout(300_000) })
+  if (!start.startsWith('HTTP/1.1 200')) throw new Error(`the mirror did not serve ${path}: ${start}`)
+}
+
+function configure(origin: TestOrigin, callers: readonly Caller[], digestOf: (name: string) => string) {
+  const everything = { providers: {}, modules: {} }
+  const people = callers.filter(({ isLaptop }) => isLaptop)
+  const teams = new Set(callers.map(({ team }) => team))
+  return {
+    origins: { [IN_HOUSE]: { filesystem: './in-house' } },
+    archives: { maxSize: '5GB', recheckAfter: '60d' },
     upstream: { retries: 0 },
     verify: { every: 'off' },
     log: { level: 'silent' },
     auth: {
-      anonymous: 'everyone',
-      identities: [identityEntry(origin, { name: 'ci', policy: 'everyone', claims: { repository: 'acme/*' } })],
+      anonymous: 'visitors',
+      tokens: Object.fromEntries(people.map(({ name, team }) => [name, { sha256: digestOf(name), policy: team }])),
+      identities: [...teams].map((team) =>
+        identityEntry(origin, { name: `ci-${team}`, policy: team, claims: { repository: 'acme/*', team } }),
+      ),
     },
-    policies: { everyone: { providers: {}, modules: {} } },
-    admin: { listen: { port: 0 }, tokens: { oncall: operator('write'), auditor: operator('read') } },
+    policy: {
+      minimumAge: `${MINIMUM_AGE_DAYS}d`,
+      minimumAgeFor: { [`${IN_HOUSE}/*/*`]: '0s', [`${IN_HOUSE}/*/*/*`]: '0s' },
+    },
+    policies: {
+      visitors: everything,
+      platform: everything,
+      web: everything,
+      payments: { ...everything, preReleases: false },
+      data: { providers: { include: ['hashicorp/*'] } },
+      security: { providers: { include: ['hashicorp/*', 'integrations/github'] } },
+    },
+    admin: {
+      listen: { port: 0 },
+      tokens: {
+        oncall: { role: 'write', sha256: digestOf('oncall') },
+        auditor: { role: 'read', sha256: digestOf('auditor') },
+      },
+    },
   }
-  const served = { address: origin.address, caPem: origin.caPem, hosts: [HOST, CORP] }
-  const mirror = opened.use(await startMirror({ origin: served, config, now: () => Date.now() - behindMs }))
-  const jobs = PROJECTS.map(
-    (repository): Ask => ({
-      headers: { authorization: `Bearer ${issuer.jwt({ repository, sub: `repo:${repository}` })}` },
-    }),
-  )
-  for (let step = 0; behindMs > 0; step++) {
-    behindMs -= behindMs > 24 * HOUR ? 24 * HOUR : (days > 1 ? 2 : 8) * HOUR
-    const isWeekend = new Date(Date.now() - behindMs).getUTCDay() % 6 === 0
-    const runs = behindMs < 24 * HOUR ? 1 + (step % 2) : isWeekend ? 2 : 6 + (step % 4)
-    await Promise.all(
-      Array.from({ length: runs }, (_, run) => install(mirror, step + run, jobs[(step + run) % jobs.length] ?? {})),
-    )
-    // Reading the history books the traffic under the current hour.
-    await askAdmin(mirror, '/usage?limit=1')
-  }
-  await causeTrouble(origin, mirror, jobs)
-  const resources = opened.move()
-  return { mirror, origin, tokens, [Symbol.asyncDispose]: () => resources.disposeAsync() }
 }
 
-async function publish(origin: TestOrigin, archiveBytes: number): Promise<void> {
-  const signedAt = new Date(Date.now() - 60 * 24 * HOUR)
-  const key = await createOriginKey({ userId: 'Acme Security <security@acme.example>' })
-  for (const [provider, versions] of Object.entries(PROVIDERS)) {
-    const size = provider === 'acme/cloud' ? { archiveBytes } : {}
-    for (const version of versions)
-      await origin.publish({
-        provider,
-        version,
-        platforms: PLATFORMS,
-        ...size,
-        signedAt,
-        ...(provider.startsWith('acme') && { key }),
-      })
-  }
-  await origin.publish({ provider: 'acme/dns', version: '1.4.0', platforms: PLATFORMS, key })
-  await origin.publish({
-    provider: 'lumenfold/beacon',
-    version: '0.9.3',
-    platforms: PLATFORMS,
-    key,
-    listedKeys: [origin.key],
+/** How many days ago each `init` ran, the oldest first. Every caller runs on the first day, the first caller runs last, and weekends are quiet. */
+function scheduleRuns(callers: readonly Caller[], days: number): { caller: Caller; age: number }[] {
+  const ages: number[] = days > 0 ? callers.map(() => days) : []
+  for (let age = days; age > 0; age -= daysAgo(age).getUTCDay() % 6 === 0 ? 0.6 : 0.26) ages.push(age)
+  return [...ages, 0].map((age, turn) => ({ age, caller: callers[(ages.length - turn) % callers.length] as Caller }))
+}
+
+/** The requests of one `init`, without providers that were still too new that many days ago. */
+function listDownloads(caller: Caller, age: number): string[] {
+  return Object.entries(caller.uses).flatMap(([name, version]) => {
+    const address = name.includes('.') ? name : `${REGISTRY}/${name}`
+    if (name in MODULES) return `/v1/modules/${address}/${version}/archive/module.tar.gz`
+    // The mirror signs in-house providers by the real clock, so it cannot serve them in the past.
+    if (name.startsWith(IN_HOUSE) && age > 0) return []
+    if ((PROVIDERS[name]?.ages[version] ?? 0) - age < MINIMUM_AGE_DAYS) return []
+    return `/providers/${address}/${version}/${platformOf(caller)}/archive.zip`
   })
-  const needs = `terraform {\n  required_providers {\n    cloud = { source = "${HOST}/acme/cloud", version = ">= 5.0" }\n  }\n}\n`
-  for (const version of ['6.4.0', '6.5.1'])
-    publishFiles(origin, 'acme/vpc/cloud', version, { 'main.tf': needs, 'README.md': README })
-}
-
-/** The downloads of one `init`. Each project has its own version of the large provider. */
-async function install(mirror: LocalMirror, turn: number, ask: Ask): Promise<void> {
-  const cloud = ['4.67.0', '5.100.0', '6.2.0'][turn % PROJECTS.length] ?? ''
-  const [other = '', versions = []] = Object.entries(PROVIDERS)[1 + ((turn % 4) % 3)] ?? []
-  for (const [provider, version] of [
-    ['acme/cloud', cloud],
-    [other, versions.at(-1) ?? ''],
-  ] as const) {
-    await mirror.archive(provider, version, turn % 5 === 4 ? 'darwin_arm64' : 'linux_amd64', ask)
-  }
-}
-
-async function causeTrouble(origin: TestOrigin, mirror: LocalMirror, jobs: readonly Ask[]): Promise<void> {
-  for (const version of ['6.4.0', '6.5.1'])
-    await mirror.ask(`/v1/modules/${HOST}/acme/vpc/cloud/${version}/archive/module.tar.gz`, jobs[1])
-  await askAdmin(mirror, '/pins/production', { method: 'PUT', body: { items: ['acme/cloud 5.100.0'] } })
-  await askAdmin(mirror, '/warm', {
-    method: 'POST',
-    body: { providers: [{ source: 'acme/random', version: '3.7.2' }] },
-  })
-  await mirror.archive('acme/random', '3.8.1', 'windows_arm64')
-  await origin.publish({ provider: 'brightwharf/dockyard', version: '2.4.1', platforms: PLATFORMS })
-  await askAdmin(mirror, '/refresh', { method: 'POST', body: { address: 'brightwharf/dockyard', version: '2.4.1' } })
-  origin.fault({ host: CORP }, { status: 503 })
-  await mirror.index(`${CORP}/corp/vault`, jobs[2])
-  for (const ask of [jobs[0], jobs[1], jobs[0]]) await mirror.version('lumenfold/beacon', '0.9.3', ask)
 }

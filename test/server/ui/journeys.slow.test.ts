@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import axe from 'axe-core'
 import type { Browser, BrowserContextOptions } from 'playwright-core'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
-import { openShowcase, type Showcase } from '../../../demo/showcase.ts'
+import { causeTrouble, openShowcase, type Showcase } from '../../../demo/showcase.ts'
 import { askAdmin } from '../../fixtures/admin-client.ts'
 import { createWorkspace, networkMirrorConfig, terraformAvailable } from '../../fixtures/terraform-cli.ts'
 import { chromiumAvailable, launchBrowser, openPage } from './browser.ts'
@@ -13,7 +13,8 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
   let browser: Browser
 
   beforeAll(async () => {
-    ;[showcase, browser] = await Promise.all([openShowcase({ days: 1, archiveBytes: 10_000 }), launchBrowser()])
+    ;[showcase, browser] = await Promise.all([openShowcase('small'), launchBrowser()])
+    await causeTrouble(showcase)
   }, 240_000)
   afterAll(async () => {
     await browser?.close()
@@ -46,24 +47,36 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
     await writeFile(join(workspace.dir, 'main.tf'), await page.evaluate<string>('navigator.clipboard.readText()'))
     const { code, output } = await workspace.run(['init'])
     expect(code, output).toBe(0)
-    expect([await workspace.installed(), problems]).toEqual([[expect.stringContaining('acme/random/3.8.1/')], []])
+    expect([await workspace.installed(), problems]).toEqual([[expect.stringContaining('hashicorp/random/3.8.1/')], []])
+  })
+
+  test('a user on a phone finds a setting in the manual, and reads it without scrolling sideways', async () => {
+    const phone = { javaScriptEnabled: false, viewport: { width: 320, height: 700 } }
+    await using opened = await openPage(browser, `${showcase.mirror.url}README.md`, phone)
+    const { page } = opened
+    await page.getByRole('searchbox').fill('dataDir')
+    await page.keyboard.press('Enter')
+    await page.locator('.results a[href*="configuration.md"]').first().click()
+    await page.waitForURL(/configuration/)
+    const rightEdges = `[...document.querySelectorAll('td')].map((cell) => cell.getBoundingClientRect().right)`
+    expect(Math.max(...(await page.evaluate<number[]>(rightEdges)))).toBeLessThanOrEqual(320)
   })
 
   test('an operator starts a warm job, and watches it finish without reloading', async () => {
     await using opened = await openConsole('console/jobs')
     const { page, problems } = opened
-    await page.getByLabel('Paste a lock file').fill('acme/dns 1.4.0')
+    await page.getByLabel('Paste a lock file').fill('hashicorp/dns 3.4.3')
     await page.getByRole('button', { name: 'See what it would fetch' }).click()
     // Under the origin's rate limit, the job waits and tries again.
     const limit = showcase.origin.fault(
-      { kind: 'archive', provider: 'acme/dns' },
+      { kind: 'archive', provider: 'hashicorp/dns' },
       { status: 429, headers: { 'retry-after': '1' } },
     )
     await page.getByRole('button', { name: 'Fetch 1 item' }).click()
     await page.getByText('0 of 1 item').waitFor()
     limit.clear()
     await page.getByRole('status').getByText('The job has ended.').waitFor()
-    expect(await page.locator('main').textContent()).toMatch(/Done.*acme\/dns 1\.4\.0 linux_amd64.*Fetched/s)
+    expect(await page.locator('main').textContent()).toMatch(/Done.*hashicorp\/dns 3\.4\.3 linux_amd64.*Fetched/s)
     expect(problems.filter((problem) => !problem.includes('401'))).toEqual([])
   })
 
@@ -78,11 +91,11 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
   })
 
   test('an operator purges a version after confirming it, without JavaScript', async () => {
-    const cached = async () => (await askAdmin(showcase.mirror, '/packages?version=4.67.0')).json.items.length
-    await using opened = await openConsole('console/item?q=acme/cloud+4.67.0', { javaScriptEnabled: false })
+    const cached = async () => (await askAdmin(showcase.mirror, '/packages?version=5.100.0')).json.items.length
+    await using opened = await openConsole('console/item?q=hashicorp/aws+5.100.0', { javaScriptEnabled: false })
     const { page } = opened
     await page.getByRole('link', { name: 'Purge' }).click()
-    await page.getByRole('heading', { name: 'Purge acme/cloud 4.67.0?' }).waitFor()
+    await page.getByRole('heading', { name: 'Purge hashicorp/aws 5.100.0?' }).waitFor()
     expect(await cached()).toBeGreaterThan(0)
     await page.getByRole('button', { name: /^Purge \d/ }).click()
     await page.getByRole('heading', { name: 'Purged' }).waitFor()
@@ -97,8 +110,8 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
     const [{ id }] = (await askAdmin(showcase.mirror, '/jobs')).json.items
     const catalog = [
       'providers',
-      'providers/registry.example.test/acme/cloud',
-      'modules/registry.example.test/acme/vpc/cloud',
+      'providers/registry.terraform.io/hashicorp/aws',
+      'modules/registry.terraform.io/terraform-aws-modules/vpc/aws',
     ]
     const operators = [
       '',
@@ -111,7 +124,8 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
       'item?q=brightwharf/dockyard+2.4.1',
       `purge?q=${'a'.repeat(64)}/${'b'.repeat(64)}`,
     ]
-    const pages = [url, `${url}docs/`, `${url}docs/exec.md`, ...catalog.map((path) => `${url}browse/${path}`)]
+    const manual = ['docs/', 'docs/?q=NOT_CACHED', 'docs/policies.md']
+    const pages = ['', ...manual, ...catalog.map((path) => `browse/${path}`)].map((path) => url + path)
     await using opened = await openConsole('', setting)
     const { page, problems } = opened
     for (const address of [...pages, ...operators.map((path) => `${adminUrl}console/${path}`)]) {

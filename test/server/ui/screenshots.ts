@@ -40,14 +40,14 @@ async function takePicture(browser: Browser, { name, ...options }: (typeof PICTU
 }
 
 async function takeConsolePicture(browser: Browser): Promise<void> {
-  await using showcase = await openShowcase({ days: 30, archiveBytes: 1_500_000 })
+  await using showcase = await openShowcase('full')
   const page = await browser.newPage({ viewport: { width: 1280, height: 800 }, ignoreHTTPSErrors: true })
   await page.goto(`${showcase.mirror.adminUrl}console/`)
   await page.getByLabel('Admin token').fill(showcase.tokens.write)
   await page.keyboard.press('Enter')
-  const { y: height = 0 } = (await page.getByRole('region', { name: 'Origins' }).boundingBox()) ?? {}
+  const { y: height = 0 } = (await page.getByRole('region', { name: 'Disk' }).boundingBox()) ?? {}
   const path = fileURLToPath(new URL('../../../docs/images/console.png', import.meta.url))
-  await page.screenshot({ path, fullPage: true, clip: { x: 0, y: 0, width: 1280, height } })
+  await page.screenshot({ path, fullPage: true, clip: { x: 0, y: 0, width: 1280, height: height - 1 } })
   await page.close()
 }
 

@@ -1,0 +1,110 @@
+import { hash, randomBytes } from 'node:crypto'
+import { mkdir, utimes, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { zipSync } from 'fflate'
+import type { TestOrigin } from '../test/fixtures/origin/origin.ts'
+import { createOriginKey, type OriginKey } from '../test/fixtures/origin/origin-key.ts'
+import { publishFiles } from '../test/fixtures/origin/sample-modules.ts'
+import { CURRENT_PLATFORM } from '../test/fixtures/terraform-cli.ts'
+import { type Caller, IN_HOUSE, MODULES, PROVIDERS } from './company.ts'
+
+export const PLATFORMS = [...new Set(['linux_amd64', 'darwin_arm64', CURRENT_PLATFORM])]
+
+export const platformOf = ({ isLaptop }: Caller): string => (isLaptop ? 'darwin_arm64' : 'linux_amd64')
+export const daysAgo = (days: number): Date => new Date(Date.now() - days * 86_400_000)
+
+/** Where and what to publish. */
+export interface Stage {
+  readonly origin: TestOrigin
+  readonly inHouseDir: string
+  readonly callers: readonly Caller[]
+  /** The factor for the sizes of providers. */
+  readonly scale: number
+  readonly signal: AbortSignal | undefined
+}
+
+/** Publishes all versions of the providers that the callers use. To save time, only archives that they download have their full size. */
+export async function publishProviders({ origin, inHouseDir, callers, scale, signal }: Stage): Promise<void> {
+  const keys: Record<string, OriginKey> = {}
+  for (const [provider, { megabytes, ages }] of Object.entries(PROVIDERS)) {
+    if (!callers.some(({ uses }) => provider in uses)) continue
+    const namespace = provider.split('/').at(-2) ?? ''
+    keys[namespace] ??= await createOriginKey({ userId: `${namespace} (demo)` })
+    for (const [version, age] of Object.entries(ages)) {
+      signal?.throwIfAborted()
+      const used = callers.filter(({ uses }) => uses[provider] === version).map(platformOf)
+      const isInHouse = provider.startsWith(IN_HOUSE)
+      const bytes = Math.round(megabytes * 1e6 * scale * (1 - age / 2_000))
+      const archiveBytes = (platform: string) => (isInHouse || used.includes(platform) ? bytes : undefined)
+      const signed = { key: keys[namespace], signedAt: daysAgo(age) }
+      const { packages } = await origin.publish({ provider, version, platforms: PLATFORMS, archiveBytes, ...signed })
+      if (isInHouse)
+        for (const each of packages) await writeAged(join(inHouseDir, provider, each.filename), await each.bytes(), age)
+    }
+  }
+}
+
+/** Publishes the module versions that the callers use. */
+export async function publishModules({ origin, inHouseDir, callers }: Stage): Promise<void> {
+  for (const [module, version] of callers.flatMap(({ uses }) => Object.entries(uses))) {
+    if (!(module in MODULES)) continue
+    const files = moduleFiles(module, version)
+    if (module.startsWith(IN_HOUSE)) {
+      const zip = zipSync(Object.fromEntries(Object.entries(files).map(([name, text]) => [name, Buffer.from(text)])))
+      await writeAged(join(inHouseDir, module.replace(IN_HOUSE, 'modules'), `${version}.zip`), zip, 40)
+    } else publishFiles(origin, module, version, files)
+  }
+}
+
+async function writeAged(path: string, content: Uint8Array, days: number): Promise<void> {
+  await mkdir(dirname(path), { recursive: true })
+  await writeFile(path, content)
+  await utimes(path, daysAgo(days), daysAgo(days))
+}
+
+function moduleFiles(module: string, version: string): Record<string, string> {
+  const name = module.split('/').at(-2)
+  return {
+    'padding.txt': randomBytes(20_000 + hash('sha256', module + version, 'buffer').readUInt16BE()).toString('base64'),
+    'main.tf': `terraform {
+  required_providers {
+    aws = { source = "hashicorp/aws", version = ">= 5.0" }
+  }
+}
+
+variable "name" {
+  description = "The prefix for the names of all resources"
+  type        = string
+}
+
+variable "zones" {
+  description = "Availability zones"
+  type        = list(string)
+  default     = ["a"]
+}
+`,
+    'README.md': `# ${name}
+
+Creates ${MODULES[module]}. This module is made up for the demo.
+
+## Usage
+
+\`\`\`hcl
+module "${name}" {
+  source  = "${module}"
+  version = "${version}"
+  name    = "payments"
+}
+\`\`\`
+
+<!-- BEGIN_TF_DOCS -->
+## Inputs
+
+| Name | Description | Type | Default |
+|------|-------------|------|---------|
+| <a name="input_name"></a> [name](#input\\_name) | The prefix for the names of all resources | \`string\` | n/a |
+| <a name="input_zones"></a> [zones](#input\\_zones) | Availability zones | \`list(string)\` | <pre>[<br/>  "a"<br/>]</pre> |
+<!-- END_TF_DOCS -->
+`,
+  }
+}
