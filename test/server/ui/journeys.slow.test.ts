@@ -15,6 +15,8 @@ describe.skipIf(chromiumAvailable() === undefined)('in a real browser', { timeou
   beforeAll(async () => {
     ;[showcase, browser] = await Promise.all([openShowcase('small'), launchBrowser()])
     await causeTrouble(showcase)
+    // Keeps the provider in the catalog after its other version is purged.
+    await showcase.mirror.archive('hashicorp/aws', '6.21.0', 'linux_amd64')
   }, 240_000)
   afterAll(async () => {
     await browser?.close()
