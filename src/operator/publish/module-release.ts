@@ -2,8 +2,7 @@ import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
 import { firstPiece } from '../../base/files/first-piece.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { checkModule, isModuleFile } from '../../terraform/hcl/module-check.ts'
-import { parentOf } from '../../terraform/hcl/source-tree.ts'
+import { checkModule } from '../../terraform/hcl/module-check.ts'
 import { layOutTree } from '../../terraform/module-archive/tree-layout.ts'
 import { MAX_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
 import { findEnclosingPath } from '../../terraform/protocol/release-files.ts'
@@ -44,8 +43,12 @@ async function readRelease(
   const reasons = new Map(source.entries.map(({ path }) => [path, selection.reasonToLeaveOut(path)]))
   const chosen = selection.entries.filter(({ path }) => reasons.get(path) === undefined)
   const { files, errors } = layOut(chosen)
-  const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
-  const findings = await checkModule(files, { leftOut })
+  const omitted = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
+  const findings = await checkModule(files, {
+    // Excluding a file that git would leave out anyway confirms that the module works without it.
+    leftOut: omitted.filter((path) => !(reasons.get(path) === REASONS.excluded && selection.reasonOfGit(path))),
+    unversioned: omitted.filter((path) => reasons.get(path) === selection.reasonOfGit(path)),
+  })
   const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof Patterns): string[] =>
     patterns[option]
@@ -58,7 +61,6 @@ async function readRelease(
       ...errors,
       ...selection.errors,
       ...(await checkBeginnings(files)),
-      ...findForgotten(reasons),
       ...unmatched('include'),
       ...findings.errors,
     ],
@@ -98,16 +100,6 @@ async function checkBeginnings(files: ReadonlyMap<string, ReleaseContent>): Prom
     }
   }
   return errors
-}
-
-/** Terraform reads an untracked file of a module on its author's machine, so clients would get a different module. */
-function findForgotten(reasons: ReadonlyMap<string, string | undefined>): string[] {
-  const paths = [...reasons.keys()].filter(isModuleFile)
-  const modules = new Set(['', ...paths.filter((path) => reasons.get(path) === undefined).map(parentOf)])
-  return paths
-    .filter((path) => reasons.get(path) === REASONS.untracked)
-    .filter((path) => modules.has(parentOf(path)) || path.startsWith('modules/'))
-    .map((path) => `${path} is not tracked by git. Add it with git add or --include, or leave it out with --exclude.`)
 }
 
 /** Names a directory instead of its files if all are left out for one reason. */

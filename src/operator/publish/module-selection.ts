@@ -30,6 +30,8 @@ export const REASONS = {
 export interface Selection {
   /** Undefined for a path that is published. */
   reasonToLeaveOut(path: string): string | undefined
+  /** The same, if only git decided. */
+  reasonOfGit(path: string): string | undefined
   /** The entries of the source, with the links and executable files that git has. */
   readonly entries: readonly ModuleEntry[]
   /** The tracked paths that are not checked out. */
@@ -46,8 +48,6 @@ interface GitView {
   readonly checkout?: Checkout
   /** As `findChangesSinceTag` returns them. */
   readonly sinceTag?: readonly string[]
-  /** True in a checkout that git cannot list. */
-  readonly isGuess?: boolean
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
@@ -93,11 +93,9 @@ export async function selectFiles(
   const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
   const unnamed = (some?: readonly string[]) =>
     published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
-  const doubtful = paths.filter(
-    (path) => git.isGuess && isModuleFile(path) && reasonToLeaveOut(path) === REASONS.ignored,
-  )
   return {
     reasonToLeaveOut,
+    reasonOfGit: git.reasonToLeaveOut,
     entries: git.checkout ? await withModesOf(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
@@ -121,7 +119,6 @@ export async function selectFiles(
         `These files differ from the git tag of ${version} (check out that tag, or pass another version)`,
         published(git.sinceTag).filter(isModuleFile),
       ),
-      ...naming('Git may track these files although .gitignore lists them (--include or --exclude them)', doubtful),
     ],
     warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
   }
@@ -162,7 +159,7 @@ async function queryGit(source: ModuleSource, version: string): Promise<GitView>
   const consequence = 'so only .gitignore decides what is left out'
   const checkout = await readCheckout(local.top).catch((error: Error) => error)
   if (checkout instanceof Error) {
-    return { ...(await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)), isGuess: true }
+    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
   // In a monorepo, a tag with this number may belong to something else.

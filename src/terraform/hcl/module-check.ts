@@ -4,10 +4,11 @@ import { buffer } from 'node:stream/consumers'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
 import { kindOfFile } from './file-names.ts'
-import { type Expression, type HclBody, isKind } from './hcl-body.ts'
+import { DECIDE, FileReferences, isOutside, type Omissions } from './file-references.ts'
+import type { Expression, HclBody } from './hcl-body.ts'
 import { readModule } from './module-needs.ts'
 import { type Problem, pause, startReading } from './needs.ts'
-import { filesInMemory, joinPath, parentOf, SourceTree } from './source-tree.ts'
+import { filesInMemory, parentOf, SourceTree } from './source-tree.ts'
 
 /** The files of a module package, by path. */
 export type PackageFiles = ReadonlyMap<string, { readonly size: number; read(): AsyncIterable<Uint8Array> }>
@@ -19,9 +20,7 @@ export interface Findings {
   readonly warnings: readonly string[]
 }
 
-export interface CheckOptions {
-  /** Files that the author has, but the package lacks. */
-  readonly leftOut?: readonly string[]
+export interface CheckOptions extends Omissions {
   readonly signal?: AbortSignal | undefined
 }
 
@@ -44,7 +43,8 @@ export function isModuleFile(path: string): boolean {
  * call: the root and `modules/*`, or every module of a package without a root.
  * @throws what reading a file throws; the reason of the signal
  */
-export async function checkModule(files: PackageFiles, { leftOut = [], signal }: CheckOptions): Promise<Findings> {
+export async function checkModule(files: PackageFiles, options: CheckOptions): Promise<Findings> {
+  const { unversioned = [], signal } = options
   const texts = await readTexts(files)
   const directories = [...new Set([...texts.keys()].map(parentOf))]
   const hasRoot = directories.includes('')
@@ -64,7 +64,13 @@ export async function checkModule(files: PackageFiles, { leftOut = [], signal }:
     }
   }
   const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
-  const contents = await checkContents(tree, usedFiles, { files, leftOut, signal })
+  const contents = await checkContents(tree, usedFiles, { ...options, files })
+  const isCallable = (path: string): boolean =>
+    used.has(path) || (!SAMPLES.test(path) && (directories.includes(path) || /^$|^modules\//.test(path)))
+  // Terraform reads these files on the author's machine, so clients would get a different module.
+  for (const path of unversioned.filter((each) => isModuleFile(each) && isCallable(parentOf(each)))) {
+    errors.add(`${path} is not tracked by git, or is ignored. ${DECIDE}`)
+  }
   for (const error of contents.errors) errors.add(error)
   for (const warning of contents.warnings) warnings.add(warning)
   const inner = offered.find((top) => /^[^/]+$/.test(top) && offered.every((path) => `${path}/`.startsWith(`${top}/`)))
@@ -111,12 +117,10 @@ function describe({ file, line, kind, reason, directory = '' }: Problem): string
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
-  { files, leftOut = [], signal }: CheckOptions & { readonly files: PackageFiles },
+  { files, signal, ...omissions }: CheckOptions & { readonly files: PackageFiles },
 ): Promise<Findings> {
   const errors: string[] = []
-  const warnings: string[] = []
-  const readers = new Map<string, string>()
-  const created = new Set<string>()
+  const references = new FileReferences()
   for (const file of usedFiles) {
     await pause({ signal })
     const body = parseOrSkip(tree, file)
@@ -126,27 +130,11 @@ async function checkContents(
     for (const { node, line, isOutput } of nodesIn(body)) {
       if (typeof node === 'string' && node.includes(NOT_UTF8))
         errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
-      const pattern = patternOfFileset(node, parentOf(file))
-      const isInSet = (path: string): boolean => pattern !== undefined && posix.matchesGlob(path, pattern)
-      if (pattern !== undefined && leftOut.some(isInSet) && ![...files.keys()].some(isInSet)) {
-        errors.push(`${file}:${line} uses ${pattern}, whose files are all left out. Add them with --include.`)
-      }
-      const suffix = suffixOfModulePath(node)
-      if (suffix === undefined) continue
-      const path = joinPath(parentOf(file), `.${suffix}`)
-      if (isOutput) created.add(path)
-      else readers.set(path, `${file}:${line}`)
+      references.add(node, { file, line, isOutput })
     }
   }
-  const published = withDirectories(files.keys())
-  const absent = withDirectories(leftOut)
-  for (const [path, place] of readers) {
-    if (created.has(path) || published.has(path)) continue
-    if (isOutside(path)) errors.push(`${place} uses ${path}, which is outside the module. Move it into the module.`)
-    else if (absent.has(path)) errors.push(`${place} uses ${path}, which is left out. Add it with --include.`)
-    else warnings.push(`${place} uses ${path}, which does not exist. Unless the module creates it, build it first.`)
-  }
-  return { errors, warnings }
+  const found = references.check([...files.keys()], omissions)
+  return { errors: [...errors, ...found.errors], warnings: found.warnings }
 }
 
 /** A file that does not parse has been reported already. */
@@ -177,37 +165,6 @@ function* nodesIn(
     }
   }
   for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : '')
-}
-
-/** `DIRECTORY/a/*.json` for `fileset("${path.module}/a", "*.json")`. */
-function patternOfFileset(expression: Expression, directory: string): string | undefined {
-  if (!isKind(expression, 'call') || expression.name !== 'fileset') return undefined
-  const [base = null, pattern] = expression.args
-  const parts = [...(isKind(base, 'template') ? base.parts : [base]), '/']
-  const [first = null, ...rest] = parts.filter((part) => part !== '')
-  if (![...rest, pattern].every((part) => typeof part === 'string')) return undefined
-  const suffix = suffixOfModulePath({ kind: 'template', parts: [first, [...rest, pattern].join('')] })
-  return suffix && joinPath(directory, `.${suffix}`)
-}
-
-/** `/a` for `"${path.module}/a"`. */
-function suffixOfModulePath(expression: Expression): string | undefined {
-  if (!isKind(expression, 'template')) return undefined
-  const [first = null, suffix, ...rest] = expression.parts.filter((part) => part !== '')
-  const isModulePath = isKind(first, 'index') && first.key === 'module' && isKind(first.of, 'name')
-  if (!isModulePath || first.of.name !== 'path' || rest.length > 0) return undefined
-  return typeof suffix === 'string' && suffix.startsWith('/') ? suffix : undefined
-}
-
-function withDirectories(paths: Iterable<string>): Set<string> {
-  const all = new Set(paths)
-  // The loop also visits the paths that it adds.
-  for (const path of all) if (path !== '') all.add(parentOf(path))
-  return all
-}
-
-function isOutside(path: string): boolean {
-  return `${path}/`.startsWith('../')
 }
 
 function limited(findings: readonly string[]): readonly string[] {

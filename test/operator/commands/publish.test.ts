@@ -77,7 +77,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const forced = await checkout({ '.gitignore': '*_override.tf', 'main.tf': TF, 'a_override.tf': TF })
     expect(await preview([forced, NETWORK, '1.0.0'], { PATH: forced })).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/may track these.*: a_override\.tf/),
+      stderr: expect.stringContaining('a_override.tf is not tracked by git, or is ignored'),
     })
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
   })
@@ -171,6 +171,30 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await previewModule(directory, '--include', 'biuld/')).stderr).toContain('biuld/ matches no file')
   })
 
+  test.each<[string, string, boolean]>([
+    ['1', 'generated.tf', true],
+    ['"@/dist/#{each.key}.zip"', 'dist/a.zip', true],
+    ['"@/src"', 'src/node_modules/a/index.js', true],
+    ['"python #{abspath(path.module)}/dist/a.py --all"', 'dist/a.py', true],
+    ['fileset(path.module, "src/*.js")', 'src/b.js', true],
+    ['fileexists("@/local.yaml")', 'local.yaml', true],
+    ['1', 'examples/a/provider.tf', false],
+    ['"@/#{var.file}"', 'notes.txt', false],
+    ['"@/src"', 'src/__pycache__/a.pyc', false],
+    ['"@/src"', 'src/created.zip', false],
+    ['fileset("@/src", "*.js")', 'src/notes.txt', false],
+  ])('with %s needs --include or --exclude for the ignored %s: %s', async (expression, path, isUsed) => {
+    const text = `locals { a = ${expression} }\ndata "archive_file" "a" { output_path = "@/src/#{var.name}.zip" }`
+    const main = text.replaceAll('@', '#{path.module}').replaceAll('#', '$')
+    const files = { 'main.tf': main, 'src/a.js': '', 'examples/a/main.tf': '', '.gitignore': path }
+    const directory = await checkout(files, { [path]: '' })
+    await using resources = new AsyncDisposableStack()
+    const errors = async (include: string[], exclude: string[]) =>
+      (await readModuleRelease([directory], { include, exclude, version: '1.0.0' }, resources)).errors
+    expect(await errors([], [])).toEqual(isUsed ? [expect.stringContaining(path)] : [])
+    expect([...(await errors([path], [])), ...(await errors([], [path]))]).toEqual([])
+  })
+
   test('includes its submodules, and warns about what differs from the commit', async () => {
     const directory = await checkout({ 'main.tf': TF, 'old.tf': TF })
     git(directory, 'submodule', 'add', await checkout({ 'main.tf': TF }), 'lib')
@@ -241,7 +265,7 @@ describe('a module', () => {
     [{ 'main.tf': TF, 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl has CRLF line endings'],
     [
       { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
-      'uses a/*.json, whose files are all left out',
+      'uses a/b.json, which is left out',
     ],
   ])('with %j is rejected unless it is forced', async (files, reason) => {
     const directory = await directoryWith(files)
