@@ -82,11 +82,12 @@ export class SharedBundles {
     const own = contentsOf(await copies.commits(address, signal), record)
     const { bundle } = record
     if (bundle !== undefined && (await store.blobs.has(bundle.digest))) {
-      if (bundle.refs === own.refs) this.#known.set(formatRepositoryAddress(address), bundle.digest)
+      const isSame = bundle.refs === own.refs && bundle.head === (await copies.head(address, signal))
+      if (isSame) this.#known.set(formatRepositoryAddress(address), bundle.digest)
       // The bundle may have the last copy of a release that the origin has lost.
       if (own.releases < bundle.releases) return false
       const isRecent = own.releases === bundle.releases && Math.abs(store.bucket.now() - bundle.at) < maxAgeMs
-      if ((bundle.refs === own.refs || isRecent) && (await store.blobs.isSecure(bundle.digest))) return false
+      if ((isSame || isRecent) && (await store.blobs.isSecure(bundle.digest))) return false
     }
     return await this.#uploads.run(() => this.#replace(address, { before: record, own, signal }))
   }

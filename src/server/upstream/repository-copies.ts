@@ -136,6 +136,8 @@ export interface RepositoryCopies {
 
   /** The commits that a bundle of a copy would name, by the full names of their refs. */
   commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>>
+  /** The default branch, such as `refs/heads/main`. */
+  head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined>
 
   /** The commit of a tag, a branch or a short id; without `ref`, of the default branch. Undefined if there is none. */
   resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined>

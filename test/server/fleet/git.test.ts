@@ -174,6 +174,16 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     expect([await clone(other), stage.origin.requests]).toEqual(['# one', []])
   })
 
+  test('a switch of the default branch reaches a sealed replica', async () => {
+    const [online, sealed] = await Promise.all([start(), start(SEALED)])
+    repository.git('branch', 'stable')
+    await repository.commit({ 'main.tf': '# two' })
+    await run(online, 'warm', ITEM)
+    repository.git('checkout', '--quiet', 'stable')
+    await run(online, 'warm', ITEM)
+    expect(await clone(sealed)).toBe('# one')
+  })
+
   test('a record that is unreachable, altered or deleted does not change what a replica serves', async () => {
     const [one, fresh] = await Promise.all([start(), start()])
     await run(one, 'warm', ITEM)

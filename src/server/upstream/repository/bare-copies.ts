@@ -23,7 +23,7 @@ import type {
 import { createBundle, unpackBundle, withBundleErrors, withNewerRefs } from './bundles.ts'
 import { openCommitTree, resolveCommit } from './commit-tree.ts'
 import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
-import { listRefs, localGit, readRefs, succeeds } from './local-git.ts'
+import { listRefs, localGit, readHead, readRefs, succeeds } from './local-git.ts'
 import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
 import { arePacksWhole } from './pack-check.ts'
 import { RecentResponses } from './recent-responses.ts'
@@ -169,6 +169,11 @@ export class BareCopies implements RepositoryCopies {
     const copy = this.#directoryOf(address)
     const listing = await listRefs(localGit(copy, signal), copy)
     return new Map([...objectsOf(parseRefs(listing), 'commit'), ...parseKeptRefs(listing)])
+  }
+
+  head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined> {
+    const copy = this.#directoryOf(address)
+    return readHead(localGit(copy, signal), copy)
   }
 
   resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined> {

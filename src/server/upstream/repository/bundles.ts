@@ -11,8 +11,8 @@ import type { ConnectedGit } from '../git/git-session.ts'
 import type { Workspace } from '../module-source/workspace.ts'
 import type { CreatedBundle, IncomingBundle } from '../repository-copies.ts'
 import type { Remote } from './copy-update.ts'
-import { readRefs, succeeds, writeRefs } from './local-git.ts'
-import { collidesWith, KEPT_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf } from './refs.ts'
+import { readHead, readRefs, succeeds, writeRefs } from './local-git.ts'
+import { KEPT_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
 import { readRefsDate } from './refs-date.ts'
 
 const FILE = 'repository.bundle'
@@ -77,20 +77,21 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
  * @throws GitFailed
  */
 export async function withNewerRefs(
-  { git, refs: bundled }: Remote,
+  { git, refs: offered }: Remote,
   cwd: string,
   isOlder: boolean | undefined,
 ): Promise<{ refs: Refs; ahead: string[] }> {
-  const cached = await readRefs(git, cwd)
+  const stored = await readRefs(git, cwd)
+  const cached = isOlder ? stored : withoutReplaced(stored, offered)
+  const bundled = isOlder ? withoutReplaced(offered, stored) : offered
   const ahead: string[] = []
   const isAhead = async (own: string, other: string): Promise<boolean> =>
     own !== other && (isOlder ?? (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
   const merge = async <T>(own: Iterable<[string, T]>, others: ReadonlyMap<string, T>, commitOf: (ref: T) => string) => {
     const merged = new Map(others)
-    const collides = collidesWith(others)
     for (const [name, ref] of own) {
       const other = others.get(name)
-      const stays = other === undefined ? !collides(name) : await isAhead(commitOf(ref), commitOf(other))
+      const stays = other === undefined || (await isAhead(commitOf(ref), commitOf(other)))
       if (stays) merged.set(name, ref)
       if (stays && other !== undefined) ahead.push(name)
     }
@@ -104,11 +105,6 @@ export async function withNewerRefs(
     tags: await merge(movingTags, bundled.tags, ({ commit }) => commit),
   }
   return { refs, ahead }
-}
-
-async function readHead(git: ConnectedGit, cwd: string): Promise<string | undefined> {
-  const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
-  return branch === '' ? undefined : `refs/heads/${branch}`
 }
 
 /** Turns errors of git and of the disk into `MirrorError`. */

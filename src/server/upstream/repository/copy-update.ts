@@ -4,7 +4,7 @@ import { GitFailed } from '../git/git-command.ts'
 import { isNotFound } from '../git/git-failure.ts'
 import type { ConnectedGit } from '../git/git-session.ts'
 import type { ReleaseTags, UpdatedCopy, UpdateOptions } from '../repository-copies.ts'
-import { readRefs, writeRefs } from './local-git.ts'
+import { readHead, readRefs, writeRefs } from './local-git.ts'
 import { collidesWith, compareRefs, findMovedTags, findOverruled, objectsOf, type Refs, releasesOf } from './refs.ts'
 
 /** What a copy follows: its origin, or an unpacked bundle. */
@@ -130,7 +130,7 @@ async function fetchCommit(remote: Remote, cwd: string, commit: string): Promise
   }
 }
 
-/** Returns false if no branch or tag had to change. */
+/** Returns false if no branch or tag had to change, and the default branch is the same. */
 async function changeRefs(
   { git, refs: { head } }: Remote,
   cwd: string,
@@ -140,8 +140,10 @@ async function changeRefs(
   const input = removed.map((ref) => `delete ${ref}\0\0`).join('')
   if (input !== '') await git.run(['update-ref', '-z', '--stdin'], { cwd, input })
   await writeRefs(git, cwd, written)
-  if (head !== undefined) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
-  if (removed.length + written.size === 0) return false
+  const isSwitched = head !== undefined && head !== (await readHead(git, cwd))
+  if (isSwitched) await git.run(['symbolic-ref', '--', 'HEAD', head], { cwd })
+  if (removed.length + written.size === 0 && !isSwitched) return false
+  // This also dates the change, for `export --since`.
   await git.run(['pack-refs', '--all'], { cwd })
   return true
 }

@@ -49,6 +49,12 @@ export async function readRefs(git: ConnectedGit, cwd: string): Promise<Refs> {
   return parseRefs(await listRefs(git, cwd))
 }
 
+/** The default branch, such as `refs/heads/main`. @throws GitFailed */
+export async function readHead(git: ConnectedGit, cwd: string): Promise<string | undefined> {
+  const branch = (await git.run(['branch', '--show-current'], { cwd })).trim()
+  return branch === '' ? undefined : `refs/heads/${branch}`
+}
+
 /** All refs of the repository in a directory, as git prints them. @throws GitFailed */
 export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> {
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)

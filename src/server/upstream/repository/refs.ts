@@ -107,6 +107,27 @@ export function findOverruled(cached: Refs, offered: Refs, releases: ReleaseTags
   return differing.map(([ref]) => ref).filter((ref) => !releases.has(ref.replace(/^refs\/tags\//, '')))
 }
 
+/**
+ * Leaves out the refs whose names `newer` uses differently: a tag that became a branch or the reverse, or `a` that became `a/b`.
+ * Git might check out the old ref instead of the new one. Release tags stay.
+ */
+export function withoutReplaced(older: Refs, newer: Refs): Refs {
+  const keep = <T>(
+    refs: ReadonlyMap<string, T>,
+    sameKind: ReadonlyMap<string, T>,
+    otherKind: ReadonlyMap<string, unknown>,
+  ) => {
+    const collides = collidesWith(sameKind)
+    return [...refs].filter(([name]) => sameKind.has(name) || !(otherKind.has(name) || collides(name)))
+  }
+  const releases = [...older.tags].filter(([tag]) => RELEASE.test(tag))
+  return {
+    head: older.head,
+    branches: new Map(keep(older.branches, newer.branches, newer.tags)),
+    tags: new Map([...keep(older.tags, newer.tags, newer.branches), ...releases]),
+  }
+}
+
 /** Tells whether a name cannot exist beside those of `refs`: git cannot have both `a` and `a/b`. */
 export function collidesWith(refs: ReadonlyMap<string, unknown>): (name: string) => boolean {
   const parentsOf = (name: string): string[] => Array.from(name.matchAll(/\//g), ({ index }) => name.slice(0, index))

@@ -176,14 +176,30 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect(await stage.clone(sealed, 'rewritten')).toBe('# rebased')
   })
 
-  test('an export from before the default branch was renamed does not bring the old one back', async () => {
+  test('a default branch, tag or branch that was replaced stays replaced, whatever the order of the imports', async () => {
     await using sealed = await stage.start({ mode: 'sealed' })
     const repository = await stage.publish('rebranded')
+    repository.git('tag', 'stable')
+    for (const branch of ['v1', 'fix']) repository.git('branch', branch)
     const old = await exportOf('rebranded')
+    repository.git('tag', '--delete', 'stable')
+    repository.git('branch', '--delete', 'v1', 'fix')
     repository.git('branch', '--move', 'trunk')
-    await repository.commit({ 'main.tf': '# two' })
-    await operate(sealed, 'import', await exportOf('rebranded'), old)
+    await repository.commit({ 'main.tf': '# two' }, { tag: 'v1' })
+    for (const branch of ['stable', 'fix/a']) repository.git('branch', branch)
+    await operate(sealed, 'import', old, await exportOf('rebranded'), old)
     expect(await stage.clone(sealed, 'rebranded')).toBe('# two')
+    for (const ref of ['stable', 'v1', 'fix/a']) expect(await stage.clone(sealed, 'rebranded', ref)).toBe('# two')
+  })
+
+  test('export --since has a repository whose only change is its default branch', async () => {
+    const repository = await stage.publish('switched')
+    repository.git('branch', 'next')
+    await run('warm', '--module', itemOf('switched'))
+    const since = new Date().toISOString()
+    repository.git('checkout', '--quiet', 'next')
+    await run('warm', '--module', itemOf('switched'))
+    expect(await run('export', stage.newPath(), '--since', since)).toContain('exported 1 item,')
   })
 
   test('while its host is down, warm --strict fails for a branch, but not for a release tag', async () => {
