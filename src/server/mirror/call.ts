@@ -12,6 +12,8 @@ export interface Call {
   readonly leaving?: AbortSignal
   /** The caller only checks the mirror, and installs nothing. */
   readonly isProbe?: boolean
+  /** A version list from before this time is fetched again, even if it is fresh. Milliseconds since 1970. */
+  readonly listedSince?: number
 }
 
 /** A call that the mirror makes for itself, or for an operator. It waits `ms` at most. */

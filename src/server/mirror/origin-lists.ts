@@ -101,7 +101,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    *   cached
    */
   get(address: Address, call: Call): Promise<CacheResult<List>> {
-    return this.#get(address, call, { fromMs: 0, isEnough: () => true })
+    return this.#get(address, call, { fromMs: call.listedSince ?? 0, isEnough: () => true })
   }
 
   /**

@@ -29,20 +29,23 @@ export interface VersionChoiceParts {
   /** What clients see under the current global policy. */
   readonly clientView?: () => View | undefined
   readonly sources: Sources
+  readonly now: () => number
 }
 
 /** Lists the versions that a view shows. */
-type ListVersions = (view: View) => Promise<CacheResult<readonly Version[]>>
+type ListVersions = (view: View, listedSince?: number) => Promise<CacheResult<readonly Version[]>>
 
 /**
- * Chooses versions as a client of this mirror would, from the same lists. A version that the global policy hides is chosen
+ * Chooses the versions of one job as a client of this mirror would. A version that the global policy hides is chosen
  * only if no other one matches.
  */
 export class VersionChoice {
   readonly #parts: VersionChoiceParts
+  readonly #startedAt: number
 
   constructor(parts: VersionChoiceParts) {
     this.#parts = parts
+    this.#startedAt = parts.now()
   }
 
   /**
@@ -50,13 +53,15 @@ export class VersionChoice {
    * @throws MirrorError `VERSION_NOT_FOUND`, whose message names the newest version; `NOT_CACHED` if sealed; as `Providers.listVersions`
    */
   async provider(address: ProviderAddress, wanted: WantedVersion, work: Work): Promise<Version> {
-    const list: ListVersions = (view) => this.#parts.providers.listVersions(view, address, originCall(work.signal))
+    const list: ListVersions = (view, listedSince = 0) =>
+      this.#parts.providers.listVersions(view, address, { ...originCall(work.signal), listedSince })
     return await this.#choose(formatProviderAddress(address), list, wanted, newestMatching, work)
   }
 
   /** The same for a module. @throws MirrorError likewise; as `Modules.listVersions` */
   async module(address: ModuleAddress, wanted: WantedVersion, work: Work): Promise<Version> {
-    const list: ListVersions = (view) => this.#parts.modules.listVersions(view, address, originCall(work.signal))
+    const list: ListVersions = (view, listedSince = 0) =>
+      this.#parts.modules.listVersions(view, address, { ...originCall(work.signal), listedSince })
     return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule, work)
   }
 
@@ -68,9 +73,11 @@ export class VersionChoice {
     { signal, coverage }: Work,
   ): Promise<Version> {
     let listed = await list(this.#parts.view)
-    if (isOutage(listed.reason) && findExactVersion(wanted.constraint) === undefined) {
+    const isSettled = findExactVersion(wanted.constraint) && choose(listed.value, wanted.constraint)
+    // Even a fresh list can lack the release that the operator wants to export.
+    if (!isSettled && listed.outcome !== 'miss') {
       const listAgain = async (): Promise<void> => {
-        listed = await list(this.#parts.view)
+        listed = await list(this.#parts.view, this.#startedAt)
         if (listed.reason?.is('UPSTREAM_TIMEOUT')) throw listed.reason
       }
       await waitForOrigin(listAgain, { rateLimitMs: 0, slowMs: SLOW_MS, signal }).catch(() => signal.throwIfAborted())

@@ -45,6 +45,7 @@ export interface WarmParts {
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
   readonly sources: Sources
+  readonly now: () => number
   readonly log: Log
   /** The time limit of a dry run, in milliseconds; 60,000 by default. */
   readonly planLimitMs?: number
@@ -56,14 +57,12 @@ export interface WarmParts {
  */
 export class Warm {
   readonly #parts: WarmParts
-  readonly #choice: VersionChoice
   readonly #syntax = new SyntaxBudget()
   /** The job kind `warm`. */
   readonly kind: JobKind<WarmRequest>
 
   constructor(parts: WarmParts) {
     this.#parts = parts
-    this.#choice = new VersionChoice(parts)
     this.kind = {
       kind: 'warm',
       request: WarmRequest,
@@ -126,6 +125,6 @@ export class Warm {
   }
 
   #walk(wanted: WantedItems, work: WarmWork): Promise<void> {
-    return walkWanted(wanted, work, { ...this.#parts, choice: this.#choice })
+    return walkWanted(wanted, work, { ...this.#parts, choice: new VersionChoice(this.#parts) })
   }
 }

@@ -178,7 +178,7 @@ export function createWarm(options: WarmOptions = {}) {
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new Warm({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },
-    ...{ providers, modules, view, log },
+    ...{ providers, modules, view, log, now },
     ...(options.isOwnHost && { isOwnHost: options.isOwnHost }),
     ...(options.planLimitMs === undefined ? {} : { planLimitMs: options.planLimitMs }),
     inventory: {

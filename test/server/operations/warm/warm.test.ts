@@ -51,6 +51,15 @@ describe('providers', () => {
     expect(short(outcomes)).toEqual({ [`acme/widget ${chosen} ${linux}`]: 'done' })
   })
 
+  it.each(['~> 1.0', '1.1.0'])('%s finds a release that a fresh version list does not have yet', async (version) => {
+    const parts = await withWidgets('1.0.0')
+    await warmed(parts, { providers: [{ source: 'acme/widget', version: 'latest' }] })
+    await parts.providersUpstream.publish('acme/widget', '1.1.0')
+    parts.clock.advance(1)
+    const { outcomes } = await warmed(parts, { providers: [{ source: 'acme/widget', version }] })
+    expect(short(outcomes)).toEqual({ [`acme/widget 1.1.0 ${linux}`]: 'done' })
+  })
+
   it('are fetched for the platforms of the item, else of the request; * means all published ones', async () => {
     const parts = await withWidgets('1.0.0', '2.0.0', '3.0.0')
     const { outcomes } = await warmed(parts, {
