@@ -223,6 +223,7 @@ function createImport(mirror: Mirror): Operations['import'] {
     ...parts,
     repositories: git?.operations,
     noteReleaseDate: (...date) => access.noteReleaseDate(...date),
+    lacksReleaseDate: (id) => access.lacksReleaseDate(id),
     unpack: unpackDirectory,
   })
   const maxArchiveBytes = config.archives.maxArchiveSize

@@ -138,10 +138,16 @@ export class ConfiguredAccess {
     if (isInHouse) await this.#history.keepFirstDates(address, list)
   }
 
-  /** From when the age of an item counts. Undefined without any date, and unless a policy has a minimum age. */
+  /** From when the age of an item counts. Unless a policy has a minimum age, only a date of the registry is reliable. */
   async findReleaseDate(id: ItemVersion): Promise<number | undefined> {
-    const facts = this.#countsAge ? await this.#research.find(id, [id.version]) : undefined
-    return facts?.[0]?.releasedAt || undefined
+    if (!this.#countsAge) return await this.#research.findPublished(id)
+    return (await this.#research.find(id, [id.version]))[0]?.releasedAt || undefined
+  }
+
+  /** True if a policy has a minimum age, but this mirror has no date for the item and cannot request one. */
+  async lacksReleaseDate(id: ItemVersion): Promise<boolean> {
+    const isSealed = this.#foundation.sources.isSealed(id.address.hostname)
+    return this.#countsAge && isSealed && (await this.findReleaseDate(id)) === undefined
   }
 
   /** Takes a date from another mirror, unless the version has one. @throws MirrorError `STORAGE_FAILED` */

@@ -163,6 +163,18 @@ describe('under a minimum age of three days', () => {
     await expectLists(inside, ['1.0.0', '1.1.0'])
   })
 
+  test('a mirror without the rule exports the dates in its lists, and the import names a version without one', async () => {
+    await publish('1.1.0')
+    const versions = [{ version: '1.0.0' }, { version: '1.1.0', published_at: ago(1).toISOString() }]
+    origin.page(HOST, '/v1/modules/acme/net/aws/versions', jsonReply(200, { modules: [{ versions }] }))
+    await using outside = await start(undefined)
+    await using inside = await start(policy, { mode: 'sealed' })
+    for (const { version } of versions) await askModule(outside, 'acme/net/aws', version)
+    await operate(outside, 'export', `${outside.folder}/all.tar`)
+    expect(await operate(inside, 'import', `${outside.folder}/all.tar`)).toMatch(/1.0.0.*no release date.*\n2 imported/)
+    await expectLists(inside, [], ['1.0.0'])
+  })
+
   test('a list from before the rule counts as known', async () => {
     await using mirror = await start(undefined)
     await expectLists(mirror, ['1.0.0'])

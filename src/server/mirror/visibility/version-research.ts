@@ -79,6 +79,11 @@ export class VersionResearch {
     return versions.map((version) => factsOf(version, dates, releases?.get(version)))
   }
 
+  /** The date that the registry gave, if it is known. @throws MirrorError `STORAGE_FAILED` */
+  async findPublished(item: ItemVersion): Promise<number | undefined> {
+    return (await this.#findDates(item)).publishedAt(item.version) ?? undefined
+  }
+
   /**
    * The facts of one version. The origin is queried for those that are needed and not known yet.
    * @throws MirrorError as `Releases.get` and `OriginLists.getVersion`; only `STORAGE_FAILED` if the version is cached

@@ -16,6 +16,7 @@ export interface ImportParts {
   readonly repositories?: Pick<RepositoryOperations, 'import'> | undefined
   /** Remembers from when the age of a version counts. */
   readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
+  readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
   /** @throws MirrorError why a version must not be cached here */
   readonly assertImportable?: (item: ItemVersion) => Promise<void>
   /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
@@ -26,6 +27,8 @@ export interface ImportParts {
 
 /** Longer than any valid address, version and platform. */
 const MAX_NAME_LENGTH = 1_000
+const UNDATED =
+  'it has no release date, so minimumAge cannot tell its age. If its registry has dates, set minimumAge on the exporting mirror too, then warm and export it again'
 const ACCEPT_CHANGE = '. To accept the change, purge this version with --forget and import it again'
 
 /** Imports what another mirror has exported. The same rules apply as to a response of an origin. Contacts no origin. */
@@ -55,8 +58,8 @@ export class Import {
         throw invalidExport(`invalid name of an item: ${JSON.stringify(name.slice(0, 80))}`)
       try {
         const { address, version } = item
-        if (version !== undefined) {
-          const id = { ...parseFullAddress(address), version }
+        const id = version && { ...parseFullAddress(address), version }
+        if (id !== undefined) {
           await this.#parts.assertImportable?.(id)
           await this.#parts.fleet?.exchange(id)
         }
@@ -64,7 +67,8 @@ export class Import {
         if (item.version !== undefined && item.releasedAt !== undefined) {
           await this.#parts.noteReleaseDate?.(item.address, item.version, item.releasedAt)
         }
-        taken.push({ item: name, ...(typeof result === 'string' ? { outcome: result } : result) })
+        const warning = id && (await this.#parts.lacksReleaseDate?.(id)) ? { reason: UNDATED } : {}
+        taken.push({ item: name, ...warning, ...(typeof result === 'string' ? { outcome: result } : result) })
       } catch (error) {
         // Anything else is an error of the archive's stream, or a bug.
         if (!isMirrorError(error)) throw error
