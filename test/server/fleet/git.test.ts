@@ -181,7 +181,7 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await run(online, 'warm', ITEM)
     repository.git('checkout', '--quiet', 'stable')
     await run(online, 'warm', ITEM)
-    expect(await clone(sealed)).toBe('# one')
+    expect(await stage.clone(sealed, 'net')).toBe('# one')
   })
 
   test('a record that is unreachable, altered or deleted does not change what a replica serves', async () => {
