@@ -11,7 +11,11 @@ import { unpackCommand } from './unpack-command.ts'
 
 const { env } = process
 const PROGRAMS = ['terraform', 'tofu', 'terragrunt']
-const VERSION_INPUT = /^input_((?:terraform|tf|(?:open)?tofu|terragrunt|tg)[-_]version.*)/
+const VERSION_INPUT =
+  /^input_((?:terraform|tf|(?:open)?tofu|terragrunt|tg)[-_]version.*|tool_versions|mise_toml|install_args)/
+const DIRECTORY_INPUTS = ['working-directory', 'working_directory', 'tg_dir']
+/** What YAML makes of 1.0, 1.10 and 1.20 without quotes. */
+const TRUNCATED_NUMBER = /^\d+(?:\.[12])?$/
 /** The setup actions use npm's syntax, in which `~> 1.9` ends before 1.10, and `<= 1.9` includes 1.9.8. */
 const AMBIGUOUS_RANGE = /^(?:~>\s*\d+\.|(?:>|<=|=)\s*(?:\d+\.)?)\d+$/
 
@@ -60,6 +64,19 @@ function rejectOtherVersionInputs(): void {
 function readWantedProgram(name: string): string[] {
   const version = readInput(`${name}-version`)
   if (version === undefined) return []
+  const directory = DIRECTORY_INPUTS.find(readInput)
+  if (version === 'file' && directory !== undefined) {
+    const remedy = `run "terramirror install ${name}" in a later step in that directory`
+    throw new Error(
+      `${directory} is not an input of this action, and "file" reads only the root of the workspace; ${remedy}`,
+    )
+  }
+  if (TRUNCATED_NUMBER.test(version)) {
+    const written = version.includes('.') ? `${version}0` : `${version}.0`
+    throw new Error(
+      `${name}-version: YAML also reads an unquoted ${written} as ${version}; write ${written}.x or ${version}.x`,
+    )
+  }
   if (!AMBIGUOUS_RANGE.test(version)) return [version === 'file' ? name : `${name}@${version}`]
   const remedy = 'write all three numbers, as in "~> 1.9.0" or ">= 1.9.0, < 2.0.0"'
   throw new Error(`${name}-version: Terraform and the setup actions read "${version}" differently; ${remedy}`)

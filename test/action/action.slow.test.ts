@@ -87,6 +87,7 @@ test.each([
   ['another package than the pinned one', { 'ca-file': 'ca.pem', sha256: '0'.repeat(64) }, 'update the input sha256'],
   ['a version that does not exist', { 'ca-file': 'ca.pem', 'tofu-version': '0.0.1' }, 'cannot install tofu@0.0.1'],
   ['a range that a setup action reads differently', { 'tofu-version': '~> 1.11' }, 'write all three numbers'],
+  ['a series that YAML may have shortened', { 'tofu-version': '1.1' }, 'write 1.10.x or 1.1.x'],
   ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
   ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
   ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
@@ -107,6 +108,11 @@ test.each(['terraform_version', 'terraform-version-file', 'opentofu-version'])(
     expect(run).toMatchObject({ code: 1, stdout: expect.stringMatching(`^::error::${name} .* use \\w+-version`) })
   },
 )
+
+test("does not take the root's version file if the workflow names another directory", async () => {
+  const run = await runAction({ url: mirror.url, 'terragrunt-version': 'file' }, { INPUT_WORKING_DIRECTORY: 'live' })
+  expect(run).toMatchObject({ code: 1, stdout: expect.stringMatching(/^::error::working_directory .* later step/) })
+})
 
 test('trusts only the given CA, even if Node.js is told to trust any, and does not ask for it again', async () => {
   await writeFile(join(directory, 'other.pem'), site.caPem)
