@@ -1,7 +1,7 @@
 import { hash } from 'node:crypto'
 import { chmod, chown, mkdir, readdir, readFile, symlink, utimes, writeFile } from 'node:fs/promises'
 import { delimiter, join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from 'vitest'
 import { installExecutable } from '../../src/client/install/executable.ts'
 import type { SignedArchive } from '../../src/client/install/signed-release.ts'
 import { readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
@@ -257,7 +257,7 @@ describe('the arguments of install', () => {
       'mise/.tool-versions': 'terraform 1.6.0\naqua:gruntwork-io/terragrunt 1.0.7\n',
       'mise/mise.toml': `[tasks]\nopentofu = "tofu plan"\n[tools]\nterraform-docs = "1"\nterraform = '1.9.7' # LTS\n`,
       'section/mise.toml': '[tools.terraform]\nos = ["linux"]\nversion = "1.9.7"\n[env]\nversion = "2"\n',
-      'table/.mise.toml': '[tools]\n"aqua:hashicorp/terraform" = { version = "1.9.7" }\n',
+      'table/.mise.toml': '[tools]\n"aqua:hashicorp/terraform" = { prefix = "1.9" }\n',
     })
     const [a, b] = [join(laptop.home, 'a'), join(laptop.home, 'b')]
     expect(await read([], a)).toEqual(['terraform 1.9.8', 'terragrunt 1.0.6'])
@@ -272,6 +272,21 @@ describe('the arguments of install', () => {
     expect(await read(['terraform'], join(laptop.home, 'section'))).toEqual(['terraform 1.9.7'])
     await expect(read([], join(laptop.home, 'table'))).rejects.toThrow(/\.mise\.toml:2: .* is not an exact version/)
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
+  })
+
+  test("follow all of mise's files in its order, and the variables that override version files", async () => {
+    onTestFinished(() => void vi.unstubAllEnvs())
+    vi.stubEnv('MISE_ENV', 'ci')
+    await using laptop = await Laptop.create()
+    await laptop.write({ mise: 'the program, not a directory' })
+    const files = ['.config/mise/conf.d/a', '.config/mise', '.mise/config', 'mise', 'mise.local', 'mise.ci']
+    for (const [index, file] of files.entries()) {
+      await laptop.write({ [`${file}.toml`]: `[tools]\nterraform = "1.9.${index}"` })
+      expect(await read([], laptop.home)).toEqual([`terraform 1.9.${index}`])
+    }
+    vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.5.7')
+    expect(await read([], laptop.home)).toEqual(['terraform 1.5.7'])
+    expect(await read(['terraform@1.6.0'], laptop.home)).toEqual(['terraform 1.6.0'])
   })
 
   test.each([['vault@1.0.0'], ['terraform@'], ['terraform@~'], ['terraform@^1.9'], ['tofu@1.8.0', 'opentofu@1.9.0']])(

@@ -1,5 +1,6 @@
-import { existsSync } from 'node:fs'
+import { existsSync, readdirSync } from 'node:fs'
 import { dirname, join } from 'node:path'
+import { attempt } from '../../base/errors.ts'
 import { loadText } from '../../base/files/text-file.ts'
 import { CommandError, parseArgument, wrongUse } from '../../command-line/command-error.ts'
 import { note } from '../../command-line/terminal/output.ts'
@@ -8,10 +9,12 @@ import {
   findProgramNamed,
   PROGRAM_NAMES,
   type Program,
+  type ProgramName,
   parseExactVersion,
 } from '../../terraform/protocol/programs.ts'
 import {
-  LOCAL_VERSION_FILES,
+  isMiseFile,
+  listVersionFiles,
   type PinnedProgram,
   parseVersionFile,
   versionFileOf,
@@ -29,11 +32,18 @@ export type WantedProgram = { readonly program: Program; readonly source?: strin
   | { readonly constraint: VersionConstraint; readonly source: string }
 )
 
-type Pin = PinnedProgram & { readonly file: string }
+type Pin = PinnedProgram & { readonly file: string; readonly directory: string; readonly isMise: boolean }
+
+/** With these, tfenv, tofuenv, tenv, mise and asdf override their version files. */
+const VERSION_VARIABLES: Readonly<Record<ProgramName, readonly string[]>> = {
+  terraform: ['TFENV_TERRAFORM_VERSION', 'MISE_TERRAFORM_VERSION', 'ASDF_TERRAFORM_VERSION'],
+  tofu: ['TOFUENV_TOFU_VERSION', 'MISE_OPENTOFU_VERSION', 'ASDF_OPENTOFU_VERSION'],
+  terragrunt: ['TG_VERSION', 'MISE_TERRAGRUNT_VERSION', 'ASDF_TERRAGRUNT_VERSION'],
+}
 
 /**
  * Reads the arguments of `install`. A program without a version gets the one from the nearest version file, in `directory` or
- * above it. Without arguments, all programs in those files are wanted.
+ * above it, unless a variable overrides that. Without arguments, all programs in those files are wanted.
  * @throws CommandError
  */
 export async function readWantedPrograms(words: readonly string[], directory: string): Promise<WantedProgram[]> {
@@ -46,7 +56,7 @@ export async function readWantedPrograms(words: readonly string[], directory: st
           text === undefined ? findPinned(program, pins) : parseWantedVersion(program, text),
         )
   if (wanted.length === 0) {
-    const files = LOCAL_VERSION_FILES.join(', ')
+    const files = '.terraform-version, .opentofu-version, .terragrunt-version, mise.toml, .tool-versions'
     throw wrongUse(
       `name a program, as in terraform@1.15.5; none is pinned in this directory or above it in the repository (${files})`,
     )
@@ -68,12 +78,19 @@ function parseWord(word: string): { program: Program; text: string | undefined }
 
 function findPinned(program: Program, pins: readonly Pin[]): WantedProgram {
   const { name } = program
+  for (const variable of VERSION_VARIABLES[name]) {
+    const text = process.env[variable]?.trim()
+    if (text) return fromPin({ program, text, version: parseExactVersion(text) }, variable)
+  }
   const [pin, ...others] = pins.filter((each) => each.program === program)
   if (pin !== undefined) {
-    // Each version manager reads only its own file, so either one may be left over.
-    const other = others.find(({ file, version }) => dirname(file) === dirname(pin.file) && version !== pin.version)
+    // Each version manager reads only its own files, so either one may be left over.
+    const other = others.find(
+      ({ directory, isMise, version }) =>
+        directory === pin.directory && !(isMise && pin.isMise) && version !== pin.version,
+    )
     if (other) note(`warning: ${other.file} pins ${name} ${other.text}, but ${pin.file} comes first; make them agree`)
-    return fromPin(pin)
+    return fromPin(pin, pin.file, `${pin.file}:${pin.line}`)
   }
   const files = `${versionFileOf(program)}, mise.toml or .tool-versions`
   throw wrongUse(
@@ -91,22 +108,27 @@ function parseWantedVersion(program: Program, text: string): WantedProgram {
   return { program, constraint, source: text }
 }
 
-function fromPin({ program, file, line, text, version }: Pin): WantedProgram {
-  if (version !== undefined) return { program, version, source: file }
+function fromPin(
+  { program, text, version }: Omit<PinnedProgram, 'line'>,
+  source: string,
+  place = source,
+): WantedProgram {
+  if (version !== undefined) return { program, version, source }
   const remedy = `pin one such as 1.15.5, or pass a range as an argument: '${program.name}@~> 1.15.0'`
-  throw new CommandError(`${file}:${line}: "${text}" is not an exact version; ${remedy}`)
+  throw new CommandError(`${place}: "${text}" is not an exact version; ${remedy}`)
 }
 
 /** All pins, the nearest first. What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
 async function findPins(start: string): Promise<Pin[]> {
   const pins: Pin[] = []
   for (let directory = start; ; directory = dirname(directory)) {
-    for (const name of LOCAL_VERSION_FILES) {
+    for (const name of listVersionFiles(process.env, (path) => attempt(() => readdirSync(join(directory, path))))) {
       const file = join(directory, name)
+      if (!existsSync(file)) continue
       const loaded = await loadText(file)
-      if (loaded.errno === 'ENOENT') continue
       if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
-      for (const pin of parseVersionFile(name, loaded.text)) pins.push({ ...pin, file })
+      for (const pin of parseVersionFile(name, loaded.text))
+        pins.push({ ...pin, file, directory, isMise: isMiseFile(name) })
     }
     const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
     if (isCheckout || dirname(directory) === directory) return pins

@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
 import type { NotCovered } from '../../admin-api/jobs.ts'
 import type { Checkout, WarmRequest } from '../../admin-api/warm.ts'
+import { attempt } from '../../base/errors.ts'
 import { wrongUse } from '../../command-line/command-error.ts'
 import { type WalkOptions, walkDirectories } from '../../command-line/directory-walk.ts'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
@@ -10,7 +11,7 @@ import { ROOT_FILES, readRoot } from '../../terraform/hcl/root-needs.ts'
 import { joinPath, parentOf, SourceTree } from '../../terraform/hcl/source-tree.ts'
 import { VariableFiles } from '../../terraform/hcl/variable-files.ts'
 import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
-import { VERSION_FILES } from '../../terraform/protocol/version-files.ts'
+import { listVersionFiles } from '../../terraform/protocol/version-files.ts'
 import { reportOtherVariableFiles } from './other-variable-files.ts'
 import { RecordedFiles } from './recorded-files.ts'
 
@@ -148,10 +149,11 @@ function recordVersionFiles(candidates: readonly Candidate[], recorded: Recorded
   for (let { path } of candidates) {
     for (; !visited.has(path) && local.contains(path); path = joinPath(path, '..')) {
       visited.add(path)
-      const files = VERSION_FILES.map((name) => joinPath(path, name)).filter(
-        (file) => local.find(file)?.kind === 'file',
-      )
-      for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.files.read(file)
+      const list = (below: string) => attempt(() => local.list(joinPath(path, below)).map(({ name }) => name))
+      const files = listVersionFiles(process.env, list)
+        .map((name) => joinPath(path, name))
+        .filter((file) => local.find(file)?.kind === 'file')
+      for (const file of files) if (recorded.texts.size < MAX_FILES) recorded.recordVersionFile(file)
       if (posix.join(local.top, path) === '/') break
     }
   }

@@ -8,6 +8,7 @@ import { kindOfFile } from '../../terraform/hcl/file-names.ts'
 import { joinPath, parentOf, type SourceFiles } from '../../terraform/hcl/source-tree.ts'
 import { NamedVariableFile } from '../../terraform/hcl/terragrunt/variable-file.ts'
 import type { ObjectValue } from '../../terraform/hcl/value.ts'
+import { redactVersionFile } from '../../terraform/protocol/version-files.ts'
 
 /** The API takes no more than this. */
 const MAX_FILE_BYTES = 1_000_000
@@ -132,6 +133,12 @@ export class RecordedFiles {
       const { path, text } = file.redacted()
       if (this.texts.get(path) !== text) this.record(path, text)
     }
+  }
+
+  /** A file that the configuration itself reads stays whole. */
+  recordVersionFile(path: string): void {
+    const text = this.texts.get(path) ? undefined : this.#read(path, true)
+    if (text !== undefined) this.record(path, redactVersionFile(path, text))
   }
 
   /** Without a work tree, a Terragrunt project reaches up to a directory that has `.hcl` files itself. */

@@ -1,14 +1,19 @@
 import { PROGRAMS, type Program, parseExactVersion } from './programs.ts'
+import { readTomlValues } from './toml-values.ts'
 import type { Version } from './versions/version.ts'
 
 const TOOL_VERSIONS = '.tool-versions'
-const MISE_FILES = ['.mise.toml', 'mise.toml']
-
-/** The files in which version managers pin programs. In one directory, an earlier one wins. */
-export const LOCAL_VERSION_FILES = [...Object.values(PROGRAMS).map(versionFileOf), ...MISE_FILES, TOOL_VERSIONS]
-
-/** Those that may be sent to a mirror. The files of mise also hold variables, which may be secrets. */
-export const VERSION_FILES = LOCAL_VERSION_FILES.filter((name) => !MISE_FILES.includes(name))
+const MISE_STEMS = [
+  '.mise',
+  'mise',
+  'mise/config',
+  '.mise/config',
+  '.config/mise',
+  '.config/mise/mise',
+  '.config/mise/config',
+]
+const MISE_FRAGMENTS = '.config/mise/conf.d'
+const MAX_LENGTH = 200
 
 /** A line of a version file. */
 export interface PinnedProgram {
@@ -20,36 +25,67 @@ export interface PinnedProgram {
   readonly version: Version | undefined
 }
 
-/** What a file with this name pins, once for each program. Of several versions in `.tool-versions`, the first one counts. */
-export function parseVersionFile(name: string, content: string): PinnedProgram[] {
-  const isMise = MISE_FILES.includes(name)
-  const written = content.split('\n').map((line) => line.replace(/#.*/s, '').trim())
-  const lines = isMise ? asToolVersions(written) : written
+/**
+ * The paths at which version managers look for the pins of a directory. An earlier one wins.
+ * @param list gives the names in a subdirectory, if it exists
+ */
+export function listVersionFiles(
+  { MISE_ENV = '' }: NodeJS.ProcessEnv,
+  list: (path: string) => string[] | undefined,
+): string[] {
+  const environments = MISE_ENV.split(',').filter(Boolean).reverse()
+  const suffixes = [...environments.map((name) => `.${name}`), ''].flatMap((suffix) => [`${suffix}.local`, suffix])
+  const fragments = (list(MISE_FRAGMENTS) ?? []).map((name) => `${MISE_FRAGMENTS}/${name}`)
+  return [
+    ...Object.values(PROGRAMS).map(versionFileOf),
+    ...suffixes.flatMap((suffix) => MISE_STEMS.map((stem) => `${stem}${suffix}.toml`)),
+    ...fragments.filter(isMiseFile).sort().reverse(),
+    TOOL_VERSIONS,
+  ]
+}
+
+/** What the file at this path pins, once for each program; nothing unless it is a version file. Of several versions, the first one counts. */
+export function parseVersionFile(path: string, content: string): PinnedProgram[] {
+  const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)
   return Object.values(PROGRAMS).flatMap((program) => {
-    const texts = lines.map((line) => {
-      if (!isMise && name !== TOOL_VERSIONS) return name === versionFileOf(program) ? line : ''
-      const [tool = '', first = ''] = line.split(/\s+/)
-      // mise also names a tool by its source, as in "aqua:hashicorp/terraform".
-      return tool.split(/[:/]/).at(-1) === program.toolName ? first : ''
-    })
-    const index = texts.findIndex(Boolean)
-    const text = texts[index]?.slice(0, 200)
-    return text === undefined ? [] : { program, line: index + 1, text, version: parseExactVersion(text) }
+    // mise also names a tool by its source and options, as in "ubi:opentofu/opentofu[exe=tofu]".
+    const pin = tools.find(({ tool }) => tool.replace(/\[.*/s, '').split(/[:/]/).at(-1) === program.toolName)
+    if (pin === undefined) return []
+    const text = pin.text.slice(0, MAX_LENGTH)
+    return { program, line: pin.line, text, version: parseExactVersion(text) }
   })
 }
 
-/** Rewrites the lines of mise's `[tools]` and `[tools.NAME]`, and empties the others. A list or an inline table does not become an exact version. */
-function asToolVersions(lines: readonly string[]): string[] {
-  let section = ''
-  return lines.map((line) => {
-    const bare = line.replaceAll(/["'\s]/g, '')
-    if (line.startsWith('[')) section = bare
-    const tool = /^\[tools\.(.+)\]$/.exec(section)?.[1]
-    if (tool !== undefined && bare.startsWith('version=')) return `${tool} ${bare.slice('version='.length)}`
-    return section === '[tools]' ? bare.replace('=', ' ') : ''
-  })
+/** What may be sent to a mirror. The files of mise also hold variables, which may be secrets, so only their pins stay, on the same lines. */
+export function redactVersionFile(path: string, content: string): string {
+  if (!isMiseFile(path)) return content
+  const lines: string[] = []
+  for (const { program, line, text } of parseVersionFile(path, content))
+    lines[line - 1] = `${lines[line - 1] ?? ''}${program.toolName} = ${JSON.stringify(text)},`
+  return `tools = {${lines.join('\n')}}`
+}
+
+export function isMiseFile(path: string): boolean {
+  return path.endsWith('.toml') && /(?:^|\/)\.?mise[./]/.test(path)
 }
 
 export function versionFileOf({ toolName }: Program): string {
   return `.${toolName}-version`
+}
+
+function readMiseTools(content: string) {
+  return [...readTomlValues(content)].flatMap(({ key: [table, tool = '', option = 'version'], text, line }) => {
+    if (table !== 'tools' || !['version', 'prefix', 'ref', 'path'].includes(option)) return []
+    return { tool: tool.slice(0, MAX_LENGTH), text: option === 'version' ? text : `${option}:${text}`, line }
+  })
+}
+
+function readTools(name: string, content: string) {
+  const own = Object.values(PROGRAMS).find((program) => versionFileOf(program) === name)
+  if (own === undefined && name !== TOOL_VERSIONS) return []
+  return content.split('\n').flatMap((written, index) => {
+    const bare = written.replace(/#.*/s, '').trim()
+    const [tool = '', text] = own ? [own.toolName, bare] : bare.split(/\s+/)
+    return text ? { tool, text, line: index + 1 } : []
+  })
 }

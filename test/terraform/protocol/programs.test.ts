@@ -71,6 +71,17 @@ describe('version files', () => {
     expect(read('.tool-versions', text)).toEqual(['terraform 1.9.8 in line 3', 'tofu 1.8.1 in line 4'])
   })
 
+  test.each([
+    ['tools.opentofu = "1.9.0"', 1],
+    ['tools = { node = [{ version = "24" }], opentofu = "1.9.0" }', 1],
+    ["[tools] # it's pinned\r\nopentofu.version = '1.9.0'", 2],
+    ['[tools]\n"ubi:opentofu/opentofu[exe=tofu]" = { os = ["linux"], version = "1.9.0" }', 2],
+    ['[tools]\nopentofu = [\n  "1.9.0",\n  "1.8.0",\n]', 3],
+    ['[tasks.a]\nrun = """\n[tools]\nopentofu = "1.8.0"\n"""\n[[tools.opentofu]]\nversion = "1.9.0"', 7],
+  ])('mise.toml may pin a version as in %j', (text, line) => {
+    expect(read('mise.toml', text)).toEqual([`tofu 1.9.0 in line ${line}`])
+  })
+
   test.each(['latest', 'latest:^1.3', 'min-required', '1.9', '~> 1.9.0'])('"%s" is not an exact version', (text) => {
     expect(read('.terraform-version', text)).toEqual(['terraform undefined in line 1'])
   })

@@ -1,5 +1,4 @@
-import { posix } from 'node:path'
-import { parseVersionFile, VERSION_FILES } from '../../../terraform/protocol/version-files.ts'
+import { parseVersionFile } from '../../../terraform/protocol/version-files.ts'
 import type { NotCovered } from '../jobs/job.ts'
 import type { WantedItems, WantedProvider } from './wanted-items.ts'
 import { parseWantedVersion } from './wanted-version.ts'
@@ -9,9 +8,7 @@ export function addPinnedPrograms(wanted: WantedItems, files: Readonly<Record<st
   const providers: WantedProvider[] = [...wanted.providers]
   const notCovered: NotCovered[] = [...wanted.notCovered]
   for (const [file, content] of Object.entries(files)) {
-    const name = posix.basename(file)
-    if (!VERSION_FILES.includes(name)) continue
-    for (const { program, line, text, version } of parseVersionFile(name, content)) {
+    for (const { program, line, text, version } of parseVersionFile(file, content)) {
       if (version === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`
         notCovered.push({ file, line, reason: `${program.name}: "${text}" is not an exact version`, remedy })

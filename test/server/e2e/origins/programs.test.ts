@@ -4,6 +4,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
 import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
 import { findCachedPackage } from '../../../../src/doctor/cached-package.ts'
+import { readConfigurationDirectory } from '../../../../src/operator/warm/configuration-directory.ts'
 import { Laptop } from '../../../client/laptop.ts'
 import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -225,6 +226,7 @@ describe('operators', () => {
       'live/main.tf': '',
       'live/.opentofu-version': 'latest:^1.8',
       'live/app/main.tf': '',
+      '.config/mise.toml': '[env]\nTOKEN = "a-secret"\n[tools]\nterraform = "1.9.8"\nopentofu = "latest"\n',
       'live/app/.tool-versions': 'nodejs 24.0.0\nterragrunt 1.0.6\nterraform 0.0.1\n',
     })
     const args = ['warm', join(repository, 'live'), '--platform', PLATFORM]
@@ -235,8 +237,12 @@ describe('operators', () => {
       'terragrunt 1.0.6',
       '"latest:^1.8" is not an exact',
       'app/.tool-versions:3',
+      `${TERRAFORM} 1.9.8 ${PLATFORM}`,
+      '.config/mise.toml:5',
     ])
       expect(stdout).toContain(text)
+    const sent = await readConfigurationDirectory(repository, { environment: {}, recursive: true, exclude: [] })
+    expect(JSON.stringify(sent)).not.toContain('a-secret')
     await using without = await startMirror({ origin })
     expect(await operate(without, ...args, '--strict')).toMatchObject({ code: 0 })
   })
