@@ -457,7 +457,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     const script = `#!/bin/sh
       if [ "$1" = version ]; then
         touch ready.$$
-        until [ "$(ls ready.* | wc -l)" -eq 2 ]; do sleep 0.05; done
+        until [ "$(ls ready.* | wc -l)" -ge 2 ]; do sleep 0.05; done
         exec "${first?.program}" "$@"
       fi
       mkdir running && "${first?.program}" "$@" && rmdir running`
@@ -547,11 +547,11 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await laptop.exec(init, { cwd })).summary).toContain('plugins contains providers')
   })
 
-  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"'])(
+  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"', '. ./ci.env', 'cd inner'])(
     'leaves providers to a wrapper script that installs them elsewhere: %s',
     async (line) => {
       await using laptop = await openLaptop()
-      const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN })
+      const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN, 'ci.env': 'export TF_DATA_DIR=other' })
       const client = join(laptop.home, init[0] ?? '')
       await writeFile(client, `#!/bin/sh\n${line}\nexec "${first?.program}" "$@"\n`, { mode: 0o755 })
       expect((await laptop.exec([client, 'init'], { cwd })).summary).toContain('Not prepared: the client is started by')
@@ -560,7 +560,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   )
 
   test.runIf(hasPrograms('mise')).each([
-    ['TF_DATA_DIR', 'Not prepared: the client is started by a mise shim that uses TF_DATA_DIR'],
+    ['TF_DATA_DIR', 'Not prepared: the client is started by a wrapper'],
     ['TF_VAR_name', '2 providers prepared'],
   ])('installs usable providers if a mise shim sets %s', async (variable, summary) => {
     await using laptop = await openLaptop()

@@ -15,6 +15,7 @@ import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } f
 import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 import { ProviderStore } from './provider-store.ts'
 import { readsVariablesOnce, runTrialInit, type TrialParts } from './trial-init.ts'
+import { findWrapperObstacle } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
@@ -131,8 +132,10 @@ async function findExpected(
   const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
   const mayChoose = await mayChooseVersions(init, binding, sources)
-  const obstacle = mayChoose || binding.length > 0 || init.fromModule ? sources.findObstacle(env) : undefined
-  if (obstacle !== undefined) throw new Error(obstacle)
+  if (mayChoose || binding.length > 0 || init.fromModule) {
+    const obstacle = sources.findObstacle(env) ?? (await findWrapperObstacle(init, parts))
+    if (obstacle !== undefined) throw new Error(obstacle)
+  }
   const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
   if (!mayChoose)
     return withoutTrial(

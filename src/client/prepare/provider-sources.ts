@@ -1,23 +1,15 @@
-import { spawnSync } from 'node:child_process'
-import { readdirSync, readFileSync, realpathSync, statSync } from 'node:fs'
-import { basename, delimiter, join } from 'node:path'
+import { readdirSync } from 'node:fs'
+import { delimiter, join } from 'node:path'
 import { type ClientSettings, readClientSettings } from '../../terraform/hcl/client-settings.ts'
 import { createArgument, createBlock, formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { parseHcl1 } from '../../terraform/hcl/hcl1-syntax.ts'
 import { SourceRules } from '../../terraform/hcl/provider-patterns.ts'
 import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import type { ProviderAddress } from '../../terraform/protocol/provider-address.ts'
-import { findOnPath } from '../exec/child-process.ts'
 import type { SessionSettings } from '../exec/session.ts'
 import { findClientDirectory } from '../exec/user-cli-configuration.ts'
 import { findHome } from '../user-directories.ts'
 import type { InitCommand } from './init-command.ts'
-
-/** With these, a program in place of the client may make it use other files than we prepare. */
-const WRAPPER_SETTINGS =
-  /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir|\b(?:direnv|mise) (?:exec|x)\b/
-const MAX_SCRIPT_BYTES = 100_000
-const MISE_LIMIT_MS = 30_000
 
 type Forwarded = Pick<SessionSettings, 'url' | 'origins'>
 
@@ -40,8 +32,6 @@ export class ProviderSources {
     const { pluginCache, installations, faults } = this.#settings
     if (!this.#init.isOrdinary) return 'init has an option that may change where providers come from'
     if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
-    const wrapper = findWrapperObstacle(this.#init.words[0] ?? '', env)
-    if (wrapper !== undefined) return wrapper
     if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
     if (faults.length > 0 || installations.length > 1) return 'the CLI configuration has errors'
     if (installations.some(({ overrides }) => overrides.size > 0)) return 'the CLI configuration has dev_overrides'
@@ -101,26 +91,6 @@ export class ProviderSources {
 export function withoutAutomaticCache(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   const { TF_PLUGIN_CACHE_DIR: directory = '', ...rest } = env
   return /[\\/]terragrunt(?:-cache)?[\\/]providers$/.test(directory) ? rest : env
-}
-
-/** Why a program in place of the client may give it settings that are not in `env`; undefined if nothing suggests that. */
-function findWrapperObstacle(program: string, env: NodeJS.ProcessEnv): string | undefined {
-  const found = findOnPath(program)
-  if (found === undefined) return undefined
-  const describe = (wrapper: string, text: string): string | undefined => {
-    const [setting] = WRAPPER_SETTINGS.exec(text) ?? []
-    return setting && `the client is started by ${wrapper} that uses ${setting}`
-  }
-  const file = realpathSync(found)
-  // A shim of mise is a link to mise, and adds the variables of the project's mise.toml.
-  if (basename(file) === 'mise') {
-    const { status, stdout } = spawnSync(file, ['env', '--json'], { env, encoding: 'utf8', timeout: MISE_LIMIT_MS })
-    return status === 0
-      ? describe('a mise shim', stdout)
-      : 'the client is started by a mise shim, and "mise env" failed'
-  }
-  const text = statSync(file).size < MAX_SCRIPT_BYTES ? readFileSync(file, 'utf8') : ''
-  return text.startsWith('#!') ? describe('a script', text) : undefined
 }
 
 /** The directories that clients search when the CLI configuration has no `provider_installation` block. */

@@ -1,0 +1,54 @@
+import { execFile } from 'node:child_process'
+import { readFile, realpath, stat, writeFile } from 'node:fs/promises'
+import { basename } from 'node:path'
+import { type CommandRunner, findOnPath } from '../exec/child-process.ts'
+import type { InitCommand } from './init-command.ts'
+import { withoutAutomaticCache } from './provider-sources.ts'
+
+/** A script may use these for `init` alone, so that no other command shows them. */
+const SETTINGS = /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir/
+const PROBED_VARIABLES = ['TF_DATA_DIR', 'TF_CLI_ARGS', 'TF_CLI_ARGS_init', 'PWD']
+const MAX_SCRIPT_BYTES = 100_000
+const PROBE_LIMIT_MS = 30_000
+
+interface Probe {
+  readonly runner: CommandRunner
+  readonly env: NodeJS.ProcessEnv
+}
+
+/** Why a program in place of the client may make it use other files than we prepare; undefined if nothing suggests that. */
+export async function findWrapperObstacle(init: InitCommand, probe: Probe): Promise<string | undefined> {
+  const found = findOnPath(init.words[0] ?? '')
+  if (found === undefined || process.platform === 'win32') return undefined
+  const file = await realpath(found)
+  const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
+  // The shim of a version manager may be a link to that manager.
+  if (!text.startsWith('#!') && basename(file).startsWith(init.client)) return undefined
+  const [setting] = SETTINGS.exec(text) ?? []
+  if (setting !== undefined) return `the client is started by a script that uses ${setting}`
+  if (await receivesSettings(init, probe)) return undefined
+  return 'the client is started by a wrapper that may change its directories, arguments or CLI configuration'
+}
+
+/**
+ * Clients expand variables in `plugin_cache_dir`, and print the path if they cannot open it. That shows the environment
+ * behind any wrapper. They do not print it if the wrapper sets a plugin cache or another CLI configuration.
+ */
+async function receivesSettings({ words: [program = '', first = ''] }: InitCommand, probe: Probe): Promise<boolean> {
+  const config = `${probe.env.TF_CLI_CONFIG_FILE}.probe`
+  const env: NodeJS.ProcessEnv = {
+    ...withoutAutomaticCache(probe.env),
+    TF_CLI_CONFIG_FILE: config,
+    CHECKPOINT_DISABLE: '1',
+    PWD: process.cwd(),
+  }
+  const formatPath = (expand: (name: string) => string) => `/dev/null/${PROBED_VARIABLES.map(expand).join('|')}|`
+  await writeFile(config, `plugin_cache_dir = "${formatPath((name) => `$${name}`)}"\n`)
+  // A version manager may choose the client by that directory.
+  const args = [...(first.startsWith('-chdir=') ? [first] : []), 'version']
+  const options = { env, signal: probe.runner.interrupted, timeout: PROBE_LIMIT_MS }
+  const output = await new Promise<string>((resolve) => {
+    execFile(program, args, options, (_, stdout, stderr) => resolve(stdout + stderr)).stdin?.end()
+  })
+  return output.includes(formatPath((name) => env[name] ?? ''))
+}
