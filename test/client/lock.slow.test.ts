@@ -203,6 +203,16 @@ describe('lock', () => {
     expect((await own.terramirror(args, { cwd })).summary).toContain(`set ${Object.keys(env)}`)
   })
 
+  test("does not query a public registry that the user's host block replaces", async () => {
+    await using own = await Laptop.create()
+    await using proxy = await startProxy(origin.port)
+    await own.write({ '.terraformrc': hostConfig('registry.terraform.io', origin.services(HOST)) })
+    const cwd = await own.project({ [LOCK_FILE]: entry('registry.terraform.io/acme/secret', []) })
+    const run = await own.terramirror(['lock'], { cwd, env: { https_proxy: `http://127.0.0.1:${proxy.port}` } })
+    expect(run).toMatchObject({ code: 1, stderr: expect.stringContaining('would bypass your host block') })
+    expect(proxy.asked).toEqual([])
+  })
+
   test('adds no hash that the registry only claims', async () => {
     const provider = `${TOFU_HOST}/acme/claims`
     const forge = (document: object) => JSON.parse(JSON.stringify(document).replaceAll(/h1:[^"]+/g, FORGED_H1))

@@ -35,10 +35,9 @@ export async function redirectCliConfiguration(
   const { client, session, env } = redirection
   const { isImplied } = session.settings
   const settings = readClientSettings(formatHcl1(user), client)
-  // Other registries are there because the user has added them to the built-in mirror.
-  const hasOwnMirror = (origin: Hostname) =>
-    isPublicRegistry(origin) && !isTerragruntCache(env) && settings.hosts.some(({ label }) => isLabelOf(origin, label))
-  const origins = (session.settings.origins as Hostname[]).filter((origin) => !isImplied || !hasOwnMirror(origin))
+  const origins = (session.settings.origins as Hostname[]).filter(
+    (origin) => !isImplied || !hasOwnMirror(origin, settings, env),
+  )
   const kept = user.flatMap((item) => {
     const name = item.keys[0]?.toLowerCase()
     if (name === 'provider_installation' && !isImplied) return [redirectInstallation(item, client, origins)]
@@ -48,6 +47,11 @@ export async function redirectCliConfiguration(
       .map(({ text, value }) => ({ ...item, keys: ['host', text], value }))
   })
   return [...kept, ...(await Promise.all(origins.map((origin) => createHostBlock(origin, settings, redirection))))]
+}
+
+/** Whether a `host` block of the user's replaces a public registry. The built-in mirror serves others only if told to. */
+export function hasOwnMirror(origin: Hostname, { hosts }: ClientSettings, env: NodeJS.ProcessEnv): boolean {
+  return isPublicRegistry(origin) && !isTerragruntCache(env) && hosts.some(({ label }) => isLabelOf(origin, label))
 }
 
 /** A remote mirror would get the requests before the `host` block does, so `direct` takes over its part of the origins. */

@@ -2,12 +2,21 @@ import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
+import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
+import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { LockHashes } from '../../terraform/protocol/lock-hashes.ts'
 import { findLocalConfigFile } from '../built-in-mirror/local-files.ts'
 import { connectToLocalMirror } from '../built-in-mirror/local-mirror.ts'
-import { readConfiguredTokens } from '../exec/user-cli-configuration.ts'
+import { hasOwnMirror } from '../exec/cli-configuration.ts'
+import { Session, type SessionSettings } from '../exec/session.ts'
+import {
+  hasPipedConfiguration,
+  readConfiguredTokens,
+  readUserCliConfiguration,
+} from '../exec/user-cli-configuration.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { nameTokenVariable, readRegistryTokens } from '../registry-tokens.ts'
@@ -18,17 +27,18 @@ const LIMIT_MS = 20 * 60_000
 
 const VersionDocument = z.object({ archives: z.record(z.string(), z.object({ hashes: z.array(z.string()) })) })
 
+type Mirror = OpenMirror & Pick<SessionSettings, 'isImplied'>
 type Release = Pick<LockedProvider, 'address' | 'version'>
 
 /** The hashes of providers at a mirror. Each is requested once, however many lock files need it. Methods throw MirrorError. */
 export class MirrorHashes implements AsyncDisposable {
-  readonly #mirror: OpenMirror
+  readonly #mirror: Mirror
   readonly #limit = new ConcurrencyLimit(AT_ONCE)
   readonly #responses = new Map<string, Promise<Buffer>>()
   #configuredTokens: Promise<Map<Hostname, string>> | undefined
   #withTokens: Promise<MirrorConnection> | undefined
 
-  constructor(mirror: OpenMirror) {
+  constructor(mirror: Mirror) {
     this.#mirror = mirror
   }
 
@@ -61,6 +71,7 @@ export class MirrorHashes implements AsyncDisposable {
   }
 
   async #download(hostname: Hostname, path: string): Promise<Buffer> {
+    if (this.#mirror.isImplied) await rejectReplacedRegistry(hostname)
     try {
       return await (await this.#connectFor(hostname)).fetch(path, undefined, LIMIT_MS)
     } catch (error) {
@@ -80,6 +91,17 @@ export class MirrorHashes implements AsyncDisposable {
     const fields = { host: address.hostname, upstreamUrl: path, reason }
     throw new MirrorError('UPSTREAM_INVALID', `${reason}; check the proxy in front of it`, fields)
   }
+}
+
+/** The user's own mirror may have private providers, which the public registry must neither see nor supply hashes for. */
+async function rejectReplacedRegistry(hostname: Hostname): Promise<void> {
+  const client = clientOfRegistry(hostname)
+  const env = (await Session.find())?.restore(process.env) ?? process.env
+  if (client === undefined || (await hasPipedConfiguration(env))) return
+  const items = await readUserCliConfiguration(client, env, () => undefined)
+  if (!hasOwnMirror(hostname, readClientSettings(formatHcl1(items), client), env)) return
+  const fix = `pass --mirror URL, run "${client} providers lock", or pass --local to use the public registry`
+  throw new MirrorError('CONFIGURATION', `the built-in mirror would bypass your host block for ${hostname}; ${fix}`, {})
 }
 
 /** The mirror's own code for a rejected request. */
