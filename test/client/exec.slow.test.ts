@@ -195,6 +195,17 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect(stdout).toBe('of-terraform\nof-tofu\n\nof-tofu of-terraform\n')
   })
 
+  test('knows a client with a version in its name, and warns if a guess could change the source of providers', async () => {
+    await using laptop = await signedIn()
+    await laptop.write({
+      '.tofurc': 'provider_installation {\n  filesystem_mirror { path = "/patched" }\n}\n',
+      'tofu1.11.5': '#!/bin/sh\ncat "$TF_CLI_CONFIG_FILE"\n',
+    })
+    await finish(laptop.start(['chmod', '+x', 'tofu1.11.5']))
+    expect((await laptop.exec(['./tofu1.11.5', 'get'])).stdout).toContain('/patched')
+    expect((await laptop.exec(['true'])).stderr).toContain('different provider_installation blocks')
+  })
+
   test('names the cause of a rejection in the summary', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project({ 'main.tf': requireProviders({ forged: '1.0.0' }) })

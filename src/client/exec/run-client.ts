@@ -21,9 +21,9 @@ export function isTerragrunt(program: string): boolean {
   return basename(program, '.exe') === 'terragrunt'
 }
 
-/** The client that a program is, by its name. A `terraform` that is a link to `tofu` is OpenTofu. */
+/** The client that a program is, by its name, which may end in a version. A `terraform` that is a link to `tofu` is OpenTofu. */
 export function identifyClient(program: string, searchPath?: string): Client | undefined {
-  const name = basename(program, '.exe')
+  const name = basename(program, '.exe').replace(/[-_]?v?\d+\.\d.*/, '')
   if (name !== 'terraform' && name !== 'tofu') return undefined
   const file = findOnPath(program, searchPath)
   return file !== undefined && basename(realpathSync(file), '.exe') === 'tofu' ? 'tofu' : name

@@ -51,6 +51,12 @@ export async function readSharedCliConfiguration(
 ): Promise<Hcl1Item[]> {
   const own = await readUserCliConfiguration(likely, env, warn)
   const other = await readUserCliConfiguration(likely === 'tofu' ? 'terraform' : 'tofu', env, () => undefined)
+  const formatSources = (items: Hcl1Item[]) =>
+    formatHcl1(items.filter((item) => nameOf(item) === 'provider_installation'))
+  if (formatSources(own) !== formatSources(other))
+    warn(
+      `terraform and tofu have different provider_installation blocks. A client that is started by its full path gets the block of ${likely}; set TF_CLI_CONFIG_FILE to choose`,
+    )
   const isNew = (item: Hcl1Item): boolean => !own.some((each) => isDeepStrictEqual(each, item))
   return [...other.filter((item) => nameOf(item) === 'credentials' && isNew(item)), ...own]
 }
