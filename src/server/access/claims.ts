@@ -58,12 +58,21 @@ function toName(claim: unknown): string {
     .replaceAll(/[\p{Cc}\p{Bidi_Control}]/gu, '?')
 }
 
+/** Directories keep an address in the case in which someone typed it. */
+const ADDRESS_CLAIMS = ['email', 'upn']
+
 /** The entries of `patterns` that the claims do not match. Of a list, such as `groups`, one element must match. */
 export function findUnmatched(patterns: Readonly<Record<string, string>>, claims: unknown): [string, string][] {
   return Object.entries(patterns).filter(([name, pattern]) => {
     const values = [findClaim(claims, name)].flat().filter((each) => each !== undefined && typeof each !== 'object')
-    return !values.some((each) => matchesGlob(pattern, `${each}`))
+    const normalize = ADDRESS_CLAIMS.includes(name) ? toAsciiLowerCase : String
+    return !values.some((each) => matchesGlob(normalize(pattern), normalize(`${each}`)))
   })
+}
+
+/** `toLowerCase` would also turn the Kelvin sign into the `k` of someone else's address. */
+function toAsciiLowerCase(text: string): string {
+  return text.replaceAll(/[A-Z]/g, (letter) => letter.toLowerCase())
 }
 
 function child(parent: unknown, name: string): unknown {

@@ -28,6 +28,8 @@ export interface IssuerKeysParts {
   readonly known: JSONWebKeySet | undefined
   /** Gets the current keys, within a time limit of its own. */
   readonly load: () => Promise<JSONWebKeySet>
+  /** The keys that another replica loaded. They count only if none are known and the issuer fails. Never rejects. */
+  readonly findShared?: () => Promise<JSONWebKeySet | undefined>
   readonly now: () => number
   readonly log: Log
 }
@@ -36,6 +38,7 @@ export interface IssuerKeysParts {
 export class IssuerKeys {
   readonly #parts: IssuerKeysParts
   #keys: ReturnType<typeof createLocalJWKSet> | undefined
+  #shared: Promise<JSONWebKeySet | undefined> | undefined
   #failure: unknown
   #loading: Promise<void> | undefined
   #askedAt = 0
@@ -51,11 +54,14 @@ export class IssuerKeys {
    * @throws MirrorError `ISSUER_UNAVAILABLE` if no keys are known; the errors of jose
    */
   async verify(token: string, options: JWTVerifyOptions): Promise<JWTPayload> {
-    const { now } = this.#parts
+    const { now, findShared } = this.#parts
     const hasKeys = this.#keys !== undefined
     const isDue = !isYoung(now() - this.#askedAt, hasKeys ? FRESH_MS : RETRY_MS)
     if (isDue) this.#load()
+    if (isDue && !hasKeys) this.#shared = findShared?.()
     if (isDue || !hasKeys) await this.#waitForKeys(hasKeys ? GRACE_MS : WAIT_MS)
+    const shared = this.#keys === undefined && (await this.#shared)
+    if (shared) this.#keys ??= createLocalJWKSet(shared)
     try {
       return await this.#verify(token, options)
     } catch (error) {

@@ -7,7 +7,7 @@ import type { Log } from '../../base/log.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
 import { readPem } from '../../config/ca-files.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import type { RecordStore } from '../store/record-store.ts'
+import type { RecordKey, RecordStore } from '../store/record-store.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchIssuerKeys, fetchLoginEndpoints, KeySet, parseJsonAs } from '../upstream/openid-issuer.ts'
 import type { BrowserLogin, LoginOffer } from './gate.ts'
@@ -23,11 +23,18 @@ interface Connections {
   withClient<T>(hostname: Hostname, connection: Connection, work: (client: OriginClient) => Promise<T>): Promise<T>
 }
 
+/** The keys that any replica fetched last. Neither method fails. */
+export interface FleetIssuerKeys {
+  find(key: RecordKey): Promise<KeySet | undefined>
+  share(key: RecordKey, keys: KeySet): void
+}
+
 export interface IssuersParts {
   /** Undefined if the mirror is sealed. */
   readonly upstreams: Connections | undefined
   /** Keeps fetched keys, so that a mirror can restart while an issuer is down. */
   readonly records: Pick<RecordStore, 'get' | 'put'>
+  readonly fleet?: FleetIssuerKeys | undefined
   readonly now: () => number
   readonly log: Log
 }
@@ -118,7 +125,7 @@ export class Issuers {
   }
 
   async #keysOf(config: IdentityConfig, key: string, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
-    const { upstreams, now, log } = this.#parts
+    const { upstreams, fleet, now, log } = this.#parts
     const { issuer, keys: file, keysUrl, caFile, tokenFile, address, allowPrivateAddresses } = config
     const load = () => this.loadKeys(config, key)
     if (file !== undefined) return new IssuerKeys({ issuer, known: await load(), load, now, log })
@@ -126,13 +133,15 @@ export class Issuers {
     await readConnection(config, key)
     const id = JSON.stringify([issuer, keysUrl, caFile, tokenFile, address, allowPrivateAddresses])
     const known = await this.findStoredKeys(config, all)
-    const keys = this.#fetched.get(id) ?? new IssuerKeys({ issuer, known, load, now, log })
+    // A sealed replica would never learn that a key was withdrawn.
+    const findShared = async () => upstreams && (await fleet?.find(recordKey(config)))
+    const keys = this.#fetched.get(id) ?? new IssuerKeys({ issuer, known, load, findShared, now, log })
     this.#fetched.set(id, keys)
     return keys
   }
 
   async #fetch(config: IdentityConfig, key: string): Promise<KeySet> {
-    const { upstreams, records, log } = this.#parts
+    const { upstreams, records, fleet, log } = this.#parts
     const { issuer, keysUrl } = config
     if (upstreams === undefined) throw sealed(key)
     const keys = await upstreams.withClient(
@@ -140,6 +149,7 @@ export class Issuers {
       await readConnection(config, key),
       (client) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_MS)),
     )
+    fleet?.share(recordKey(config), keys)
     await records.put(recordKey(config), keys).catch((error: unknown) => {
       log.warn({ issuer, err: error }, 'could not store the keys of an issuer')
     })

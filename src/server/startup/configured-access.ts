@@ -202,7 +202,7 @@ export class ConfiguredAccess {
   async #loadIssuers(): Promise<Issuers> {
     const { upstreams, state, now, log } = this.#foundation
     const { Issuers } = await import('../access/issuers.ts')
-    this.#issuers ??= new Issuers({ upstreams, records: state.records, now, log })
+    this.#issuers ??= new Issuers({ upstreams, records: state.records, fleet: this.#fleet?.issuerKeys, now, log })
     return this.#issuers
   }
 }

@@ -17,6 +17,7 @@ import { addAuditLine, shareActivity } from '../fleet/shared-activity.ts'
 import { SharedArchives } from '../fleet/shared-archives.ts'
 import { SharedCopies } from '../fleet/shared-copies.ts'
 import { SharedHistory } from '../fleet/shared-history.ts'
+import { shareIssuerKeys } from '../fleet/shared-issuer-keys.ts'
 import { SharedJobs } from '../fleet/shared-jobs.ts'
 import { SharedModules } from '../fleet/shared-modules.ts'
 import { SharedPins } from '../fleet/shared-pins.ts'
@@ -102,6 +103,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     modules: new SharedModules(parts, moduleSync),
     moduleVersions: versions.module,
     history: new SharedHistory(parts),
+    issuerKeys: shareIssuerKeys(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),
     shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),

@@ -55,6 +55,14 @@ describe('a claim', () => {
     (name) => expect(findUnmatched({ [name]: '**' }, { a: { b: 'text' }, nothing: null })).toHaveLength(1),
   )
 
+  test('ignores case only in the ASCII letters of an address', () => {
+    const patterns = { email: 'kim@*.Example', upn: 'kim@*.Example', sub: 'kim@*.Example' }
+    const unmatched = (text: string) =>
+      findUnmatched(patterns, { email: text, upn: text, sub: text }).map(([name]) => name)
+    expect(unmatched('Kim@ACME.example')).toEqual(['sub'])
+    expect(unmatched('\u212Aim@acme.example')).toEqual(['email', 'upn', 'sub'])
+  })
+
   test('at the top level takes precedence over a nested one', () => {
     expect(findUnmatched({ 'a.b': 'nested' }, { 'a.b': 'top', a: { b: 'nested' } })).toHaveLength(1)
   })
@@ -110,13 +118,13 @@ describe('a key set', () => {
 
 describe('stored keys', () => {
   const usual = { issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 0, allowPrivateAddresses: false }
-  function issuersWith(stored: Map<string, unknown>, published?: object): Issuers {
+  function issuersWith(stored: Map<string, unknown>, published?: () => object, fleet?: IssuersParts['fleet']): Issuers {
     const records = {
       get: async (name: string[]) => stored.get(name.join()),
       put: async (name: string[], value: unknown) => void stored.set(name.join(), value),
     }
-    const upstreams = published && { withClient: async () => published }
-    return new Issuers({ records, upstreams, now: Date.now, log: silentLog() } as IssuersParts)
+    const upstreams = published && { withClient: async () => published() }
+    return new Issuers({ records, upstreams, fleet, now: Date.now, log: silentLog() } as IssuersParts)
   }
 
   test.each([
@@ -129,10 +137,28 @@ describe('stored keys', () => {
       { ...usual, name: 'blue', ...second },
     ]
     const stored = new Map()
-    await issuersWith(stored, { keys: [other] }).loadKeys(red, 'red')
-    await issuersWith(stored, { keys: [jwk] }).loadKeys(blue, 'blue')
+    await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, 'red')
+    await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, 'blue')
     const restarted = await issuersWith(stored).open([red, blue])
     expect(await restarted.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+  })
+
+  test('of another replica count only while the issuer is down', async () => {
+    let inBucket: KeySet | undefined
+    const fleet = {
+      find: async () => inBucket,
+      share: (_: unknown, keys: KeySet) => {
+        inBucket = keys
+      },
+    }
+    const verifyAtNewReplica = async (published: () => object) =>
+      (await issuersWith(new Map(), published, fleet).open([{ ...usual, name: 'ci' }])).verify(key.jwt())
+    const down = () => Promise.reject(new Error('down'))
+    await expect(verifyAtNewReplica(down)).rejects.toMatchObject({ code: 'ISSUER_UNAVAILABLE' })
+    await verifyAtNewReplica(() => ({ keys: [jwk] }))
+    expect(await verifyAtNewReplica(down)).toBeDefined()
+    for (const withdrawn of [() => ({ keys: [other] }), down])
+      await expect(verifyAtNewReplica(withdrawn)).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
   })
 
   test('under the name of the issuer alone count only if its identities have one address', async () => {
