@@ -37,8 +37,8 @@ export interface MirrorEndpoint {
 export class MirrorConnection implements Disposable {
   /** Told of every response before its body is read. */
   onResponse: (path: string, request: HttpRequest, response: IncomingMessage) => void = () => undefined
-  /** Keeps a command that began with an identity from continuing under the policy for anonymous clients. */
-  requiresIdentity = false
+  /** Keeps a command that began with an identity from continuing under the policy of a later one, or of anonymous clients. */
+  requiredIdentity: string | undefined
   readonly #findAgain: (() => Promise<MirrorEndpoint>) | undefined
   readonly #agents = new Map<MirrorEndpoint, Agent>()
   #endpoint: MirrorEndpoint
@@ -164,7 +164,7 @@ export class MirrorConnection implements Disposable {
         'user-agent': OWN_USER_AGENT,
         ...request.headers,
         [RELATIVE_LINKS_HEADER]: 'true',
-        ...(this.requiresIdentity && { [REQUIRE_IDENTITY_HEADER]: 'true' }),
+        ...(this.requiredIdentity && { [REQUIRE_IDENTITY_HEADER]: this.requiredIdentity }),
         ...(token === undefined ? {} : { authorization: `Bearer ${token}` }),
       }
       // Joined as text, so that no path can lead to another host.

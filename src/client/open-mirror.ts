@@ -52,13 +52,15 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
     (error: unknown) => (isMirrorError(error) && error.is('CREDENTIALS_MISSING') ? error : Promise.reject(error)),
   )
   const borrowed = credentials === undefined ? await findTerraformCredentials(url) : undefined
-  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed)).catch((error: unknown) => {
-    if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
-    if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
-    // Nothing renews the token of `terraform login`, and the mirror may do without it.
-    note(`${error.message}. Trying without it.`)
-    return openAs({ url, ca }, undefined)
-  })
+  const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed), login).catch(
+    (error: unknown) => {
+      if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
+      if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
+      // Nothing renews the token of `terraform login`, and the mirror may do without it.
+      note(`${error.message}. Trying without it.`)
+      return openAs({ url, ca }, undefined)
+    },
+  )
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
   if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login)
   return mirror
@@ -75,10 +77,16 @@ async function noteNewScopes(url: URL, { connection, profile }: OpenMirror, { sc
   )
 }
 
-async function openAs({ url, ca }: MirrorEndpoint, credentials: Credentials | undefined): Promise<OpenMirror> {
+async function openAs(
+  { url, ca }: MirrorEndpoint,
+  credentials: Credentials | undefined,
+  login?: StoredLogin,
+): Promise<OpenMirror> {
   const { getToken, source } = credentials ?? {}
   const mirror = await reachMirror({ url, ca, getToken }, source, (endpoint) =>
-    source === LOGIN_SOURCE ? openWithLogin(endpoint) : openConnection(new MirrorConnection(endpoint), false),
+    source === LOGIN_SOURCE
+      ? openWithLogin(endpoint, login?.identity)
+      : openConnection(new MirrorConnection(endpoint), false),
   )
   if (mirror.profile.ignoresToken)
     note(`The token from ${source} matches no identity or token of ${url.host}. Continuing as an anonymous client.`)
@@ -86,17 +94,21 @@ async function openAs({ url, ca }: MirrorEndpoint, credentials: Credentials | un
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined }
 }
 
-/** A mirror with `auth.anonymous` does not reject a login that matches no identity. It applies another policy. */
-async function openWithLogin(endpoint: MirrorEndpoint): Promise<OpenMirror> {
+/** Keeps a login that has lost its `original` identity from getting the policy of a later one, or of `auth.anonymous`. */
+async function openWithLogin(endpoint: MirrorEndpoint, original: string | undefined): Promise<OpenMirror> {
   const { url, getToken } = endpoint
   const first = await openConnection(new MirrorConnection(endpoint), false)
+  const { identity } = first.profile
+  if (identity !== undefined && identity === (original ?? identity)) return first
   // A mirror that no longer offers a login may have no identities at all.
-  if (first.profile.identity !== undefined || !(await first.connection.fetch(LOGIN_PATH).catch(() => false)))
-    return first
+  if (identity === undefined && !(await first.connection.fetch(LOGIN_PATH).catch(() => false))) return first
   first[Symbol.dispose]()
   // A new token has the person's current groups.
-  await getToken?.(await getToken())
-  const second = await openConnection(new MirrorConnection(endpoint), false)
+  if (identity === undefined) await getToken?.(await getToken())
+  const connection = new MirrorConnection(endpoint)
+  // Only the mirror can tell a lost identity from a renamed one.
+  connection.requiredIdentity = original
+  const second = await openConnection(connection, false)
   if (second.profile.identity !== undefined) return second
   second[Symbol.dispose]()
   const message = `${url.host} no longer accepts your login, and would treat you as an anonymous client\nRun: terramirror login ${url}`
@@ -136,7 +148,7 @@ export async function reachMirror<T>(
 export async function openConnection(connection: MirrorConnection, isBuiltIn: boolean): Promise<OpenMirror> {
   using opened = new DisposableStack()
   const profile = await opened.use(connection).fetchProfile()
-  connection.requiresIdentity = profile.identity !== undefined
+  connection.requiredIdentity = profile.identity
   const resources = opened.move()
   return { connection, profile, isBuiltIn, [Symbol.dispose]: () => resources.dispose() }
 }

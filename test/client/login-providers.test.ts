@@ -261,6 +261,45 @@ test('a running command that loses its identity gets it back or fails, and never
   await expect(running.connection.fetchProfile()).rejects.toThrow('match no identity')
 })
 
+test('a renewal that drops a claim moves neither a login nor a running command to a later identity', async () => {
+  await configure({ name: 'team' }, { claims: undefined })
+  const login = await signIn()
+  await new LoginFile(new URL(mirror.url)).write({ ...login, renewAt: 0 })
+  using running = await openMirror({ url: new URL(mirror.url) })
+  habits.token = async () => ({ id_token: await sign({ groups: undefined }) })
+  vi.useFakeTimers({ toFake: ['Date'], now: login.expiresAt })
+  onTestFinished(() => void vi.useRealTimers())
+  await expect(running.connection.fetchProfile()).rejects.toThrow('no longer matches the identity team')
+  vi.useRealTimers()
+  await expect(findIdentity()).rejects.toThrow(/no longer matches the identity team.*terramirror login/s)
+  expect(await signIn()).toMatchObject({ identity: 'staff' })
+  expect(await findIdentity()).toBe('staff')
+})
+
+test('a login follows an identity that is renamed, and moves to an earlier one', async () => {
+  await configure({ name: 'team' }, {})
+  await signIn()
+  await configure({ name: 'renamed' }, {})
+  expect(await findIdentity()).toBe('renamed')
+  await configure({ name: 'earlier' }, { name: 'team' }, {})
+  expect(await findIdentity()).toBe('earlier')
+})
+
+test('the log names a missing claim that leaves a person with a later identity', async () => {
+  await configure({ name: 'team', claims: { department: 'sales' } }, {})
+  await signIn()
+  expect(mirror.logText).toContain('"missingClaims":["department"]')
+})
+
+test('a running command takes over a new login only if that is of the same account', async () => {
+  const expired = { ...(await signIn()), renewAt: 0, expiresAt: 0 }
+  const { token } = await signIn()
+  expect(await keepRenewed(new URL(mirror.url), expired)()).toBe(token)
+  habits.token = async () => ({ id_token: await sign({ sub: 'bob' }) })
+  await signIn()
+  await expect(keepRenewed(new URL(mirror.url), expired)()).rejects.toThrow('another account')
+})
+
 /** Runs a command as the user who signs in, and returns its notices and errors. */
 async function run(args: string[], env: Record<string, string> = {}): Promise<string> {
   const directory = join(mirror.folder, 'user')

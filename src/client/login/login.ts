@@ -10,7 +10,7 @@ import { assertEncrypted, reachMirror } from '../open-mirror.ts'
 import { listLoginUrls, readLoginUrl, writeLoginUrls } from './default-mirror.ts'
 import { type Grant, OidcProvider } from './oidc-provider.ts'
 import { listenForRedirect } from './redirect-listener.ts'
-import { LoginFile, type StoredLogin, type Token } from './stored-login.ts'
+import { isSameAccount, LoginFile, type StoredLogin, type Token } from './stored-login.ts'
 
 const OPENERS: Partial<Record<NodeJS.Platform, readonly string[]>> = {
   darwin: ['open'],
@@ -96,31 +96,27 @@ async function revoke(login: StoredLogin, url: URL, warn: (text: string) => void
   }
 }
 
-function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
-  return a.issuer === b.issuer && readJwtClaims(a.token).sub === readJwtClaims(b.token).sub
-}
-
 /** The token that matches the mirror's earliest identity. A provider may put a claim such as `groups` into only one of them. */
 async function findAccepted(
   tokens: readonly Token[],
   mirror: MirrorEndpoint,
   { issuer, audience, scopes }: Omit<LoginSettings, 'ports'>,
-): Promise<Token> {
+): Promise<Token & { identity: string }> {
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
-  let best: { token: Token; rank: number } | undefined
+  let best: { token: Token; identity: string; rank: number } | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
-      const rank = await fetchRank(token, mirror)
-      if (rank === 0) return token
-      if (best === undefined || rank < best.rank) best = { token, rank }
+      const { identity, rank } = await fetchIdentity(token, mirror)
+      if (rank === 0) return { ...token, identity }
+      if (best === undefined || rank < best.rank) best = { token, identity, rank }
     } catch (error) {
       if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
       failure ??= new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
     }
   }
-  if (best !== undefined) return best.token
+  if (best !== undefined) return { ...best.token, identity: best.identity }
   const remedy = scopes.includes('openid')
     ? "set the identity's audience to the client ID"
     : 'add openid to auth.login.scopes'
@@ -129,7 +125,7 @@ async function findAccepted(
 }
 
 /** @throws if the mirror does not accept the token */
-async function fetchRank(token: Token, mirror: MirrorEndpoint): Promise<number> {
+async function fetchIdentity(token: Token, mirror: MirrorEndpoint): Promise<{ identity: string; rank: number }> {
   const user = nameUser(token)
   return await reachMirror(
     { ...mirror, getToken: async () => token.token },
@@ -138,7 +134,7 @@ async function fetchRank(token: Token, mirror: MirrorEndpoint): Promise<number> 
       using connection = new MirrorConnection(endpoint)
       // A mirror that also serves anonymous callers ignores a token that matches no identity.
       const { identity, identityRank = 0 } = await connection.fetchProfile()
-      if (identity !== undefined) return identityRank
+      if (identity !== undefined) return { identity, rank: identityRank }
       throw new CommandError(`${mirror.url} does not accept ${user}; its operator can find the reason in the log`)
     },
   )

@@ -1,7 +1,7 @@
 import { MirrorError } from '../../base/errors.ts'
 import { type GetToken, keepValid } from '../token-renewal.ts'
 import { holdSignals, waitIfEnding } from './held-signals.ts'
-import { LoginFile, type StoredLogin } from './stored-login.ts'
+import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
 
 /**
  * Returns a function that gives a valid token of a stored login. It renews the token when half of its life is over.
@@ -9,7 +9,7 @@ import { LoginFile, type StoredLogin } from './stored-login.ts'
  */
 export function keepRenewed(mirror: URL, stored: StoredLogin): GetToken {
   const getToken = keepValid(stored, {
-    renew: (rejected) => renew(new LoginFile(mirror), rejected),
+    renew: (rejected) => renew(new LoginFile(mirror), stored, rejected),
     giveUp(error) {
       const message = `your login has expired, and cannot be renewed: ${error.message}\nRun: terramirror login ${mirror}`
       throw new MirrorError('TOKEN_EXPIRED', message, {}, error)
@@ -19,10 +19,11 @@ export function keepRenewed(mirror: URL, stored: StoredLogin): GetToken {
 }
 
 /** A provider that rotates refresh tokens ends the whole login if one is used twice, so one process renews at a time. */
-async function renew(file: LoginFile, rejected: string | undefined): Promise<StoredLogin> {
+async function renew(file: LoginFile, first: StoredLogin, rejected: string | undefined): Promise<StoredLogin> {
   await using _lock = await file.lock()
   const login = await file.read()
   if (login === undefined) throw new Error('you have logged out')
+  if (!isSameAccount(first, login)) throw new Error('you logged in with another account while this command was running')
   if (Date.now() < login.renewAt && login.token !== rejected) return login
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
   // Loaded here because most commands find a valid token, and should start fast.

@@ -8,6 +8,7 @@ import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { LoginSettings } from '../../terraform/protocol/login.ts'
 import { lockDirectory } from '../directory-lock.ts'
+import { readJwtClaims } from '../jwt-claims.ts'
 import { findConfigDirectory } from '../user-directories.ts'
 
 /** Longer than a renewal, which makes up to three requests to the provider. */
@@ -27,11 +28,17 @@ const StoredLogin = z.object({
   // Older releases stored no scopes and parameters.
   ...LoginSettings.omit({ ports: true }).partial({ scopes: true, parameters: true }).shape,
   ...Token.shape,
+  /** The identity that the mirror found at the sign-in. Older releases did not store it. */
+  identity: z.string().optional(),
   refreshToken: z.string().optional(),
   /** The mirror's private CA certificates, as PEM. */
   ca: z.array(z.string()).optional(),
 })
 export type StoredLogin = z.infer<typeof StoredLogin>
+
+export function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
+  return a.issuer === b.issuer && readJwtClaims(a.token).sub === readJwtClaims(b.token).sub
+}
 
 /** The file with this user's login for one mirror. Its methods throw MirrorError `STORAGE_FAILED` and `STORAGE_FULL`. */
 export class LoginFile {

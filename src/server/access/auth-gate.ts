@@ -59,12 +59,12 @@ export class AuthGate implements Gate {
     }
   }
 
-  identify({ token, pathToken, link, session, requiresIdentity = false }: Credentials): Caller | Promise<Caller> {
+  identify({ token, pathToken, link, session, requiredIdentity }: Credentials): Caller | Promise<Caller> {
     if (link !== undefined) return this.#byLink(link, token)
     if (pathToken !== undefined) return this.#byPath(pathToken)
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
-    if (token !== undefined) return this.#byHeader(token, requiresIdentity)
+    if (token !== undefined) return this.#byHeader(token, requiredIdentity)
     if (this.anonymous !== undefined) return this.anonymous
     const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
@@ -87,28 +87,29 @@ export class AuthGate implements Gate {
     throw new MirrorError('TOKEN_REFUSED', message, { caller: account.name })
   }
 
-  #byHeader(token: string, requiresIdentity: boolean): Caller | Promise<Caller> {
+  #byHeader(token: string, requiredIdentity?: string): Caller | Promise<Caller> {
     const digest = hash('sha256', token)
     const account = this.#tokens.get(digest)
     if (account !== undefined) return this.#admit(account)
     const { identities, now } = this.#parts
     const verified = this.#jwts.get(digest)
-    if (verified !== undefined && now() < verified.validUntil) return verified.caller
-    if (identities !== undefined) return this.#byJwt(identities, token, digest, requiresIdentity)
+    if (verified !== undefined && now() < verified.validUntil)
+      return this.#keepIdentity(verified.caller, requiredIdentity)
+    if (identities !== undefined) return this.#byJwt(identities, token, digest, requiredIdentity)
     // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
     return (token.startsWith('eyJ') && this.anonymous) || this.#unknown()
   }
 
-  async #byJwt(identities: Identities, token: string, digest: string, requiresIdentity: boolean): Promise<Caller> {
+  async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
     try {
       const verified = await identities.verify(token)
       if (verified === undefined) return this.#unknown()
       const caller = this.#callerOf(verified.identity, verified.holder)
       this.#jwts.set(digest, { caller, validUntil: verified.validUntil })
-      return caller
+      return this.#keepIdentity(caller, requiredIdentity)
     } catch (error) {
       // A JWT that is not for us may be for the origin, like any other unknown token.
-      if (requiresIdentity || this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED'))
+      if (requiredIdentity || this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED'))
         throw error
       this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
       const { holder } = error.fields
@@ -116,6 +117,17 @@ export class AuthGate implements Gate {
       // If the job then misses something, the operator looks for its project.
       return ignoreToken(this.anonymous, { project: nameOf(holder), ignoredToken: messageOf(error.cause) })
     }
+  }
+
+  /** Some providers leave claims out of a renewed token. A later identity would silently apply another policy. */
+  #keepIdentity(caller: Caller, required: string | undefined): Caller {
+    const earlier = this.#parts.auth.identities.slice(0, caller.identityRank)
+    if (!earlier.some(({ name }) => name === required)) return caller
+    const reason = `it no longer matches the identity ${required}, and would get the policy of ${caller.fields.caller}`
+    throw new MirrorError('TOKEN_REFUSED', `the JWT was rejected: ${reason}; sign in again`, {
+      ...caller.fields,
+      reason,
+    })
   }
 
   #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {

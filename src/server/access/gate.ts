@@ -14,8 +14,8 @@ export interface Credentials {
   readonly link?: string | undefined
   /** The cookie of a browser that signed in at the OIDC provider. */
   readonly session?: string | undefined
-  /** The client would rather be rejected than count as anonymous with its JWT. */
-  readonly requiresIdentity?: boolean
+  /** The client would rather have its JWT rejected than get a later identity than this one, or none. */
+  readonly requiredIdentity?: string | undefined
 }
 
 /** The token or identity that a link or a session is made for. */

@@ -16,6 +16,8 @@ const VERIFY_AGAIN_MS = 3_600_000
 const MAX_SHOWN_CLAIM = 120
 const UNVERIFIED_EMAIL =
   'an identity accepted an unverified email address; add email_verified: true to its claims, or "*" if people cannot choose their address'
+const MISSING_CLAIMS =
+  'a JWT lacks claims that earlier identities require; if it should match one of them, have the issuer put these claims into its tokens'
 
 /** A configured identity with the keys of its issuer. */
 export interface Identity {
@@ -53,6 +55,7 @@ export class Identities {
     const issuer = readIssuer(token)
     if (issuer === undefined) return undefined
     const mismatches: string[] = []
+    const missing = new Set<string>()
     let holder: TokenHolder | undefined
     let isValid = false
     let isExpired = false
@@ -78,10 +81,13 @@ export class Identities {
       if (claim === undefined && isExpired) break
       if (claim === undefined) {
         if (isDoubtful) this.#log?.warn({ caller: config.name, ...holder }, UNVERIFIED_EMAIL)
+        if (missing.size > 0)
+          this.#log?.info({ caller: config.name, ...holder, missingClaims: [...missing] }, MISSING_CLAIMS)
         const validUntil = Math.min(endsAt, this.#now() + VERIFY_AGAIN_MS)
         return { identity: config, holder: findHolder(payload), mismatches, validUntil }
       }
       isValid = true
+      if (findClaim(payload, claim) === undefined) missing.add(claim)
       const fault = describeClaim(payload, claim)
       mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but ${fault} for ${holder?.subject}`)
     }

@@ -26,8 +26,8 @@ export function takeCredentials(incoming: IncomingMessage): Credentials {
     headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
       ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
       : undefined
-  const requiresIdentity = headers[REQUIRE_IDENTITY_HEADER] !== undefined
-  return { token: readToken(headers.authorization), pathToken, link, session, requiresIdentity }
+  const requiredIdentity = headers[REQUIRE_IDENTITY_HEADER]?.toString()
+  return { token: readToken(headers.authorization), pathToken, link, session, requiredIdentity }
 }
 
 /** True if a request target may contain a token or a signed link. */

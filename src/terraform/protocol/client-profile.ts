@@ -9,7 +9,7 @@ export const DIRECT_DOWNLOAD_PATH = 'v1/client/direct'
 /** With this request header, links in responses stay relative even if the mirror has a `publicUrl`. */
 export const RELATIVE_LINKS_HEADER = 'terramirror-relative-links'
 
-/** With this request header, a JWT that matches no identity is rejected even if the mirror has `auth.anonymous`. */
+/** Names the identity that a client has had so far. Its JWT is then rejected rather than given a later identity or `auth.anonymous`. */
 export const REQUIRE_IDENTITY_HEADER = 'terramirror-require-identity'
 
 /** Has the error code in an error response for git, whose body is plain text. */
