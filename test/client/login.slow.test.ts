@@ -41,7 +41,9 @@ function configure({ identity = {}, login = {}, auth = {} } = {}): Promise<void>
 const logIn = (laptop: Laptop, flags = ['--ca-file', 'ca.pem']) =>
   signIn(laptop.start([...PROGRAM, 'login', mirror.url, ...flags]), provider)
 const use = (laptop: Laptop) => laptop.exec(['true'], { flags: ['--mirror', mirror.url] })
-const expire = (laptop: Laptop, more = {}) => editLogin(laptop, { token: 'old', renewAt: 0, expiresAt: 0, ...more })
+/** Names the account, but no mirror accepts it. */
+const OLD_TOKEN = `old.${Buffer.from('{"sub":"alice"}').toString('base64url')}`
+const expire = (laptop: Laptop, more = {}) => editLogin(laptop, { token: OLD_TOKEN, renewAt: 0, expiresAt: 0, ...more })
 
 beforeAll(async () => {
   port = await freePort()

@@ -17,7 +17,6 @@ import { addAuditLine, shareActivity } from '../fleet/shared-activity.ts'
 import { SharedArchives } from '../fleet/shared-archives.ts'
 import { SharedCopies } from '../fleet/shared-copies.ts'
 import { SharedHistory } from '../fleet/shared-history.ts'
-import { shareIssuerKeys } from '../fleet/shared-issuer-keys.ts'
 import { SharedJobs } from '../fleet/shared-jobs.ts'
 import { SharedModules } from '../fleet/shared-modules.ts'
 import { SharedPins } from '../fleet/shared-pins.ts'
@@ -34,6 +33,7 @@ import type { Purge } from '../operations/maintenance/purge.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { Foundation } from './foundation.ts'
+import { shareIssuerKeys } from './shared-issuer-keys.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
