@@ -33,6 +33,7 @@ import type { Purge } from '../operations/maintenance/purge.ts'
 import type { Refresh } from '../operations/maintenance/refresh.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { Foundation } from './foundation.ts'
+import { shareIssuerKeys } from './shared-issuer-keys.ts'
 
 /** How long a replica that stops tries to report its last uses. */
 const LAST_REPORT_MS = 2_000
@@ -102,6 +103,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     modules: new SharedModules(parts, moduleSync),
     moduleVersions: versions.module,
     history: new SharedHistory(parts),
+    issuerKeys: shareIssuerKeys(store),
     linkKeys: store.keys.derive('links'),
     sessionKeys: store.keys.derive('console sessions'),
     shareActivity: (recordsCallers: boolean) => shareActivity(store, recordsCallers),
