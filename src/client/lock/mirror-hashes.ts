@@ -2,6 +2,7 @@ import { z } from 'zod'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
+import { note } from '../../command-line/terminal/output.ts'
 import { readClientSettings } from '../../terraform/hcl/client-settings.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import type { LockedProvider } from '../../terraform/hcl/lock-file.ts'
@@ -35,6 +36,7 @@ export class MirrorHashes implements AsyncDisposable {
   readonly #mirror: Mirror
   readonly #limit = new ConcurrencyLimit(AT_ONCE)
   readonly #responses = new Map<string, Promise<Buffer>>()
+  readonly #registries = new Set<Hostname>()
   #configuredTokens: Promise<Map<Hostname, string>> | undefined
   #withTokens: Promise<MirrorConnection> | undefined
 
@@ -71,7 +73,10 @@ export class MirrorHashes implements AsyncDisposable {
   }
 
   async #download(hostname: Hostname, path: string): Promise<Buffer> {
-    if (this.#mirror.isImplied) await rejectReplacedRegistry(hostname)
+    if (this.#mirror.isImplied && !this.#registries.has(hostname)) {
+      this.#registries.add(hostname)
+      await warnIfReplaced(hostname)
+    }
     try {
       return await (await this.#connectFor(hostname)).fetch(path, undefined, LIMIT_MS)
     } catch (error) {
@@ -93,15 +98,15 @@ export class MirrorHashes implements AsyncDisposable {
   }
 }
 
-/** The user's own mirror may have private providers, which the public registry must neither see nor supply hashes for. */
-async function rejectReplacedRegistry(hostname: Hostname): Promise<void> {
+/** The user's own mirror may have private providers, but a failure would break scripts that lock only public ones. */
+async function warnIfReplaced(hostname: Hostname): Promise<void> {
   const client = clientOfRegistry(hostname)
   const env = (await Session.find())?.restore(process.env) ?? process.env
   if (client === undefined || (await hasPipedConfiguration(env))) return
   const items = await readUserCliConfiguration(client, env, () => undefined)
   if (!hasOwnMirror(hostname, readClientSettings(formatHcl1(items), client), env)) return
-  const fix = `pass --mirror URL, run "${client} providers lock", or pass --local to use the public registry`
-  throw new MirrorError('CONFIGURATION', `the built-in mirror would bypass your host block for ${hostname}; ${fix}`, {})
+  const fix = `To use your own mirror, pass --mirror URL or run "${client} providers lock"`
+  note(`warning: the built-in mirror bypasses your host block, and sends provider names to ${hostname}. ${fix}`)
 }
 
 /** The mirror's own code for a rejected request. */

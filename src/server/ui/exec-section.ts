@@ -31,7 +31,7 @@ function installFromHere({ baseUrl, withToken, withLogin, authorityPem }: ExecSe
     `    url: ${baseUrl.href}`,
     ...(authorityPem ? [`    ca-fingerprint: ${fingerprintOf(authorityPem)}`] : []),
   ]
-  return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> command sends providers, modules and git sources here, and handles sign-in. It needs no configuration file.${authorityPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
+  return html`<p>Install <code>terramirror</code> from this mirror, on a laptop or in a CI job. Its <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> command sends providers, modules and git sources here, and handles sign-in. It needs no configuration file.${authorityPem && html` First, <a href="#trust">download and check <code>ca.pem</code></a>. You do not need to install that CA.`}</p>
 ${clientBlocks('on Linux or macOS', install + (withLogin ? 'terramirror login\n' : token))}
 ${codeBlock({ caption: 'Install on Windows', code: npm })}
 ${codeBlock({ caption: 'Install in GitHub Actions', code: `${step.join('\n')}\n` })}
@@ -46,7 +46,7 @@ function useInstalledCommand({ baseUrl, withToken, withLogin, authorityPem }: Ex
   })
     .flatMap(([name, value]) => (value ? `export TERRAMIRROR_${name}='${value.replaceAll("'", '%27')}'\n` : []))
     .join('')
-  return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/exec.md"><code>exec</code></a> sends providers, modules and git sources through this mirror, and handles sign-in. You do not need to write a file or install a CA.${authorityPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
+  return html`<p>If <code>terramirror</code> is installed, <a href="${baseUrl.href}docs/laptop.md"><code>exec</code></a> sends providers, modules and git sources through this mirror, and handles sign-in. You do not need to write a file or install a CA.${authorityPem && ' Compare the fingerprint with one from the people who run this mirror.'}</p>
 ${clientBlocks('with exec', variables + (withLogin ? 'terramirror login\n' : ''))}`
 }
 

@@ -36,12 +36,15 @@ export function formatJobConfiguration(options: JobOptions): string {
   return `${[...hint, ...format(options)].join('\n')}\n`
 }
 
-/** The identities that jobs use. The login identity is for people, so it counts only if there is no other. */
-export function listJobIdentities<Identity extends { readonly name: string }>(auth: {
+/** The identities that jobs use. Those with the issuer and audience of the login are for people, and count only if there is no other. */
+export function listJobIdentities<Identity extends Readonly<Record<'name' | 'issuer' | 'audience', string>>>(auth: {
   readonly identities: readonly Identity[]
   readonly login?: { readonly identity: string } | undefined
 }): readonly Identity[] {
-  const others = auth.identities.filter(({ name }) => name !== auth.login?.identity)
+  const login = auth.identities.find(({ name }) => name === auth.login?.identity)
+  const others = auth.identities.filter(
+    ({ issuer, audience }) => issuer !== login?.issuer || audience !== login.audience,
+  )
   return others.length > 0 ? others : auth.identities
 }
 

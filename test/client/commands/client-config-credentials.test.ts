@@ -41,7 +41,8 @@ test('--jwt selects the audience of the jobs, not that of the login', async () =
     audience: `for-${name}`,
     claims: { sub: 'a' },
   })
-  const auth = { identities: [identity('staff'), identity('ci')], login: { identity: 'staff', clientId: 'for-staff' } }
+  const people = [{ ...identity('staff'), name: 'operators' }, identity('staff')]
+  const auth = { identities: [...people, identity('ci')], login: { identity: 'staff', clientId: 'for-staff' } }
   const result = await run(`--job github --jwt --set auth=${JSON.stringify(auth)}`)
   expect(result).toMatchObject({ code: 0, stdout: expect.stringContaining('for-ci') })
 })

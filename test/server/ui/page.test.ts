@@ -118,7 +118,7 @@ describe('what the page says', () => {
     const { html } = render({}, { baseUrl: behind })
     const links = [...html.matchAll(/(?:href|src)="([^"#][^"]*)"/g)].map(([, link = '']) => link)
     const own = links.filter((link) => link.startsWith(behind.href)).map((link) => link.slice(behind.href.length))
-    const pages = ['', '', 'browse/modules', 'browse/providers', 'docs/', 'docs/exec.md']
+    const pages = ['', '', 'browse/modules', 'browse/providers', 'docs/', 'docs/laptop.md']
     expect(own.sort()).toEqual([...pages, 'ca.pem', 'docs/limits.md', 'healthz', 'metrics', 'readyz'].sort())
     expect(links.filter((link) => !link.startsWith(behind.href) && !link.startsWith('data:'))).toEqual([])
   })
