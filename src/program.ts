@@ -76,8 +76,10 @@ export async function createProgram({ version, words, serve }: ProgramParts): Pr
 }
 
 function describeManual(): string {
-  const mirror = findDefaultUrl()
-  const served = mirror ? `${mirror}docs/` : '/docs/ on your mirror, such as https://localhost:8443/docs/'
+  const mirror = URL.parse(process.env.TERRAMIRROR_URL || findDefaultUrl() || '')
+  const served = mirror?.host
+    ? `${mirror.origin}${mirror.pathname.replace(/\/?$/, '/docs/')}`
+    : '/docs/ on your mirror, such as https://localhost:8443/docs/'
   return `\nManual:\n  ${served}\n  ${fileURLToPath(new URL('docs', PROJECT_FOLDER))}`
 }
 

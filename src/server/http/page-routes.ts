@@ -119,7 +119,7 @@ async function sendManual(context: Context<HttpEnv>, parts: PageParts): Promise<
     const page = await (await parts.pages()).manual(path, browseVisitOf(context, parts))
     if (page !== undefined) return sendHtml(context, page, vary)
   }
-  const file = await parts.manual.read(path)
+  const file = await parts.manual.read(path === 'docs/' ? 'README.md' : path)
   if (file === undefined) return await context.notFound()
   return sendText(context, file, {
     ...vary,

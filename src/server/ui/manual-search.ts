@@ -1,3 +1,5 @@
+import { setImmediate } from 'node:timers/promises'
+import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
 import type { Manual } from '../http/manual.ts'
 import { type Section, splitSections } from './markdown.ts'
 
@@ -26,6 +28,7 @@ export interface SearchResult extends Pick<Entry, 'path' | 'page' | 'id' | 'head
   readonly excerpt: readonly string[]
 }
 
+const turns = new ConcurrencyLimit(1)
 const entriesByManual = new WeakMap<Manual, Promise<Entry[]>>()
 
 /** Finds sections of the pages for users, the best first. The first search reads the pages. */
@@ -38,6 +41,8 @@ export async function searchManual(manual: Manual, query: string): Promise<Searc
   const reading = entriesByManual.get(manual) ?? readEntries(manual)
   entriesByManual.set(manual, reading)
   const entries = await reading
+  // One search in each turn of the event loop, so that many of them cannot hold up downloads and health checks.
+  await turns.run(() => setImmediate())
   const terms = patterns.map((source) => {
     const pattern = atWordStart(source)
     const sections = entries.filter(({ text }) => text.search(pattern) >= 0).length
@@ -89,6 +94,8 @@ async function readEntries(manual: Manual): Promise<Entry[]> {
   const entries: Entry[] = []
   for (const path of manual.paths.filter((each) => SEARCHED.test(each))) {
     const sections = splitSections(String((await manual.read(path)) ?? ''))
+    // An upgrade may be replacing the pages.
+    if (sections.length === 0) entriesByManual.delete(manual)
     const page = sections[0]?.heading ?? path
     for (const section of sections)
       entries.push({ ...section, path, page, text: [section.heading, ...section.blocks].join('\n') })

@@ -1,4 +1,5 @@
-import { expect, test } from 'vitest'
+import { setImmediate } from 'node:timers/promises'
+import { expect, test, vi } from 'vitest'
 import { Manual } from '../../../src/server/http/manual.ts'
 import { searchManual } from '../../../src/server/ui/manual-search.ts'
 
@@ -28,4 +29,21 @@ test('a search returns at most 20 results, and only from the pages for users', a
 
 test.each(['xyzzy', 'how do I', '.*'])('"%s" finds nothing', async (query) => {
   expect(await searchManual(manual, query)).toEqual([])
+})
+
+test('other requests get a turn between concurrent searches', async () => {
+  let finished = 0
+  const searches = Array.from({ length: 5 }, () => searchManual(manual, 'mirror').then(() => finished++))
+  await searches[0]
+  await setImmediate()
+  expect(finished).toBeLessThan(searches.length)
+  await Promise.all(searches)
+})
+
+test('pages that were missing at the first search are found once they are back', async () => {
+  const upgraded = await Manual.open(new URL('../../../', import.meta.url))
+  const read = vi.spyOn(upgraded, 'read').mockResolvedValue(undefined)
+  expect(await searchManual(upgraded, 'mirror')).toEqual([])
+  read.mockRestore()
+  expect(await searchManual(upgraded, 'mirror')).not.toEqual([])
 })

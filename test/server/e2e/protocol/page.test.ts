@@ -201,6 +201,7 @@ describe('/docs/', () => {
   test.each([
     ['/docs/provider-registry-door.md', 'internals/protocols.md'],
     ['/docs/README.md', '../README.md'],
+    ['/docs/', '../README.md'],
   ])('links to the former page %s lead to %s', async (path, current) => {
     const { status, body } = await mirror.ask(path)
     expect([status, body.toString()]).toEqual([200, await readFile(new URL(current, manual), 'utf8')])
