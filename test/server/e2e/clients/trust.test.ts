@@ -134,7 +134,7 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
 
 /** The lines for a shell in the notice of `serve`. */
 function snippetOf(notice: string): string {
-  const [, snippet] = /paste this into a shell.*:\n\n(.*?)\n\n/s.exec(notice) ?? []
+  const [, snippet] = /paste this into a shell[^\n]*:\n\n(.*?)\n\n/s.exec(notice) ?? []
   if (snippet === undefined) throw new Error(`no lines for a shell in: ${notice}`)
   return snippet
 }
