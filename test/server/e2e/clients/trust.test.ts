@@ -16,6 +16,7 @@ import {
 } from '../../../fixtures/terraform-cli.ts'
 import { createTestAuthority, type TestAuthority } from '../../../fixtures/tls-fixture.ts'
 import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { PROGRAM } from '../../../programs.ts'
 
 const WIDGET = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 
@@ -45,6 +46,11 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     const run = await paste(snippetOf(mirror.stdout), terraform.dir)
     expect(run.code, run.output).toBe(0)
     expect(await terraform.installed()).toEqual([WIDGET])
+
+    const [exec = ''] = /^terramirror exec .*/m.exec(mirror.stdout) ?? []
+    const installed = `terramirror() { HOME=$PWD ${PROGRAM.join(' ')} "$@"; }`
+    const withExec = await paste(`${installed}\nrm -r .terraform\n${exec}`, terraform.dir)
+    expect(withExec).toMatchObject({ code: 0, output: expect.stringContaining('1 provider prepared') })
   })
 
   test('a client that does not trust the authority of the mirror installs nothing', async () => {
