@@ -70,8 +70,11 @@ export async function runTrialInit(init: InitCommand, parts: TrialParts): Promis
   const isInPlace = !init.isJson && (await readdir(init.dataDirectory).catch(() => [])).length === 0
   for (const name of MODULE_STATE.filter((each) => existsSync(join(init.dataDirectory, each))))
     await cp(join(init.dataDirectory, name), join(work, name), { dereference: true })
-  const workspaces = join(init.directory, 'terraform.tfstate.d')
-  if (!existsSync(workspaces)) opened.defer(() => removeEmptyWorkspaces(workspaces))
+  const workspaces = await listWorkspaceDirectories(init)
+  opened.defer(async () => {
+    for (const path of await listWorkspaceDirectories(init))
+      if (!workspaces.includes(path)) await rmdir(path).catch(() => undefined)
+  })
 
   // With `-upgrade`, the real `init` chooses again. A rare wrong guess is cheaper than downloading all modules twice.
   const skipsModules = init.isUpgrade && !isInPlace
@@ -147,9 +150,12 @@ function showModuleProgress(line: string): void {
   }
 }
 
-/** Without a backend, the client creates a directory for the local state of the selected workspace. */
-async function removeEmptyWorkspaces(directory: string): Promise<void> {
-  const names = await readdir(directory).catch(() => [])
-  for (const path of [...names.map((name) => join(directory, name)), directory])
-    await rmdir(path).catch(() => undefined)
+/**
+ * Without a backend, the client creates a directory for the local state of the selected workspace. The real `init` would
+ * take that workspace for an existing one. The parent directory comes last.
+ */
+async function listWorkspaceDirectories({ directory }: InitCommand): Promise<string[]> {
+  const parent = join(directory, 'terraform.tfstate.d')
+  const names = await readdir(parent).catch(() => undefined)
+  return names === undefined ? [] : [...names.map((name) => join(parent, name)), parent]
 }

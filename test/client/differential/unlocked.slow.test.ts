@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { readFile, rm } from 'node:fs/promises'
+import { readdir, readFile, rm } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -204,6 +204,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       const cwd = await laptop.project({ 'main.tf': backend + ANY_WIDGET, 'states/blue/.keep': '' })
       const run = await compare(cwd, [], { env: { TF_WORKSPACE: 'blue' } })
       expect(run).toMatchObject({ code: 0, summary: expect.stringMatching(prepared(1)) })
+    })
+
+    test('does not create a misspelled workspace beside the existing ones', async () => {
+      const main = `terraform {\n  backend "local" {}\n}\n${ANY_WIDGET}`
+      const cwd = await laptop.project({ 'main.tf': main, 'terraform.tfstate.d/blue/.keep': '' })
+      const options = { cwd, env: { TF_WORKSPACE: 'bleu' }, observe: () => readdir(join(cwd, 'terraform.tfstate.d')) }
+      expect(await world.compare(laptop, [...init, '-input=false'], options)).toMatchObject({ code: 1 })
     })
 
     test
