@@ -124,7 +124,7 @@ describe('lock', () => {
 
   test('leaves each file with an error alone, names the cause, and completes the others', async () => {
     const cases = {
-      zh: [entry('widget', [zh('linux_amd64'), `zh:${'0'.repeat(64)}`]), 'is not among its published checksums'],
+      zh: [entry('widget', [zh('linux_amd64'), `zh:${'0'.repeat(64)}`]), 'The mirror may also lack checksums'],
       h1: [entry('widget', [FORGED_H1]), 'matches none of its platforms'],
       mixed: [entry('widget', [zh('linux_amd64'), h1('linux_amd64'), FORGED_H1]), 'matches none of its platforms'],
       platform: [entry('widget', []) + entry('old', []), '--skip-unavailable'],

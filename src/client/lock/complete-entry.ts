@@ -7,6 +7,8 @@ import { type MirrorHashes, rejectionCodeOf } from './mirror-hashes.ts'
 const COMMON_PLATFORMS = ['linux_amd64', 'darwin_arm64', 'linux_arm64', 'windows_amd64', 'darwin_amd64']
 const UNAVAILABLE = ['PLATFORM_NOT_FOUND', 'ORIGIN_NOT_ALLOWED']
 const CONTRADICTION = 'The provider was replaced at its origin, or the lock file was altered'
+const PARTIAL_CHECKSUMS =
+  'The mirror may also lack checksums: if its origin is a network mirror, or if the publisher added a platform later, which you can name with --platform'
 
 export interface CompletionOptions {
   readonly platforms: readonly string[]
@@ -53,7 +55,7 @@ export async function completeEntry(
   const unknown = entry.hashes.filter((hash) => /^(?:zh|h1):/.test(hash) && !verified.has(hash))
   const foreignZh = unknown.find((hash) => hash.startsWith('zh:'))
   if (foreignZh !== undefined)
-    result.problems.push(`${foreignZh} is not among its published checksums. ${CONTRADICTION}`)
+    result.problems.push(`${foreignZh} is not among its published checksums. ${CONTRADICTION}. ${PARTIAL_CHECKSUMS}`)
   else if (unknown.length > 0) await traceHashes(unknown, { entry, mirror, packages, verifyAll, result })
   result.missing.push(...[...verified].filter((hash) => !entry.hashes.includes(hash)))
   return result
