@@ -206,6 +206,20 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['true'])).stderr).toContain('different provider_installation blocks')
   })
 
+  test('gives clients what the command writes to TF_CLI_CONFIG_FILE, and warns if a change reaches only some', async () => {
+    await using laptop = await signedIn()
+    await laptop.write({ 'own.tfrc': '', 'bin/terraform': '#!/bin/sh\ncat "$TF_CLI_CONFIG_FILE"\n' })
+    await finish(laptop.start(['chmod', '+x', 'bin/terraform']))
+    const write = (file: string) => `echo 'plugin_cache_dir = "/written"' > ${file}`
+    const script = `${write('"$TF_CLI_CONFIG_FILE"')}; terraform plan; terraform get; "$@" -- terraform get`
+    const env = { TF_CLI_CONFIG_FILE: 'own.tfrc', PATH: `${laptop.home}/bin:${laptop.env.PATH}` }
+    const { stdout, stderr } = await laptop.exec(['sh', '-c', script, 'sh', ...PROGRAM, 'exec'], { env })
+    expect(stdout.match(/written/g)).toHaveLength(3)
+    expect(stderr).toContain('own.tfrc is unchanged')
+    expect((await laptop.exec(['sh', '-c', write('.terraformrc')])).stderr).toContain('used the earlier one')
+    expect((await laptop.exec(['true'], { env })).stderr).not.toMatch(/unchanged|earlier/)
+  })
+
   test('names the cause of a rejection in the summary', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project({ 'main.tf': requireProviders({ forged: '1.0.0' }) })

@@ -1,4 +1,4 @@
-import { writeFile } from 'node:fs/promises'
+import { readFile, writeFile } from 'node:fs/promises'
 import { delimiter } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
@@ -82,10 +82,11 @@ export async function execute(
   if (client === undefined) {
     if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
     const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
-    const redirected = { ...env, ...variables, ...fallback }
+    const redirected = { ...env, ...variables, ...fallback?.variables }
     ending = isTerragrunt(program)
       ? await (await import('./run-terragrunt.ts')).runTerragrunt(command, { session, runner, env: redirected })
       : await runner.run(command, redirected)
+    await fallback?.warnOfChanges()
   } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
   // Its provisioners may start a client too.
   else ending = await runner.run(command, { ...env, ...variables })
@@ -118,13 +119,28 @@ async function intercept(
   return { variables: includeGitConfiguration(session.gitConfigFile, env, MODULE_DIRECTORIES), obstacle }
 }
 
-/** Writes the CLI configuration for clients that no shim starts, and returns the variable that names it. */
-async function writeFallbackConfiguration(redirection: Redirection & { session: Session }): Promise<NodeJS.ProcessEnv> {
+/** Writes the CLI configuration for clients that no shim starts. `variables` name it. */
+async function writeFallbackConfiguration(
+  redirection: Redirection & { session: Session },
+): Promise<{ variables: NodeJS.ProcessEnv; warnOfChanges: () => Promise<void> } | undefined> {
   const { client, session, env, warn } = redirection
-  if (await hasPipedConfiguration(env)) return {}
-  const configuration = await redirectCliConfiguration(await readSharedCliConfiguration(client, env, warn), redirection)
-  await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
-  return { [session.settings.configVariable.name]: session.cliConfigFile }
+  if (await hasPipedConfiguration(env)) return undefined
+  const { name, value } = session.settings.configVariable
+  const user = await readSharedCliConfiguration(client, env, warn)
+  const text = formatHcl1(await redirectCliConfiguration(user, redirection))
+  await inTemporaryDirectory(() => session.writeCliConfiguration(text))
+  const warnOfChanges = async (): Promise<void> => {
+    if (value && (await readFile(session.cliConfigFile, 'utf8').catch(() => text)) !== text)
+      return warn(`the command wrote to $${name}, which named a copy, so ${value} is unchanged. Write it before exec`)
+    // A report shows that the command starts its clients through the shims.
+    if ((await session.readReports()).length > 0) return
+    const now = await readSharedCliConfiguration(client, env, () => undefined).catch(() => user)
+    if (formatHcl1(now) !== formatHcl1(user))
+      warn(
+        'the command changed your CLI configuration. A client that it started by its full path, or from a directory that it added to PATH, used the earlier one. Write the configuration before exec',
+      )
+  }
+  return { variables: { [name]: session.cliConfigFile }, warnOfChanges }
 }
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */

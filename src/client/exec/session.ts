@@ -1,7 +1,9 @@
-import { appendFile, lstat, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
+import { statSync } from 'node:fs'
+import { appendFile, lstat, mkdtemp, readdir, readFile, rm, utimes, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { delimiter, join, resolve } from 'node:path'
 import { z } from 'zod'
+import { attempt } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection } from '../mirror-connection.ts'
@@ -15,6 +17,8 @@ export const LINK_MODES = ['link', 'copy'] as const
 const PREFIX = 'terramirror-session-'
 const SETTINGS_FILE = 'session.json'
 const LOCK_LIMIT_MS = 10_000
+/** More than the resolution of any file system's timestamps. */
+const BACKDATE_MS = 10_000
 
 /** What an `exec` tells the Terramirror commands that run below it. */
 const SessionSettings = z.object({
@@ -72,9 +76,20 @@ export class Session {
     return openConnection(new MirrorConnection({ url: new URL(this.settings.url) }), this.settings.isBuiltIn)
   }
 
-  /** For clients that no shim starts. */
+  get settingsFile(): string {
+    return join(this.directory, SETTINGS_FILE)
+  }
+
+  /** For clients that no shim starts. It is older than `settingsFile` until the command writes to it, and is the user's from then on. */
   get cliConfigFile(): string {
     return join(this.directory, 'cli.tfrc')
+  }
+
+  /** @throws plain system errors */
+  async writeCliConfiguration(text: string): Promise<void> {
+    await writeFile(this.cliConfigFile, text, { mode: 0o600 })
+    const earlier = new Date(statSync(this.settingsFile).mtimeMs - BACKDATE_MS)
+    await utimes(this.cliConfigFile, earlier, earlier)
   }
 
   /** Exists if there are no shims, and has the rules for git then. */
@@ -103,10 +118,11 @@ export class Session {
     const { name, value } = this.settings.configVariable
     const shims = [this.clientShims, this.gitShims, this.terragruntShim]
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
+    const isOurs = attempt(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
     return {
       ...env,
       ...(path && { PATH: path.join(delimiter) }),
-      ...(env[name] === this.cliConfigFile && { [name]: value }),
+      ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }
   }
 

@@ -75,7 +75,7 @@ function removeShimsFromPath({ clientShims, gitShims, terragruntShim }: Session)
 }
 
 function formatClientShim(client: string, session: Session): string[] {
-  const { cliConfigFile, clientShims, gitShims, settings } = session
+  const { cliConfigFile, settingsFile, clientShims, gitShims, settings } = session
   const { name, value } = settings.configVariable
   return [
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
@@ -91,7 +91,9 @@ function formatClientShim(client: string, session: Session): string[] {
     '    esac ;;',
     'esac',
     'set -- "PATH=$terramirror_path" "$@"',
-    `if [ "$${name}" = ${quote(cliConfigFile)} ]; then set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"; fi`,
+    `if [ "$${name}" = ${quote(cliConfigFile)} ] && [ "$${name}" -ot ${quote(settingsFile)} ]; then`,
+    `  set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"`,
+    'fi',
     'terramirror_run "$@"',
   ]
 }
