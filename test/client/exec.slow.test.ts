@@ -220,6 +220,15 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     expect((await laptop.exec(['true'], { env })).stderr).not.toMatch(/unchanged|earlier/)
   })
 
+  test('keeps to one cache and one configuration directory if the command changes its directory', async () => {
+    await using laptop = await signedIn()
+    const env = { TERRAMIRROR_CACHE_DIR: 'cache', TERRAMIRROR_CONFIG_DIR: 'config' }
+    const script = 'mkdir root && cd root && realpath -m "$TERRAMIRROR_CACHE_DIR" "$TERRAMIRROR_CONFIG_DIR"'
+    expect((await laptop.exec(['sh', '-c', script], { env })).stdout).toBe(
+      `${laptop.home}/cache\n${laptop.home}/config\n`,
+    )
+  })
+
   test('names the cause of a rejection in the summary', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project({ 'main.tf': requireProviders({ forged: '1.0.0' }) })

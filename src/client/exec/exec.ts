@@ -1,5 +1,5 @@
 import { readFile, writeFile } from 'node:fs/promises'
-import { delimiter } from 'node:path'
+import { delimiter, isAbsolute, resolve } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
@@ -28,6 +28,7 @@ import { hasPipedConfiguration, readSharedCliConfiguration } from './user-cli-co
 
 /** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
 const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
+const PATH_VARIABLES = ['TERRAMIRROR_CACHE_DIR', 'TERRAMIRROR_CONFIG_DIR', 'TERRAMIRROR_CA_FILE']
 
 export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied' | 'prepare' | 'linkMode'> {
   /** More registries to redirect. A client configuration cannot name a pattern such as `*.corp.example`. */
@@ -74,7 +75,7 @@ export async function execute(
   const tfenv = profile.programs?.includes('terraform') && {
     TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemote(settings.url),
   }
-  const env = { ...own, ...tfenv, [SESSION_VARIABLE]: session.directory }
+  const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
   const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 
@@ -99,6 +100,13 @@ export async function execute(
     await new ProviderStore(findCacheDirectory()).trim(findCacheLimit()).catch((error: Error) => warn(error.message))
   }
   return { ending, traffic }
+}
+
+/** Shims and nested commands run in other directories, where a relative path would give each root module its own cache. */
+function resolveOwnPaths(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  return Object.fromEntries(
+    PATH_VARIABLES.flatMap((name) => (env[name] && !isAbsolute(env[name]) ? [[name, resolve(env[name])]] : [])),
+  )
 }
 
 /** Writes the shims, or else rules for git that need none. `variables` make a command use them. */
