@@ -1,5 +1,5 @@
-import { writeFile } from 'node:fs/promises'
-import { delimiter } from 'node:path'
+import { readFile, writeFile } from 'node:fs/promises'
+import { delimiter, isAbsolute, resolve } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
@@ -28,6 +28,7 @@ import { hasPipedConfiguration, readSharedCliConfiguration } from './user-cli-co
 
 /** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
 const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
+const PATH_VARIABLES = ['TERRAMIRROR_CACHE_DIR', 'TERRAMIRROR_CONFIG_DIR', 'TERRAMIRROR_CA_FILE']
 
 export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied' | 'prepare' | 'linkMode'> {
   /** More registries to redirect. A client configuration cannot name a pattern such as `*.corp.example`. */
@@ -74,7 +75,7 @@ export async function execute(
   const tfenv = profile.programs?.includes('terraform') && {
     TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemote(settings.url),
   }
-  const env = { ...own, ...tfenv, [SESSION_VARIABLE]: session.directory }
+  const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
   const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 
@@ -82,10 +83,11 @@ export async function execute(
   if (client === undefined) {
     if (obstacle !== undefined && options.prepare) traffic.skip(obstacle)
     const fallback = await writeFallbackConfiguration({ client: guessClient(program), session, env, warn })
-    const redirected = { ...env, ...variables, ...fallback }
+    const redirected = { ...env, ...variables, ...fallback?.variables }
     ending = isTerragrunt(program)
       ? await (await import('./run-terragrunt.ts')).runTerragrunt(command, { session, runner, env: redirected })
       : await runner.run(command, redirected)
+    await fallback?.warnOfChanges()
   } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
   // Its provisioners may start a client too.
   else ending = await runner.run(command, { ...env, ...variables })
@@ -98,6 +100,13 @@ export async function execute(
     await new ProviderStore(findCacheDirectory()).trim(findCacheLimit()).catch((error: Error) => warn(error.message))
   }
   return { ending, traffic }
+}
+
+/** Shims and nested commands run in other directories, where a relative path would give each root module its own cache. */
+function resolveOwnPaths(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  return Object.fromEntries(
+    PATH_VARIABLES.flatMap((name) => (env[name] && !isAbsolute(env[name]) ? [[name, resolve(env[name])]] : [])),
+  )
 }
 
 /** Writes the shims, or else rules for git that need none. `variables` make a command use them. */
@@ -118,13 +127,28 @@ async function intercept(
   return { variables: includeGitConfiguration(session.gitConfigFile, env, MODULE_DIRECTORIES), obstacle }
 }
 
-/** Writes the CLI configuration for clients that no shim starts, and returns the variable that names it. */
-async function writeFallbackConfiguration(redirection: Redirection & { session: Session }): Promise<NodeJS.ProcessEnv> {
+/** Writes the CLI configuration for clients that no shim starts. `variables` name it. */
+async function writeFallbackConfiguration(
+  redirection: Redirection & { session: Session },
+): Promise<{ variables: NodeJS.ProcessEnv; warnOfChanges: () => Promise<void> } | undefined> {
   const { client, session, env, warn } = redirection
-  if (await hasPipedConfiguration(env)) return {}
-  const configuration = await redirectCliConfiguration(await readSharedCliConfiguration(client, env, warn), redirection)
-  await inTemporaryDirectory(() => writeFile(session.cliConfigFile, formatHcl1(configuration), { mode: 0o600 }))
-  return { [session.settings.configVariable.name]: session.cliConfigFile }
+  if (await hasPipedConfiguration(env)) return undefined
+  const { name, value } = session.settings.configVariable
+  const user = await readSharedCliConfiguration(client, env, warn)
+  const text = formatHcl1(await redirectCliConfiguration(user, redirection))
+  await inTemporaryDirectory(() => session.writeCliConfiguration(text))
+  const warnOfChanges = async (): Promise<void> => {
+    if (value && (await readFile(session.cliConfigFile, 'utf8').catch(() => text)) !== text)
+      return warn(`the command wrote to $${name}, which named a copy, so ${value} is unchanged. Write it before exec`)
+    // A report shows that the command starts its clients through the shims.
+    if ((await session.readReports()).length > 0) return
+    const now = await readSharedCliConfiguration(client, env, () => undefined).catch(() => user)
+    if (formatHcl1(now) !== formatHcl1(user))
+      warn(
+        'the command changed your CLI configuration. A client that it started by its full path, or from a directory that it added to PATH, used the earlier one. Write the configuration before exec',
+      )
+  }
+  return { variables: { [name]: session.cliConfigFile }, warnOfChanges }
 }
 
 /** The client that a command most likely starts. Terragrunt prefers OpenTofu. */
