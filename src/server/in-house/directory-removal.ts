@@ -7,7 +7,7 @@ import type { ProviderAddress } from '../../terraform/protocol/provider-address.
 import { parseReleaseFile } from '../../terraform/protocol/release-files.ts'
 import { parseVersion, type Version } from '../../terraform/protocol/versions/version.ts'
 import { syncDirectory } from '../store/disk/durable-directories.ts'
-import { Directory, type Entry } from './directory.ts'
+import { Directory, type Entry, isVacant } from './directory.ts'
 import { listProviderEntries, moduleNames, PROVIDER_DEPTH } from './directory-store.ts'
 import { moduleVersionOf } from './module-files.ts'
 import type { ReleaseRemover } from './releases.ts'
@@ -15,9 +15,12 @@ import type { ReleaseRemover } from './releases.ts'
 /** Deletes versions from an origin's directory, in every spelling and format, also those that are not served. */
 export class DirectoryRemoval implements ReleaseRemover {
   readonly #root: string
+  readonly #isOptional: boolean
 
-  constructor(root: string) {
+  /** The directory is optional in a fleet. */
+  constructor(root: string, { isOptional }: { isOptional: boolean }) {
     this.#root = root
+    this.#isOptional = isOptional
   }
 
   async find(item: ItemVersion): Promise<{ places: string[]; digests: [] }> {
@@ -28,6 +31,10 @@ export class DirectoryRemoval implements ReleaseRemover {
   async remove(item: ItemVersion, { before }: { before: number }): Promise<Removal> {
     const { entries, problems } = await this.#search(item)
     const result: Removal = { removed: [], remaining: problems }
+    if (!this.#isOptional && entries.length === 0 && (await isVacant(this.#root))) {
+      const reason = `it is missing or empty, so the mirror did not search it; mount or restore it (if it is lost, run mkdir -p ${this.#root}/modules), and unpublish again`
+      result.remaining.push({ place: this.#root, reason })
+    }
     const links: [string, string][] = []
     for (const { absolutePath: path } of entries) {
       const stats = await unlessMissing(lstat(path), undefined)

@@ -4,6 +4,7 @@ import { dirname, join } from 'node:path'
 import { errnoOf, unlessMissing, withStorageErrors } from '../../base/files/storage-error.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { syncDirectory } from '../store/disk/durable-directories.ts'
+import { isVacant } from './directory.ts'
 import type { ReportProblem } from './releases.ts'
 import { Tombstone, type TombstoneStore } from './tombstones.ts'
 
@@ -17,7 +18,7 @@ export interface DirectoryTombstonesParts {
 
 /**
  * One file for each tombstone in `.unpublished/` of the origin's directory, where backups and other mirrors find it. If that
- * directory cannot be written, the file is in `stateDir/unpublished/`.
+ * directory cannot be written or is not mounted, the file is in `stateDir/unpublished/`.
  */
 export class DirectoryTombstones implements TombstoneStore {
   readonly #parts: DirectoryTombstonesParts
@@ -49,7 +50,9 @@ export class DirectoryTombstones implements TombstoneStore {
 
   async put(tombstone: Tombstone): Promise<void> {
     const [shared, own] = this.#places
-    await write(shared, tombstone).catch(() => withStorageErrors('write to', own, () => write(own, tombstone)))
+    const writeOwn = () => withStorageErrors('write to', own, () => write(own, tombstone))
+    // Mounting a volume would hide what was written to its mount point.
+    await ((await isVacant(this.#parts.root)) ? writeOwn() : write(shared, tombstone).catch(writeOwn))
     this.#read.clear()
   }
 

@@ -2,7 +2,7 @@ import type { Dirent, Stats } from 'node:fs'
 import { readdir, realpath, stat } from 'node:fs/promises'
 import { join, posix, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { errnoOf } from '../../base/files/storage-error.ts'
+import { errnoOf, unlessMissing } from '../../base/files/storage-error.ts'
 import type { ReportProblem } from './releases.ts'
 
 /** A file or directory. For a link, `stats` describes its target. */
@@ -97,6 +97,11 @@ export class Directory {
     }
     return { path, name, absolutePath, stats: await stat(absolutePath) }
   }
+}
+
+/** True if a directory is missing or empty, as a volume is while it is not mounted. */
+export async function isVacant(root: string): Promise<boolean> {
+  return (await unlessMissing(readdir(root), [])).length === 0
 }
 
 /** Runs `inspect` once for each state of a file. `bytes` is the size of its result. Failures are not remembered. */

@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { mkdir, readdir } from 'node:fs/promises'
+import { mkdir } from 'node:fs/promises'
 import type { PrivateKey } from 'openpgp'
 import type { PublishResult } from '../../admin-api/publish.ts'
 import { MirrorError } from '../../base/errors.ts'
@@ -12,7 +12,7 @@ import type { RecordStore } from '../store/record-store.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import type { BucketStore } from './bucket-store.ts'
-import { Directory } from './directory.ts'
+import { Directory, isVacant } from './directory.ts'
 import { DirectoryRemoval } from './directory-removal.ts'
 import { DirectoryStore } from './directory-store.ts'
 import { DirectoryTombstones } from './directory-tombstones.ts'
@@ -63,6 +63,8 @@ export interface InHouseOrigin {
   /** For the directory, then for the bucket of a fleet. */
   readonly removers: readonly ReleaseRemover[]
   readonly keys: Pick<OriginKeys, 'describe'>
+  /** @throws MirrorError `STORAGE_FAILED` if the directory has lost everything that was published to it */
+  assertMounted(): Promise<void>
   /** @throws MirrorError as `publish`; `ORIGIN_KEY_UNUSABLE` */
   publish(upload: Upload): Promise<PublishResult>
   /** Opens the signing key, deletes partial copies, and logs what is wrong in the directory. Never rejects. */
@@ -174,6 +176,13 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     maxArchiveBytes: limits.downloadBytes,
     onNotFound: () => void survey().catch(warn('read the directory')),
   }
+  const used = ['published-to', hash('sha256', root)]
+  const assertMounted = async (): Promise<void> => {
+    if (bucket !== undefined || (await records.get(used)) === undefined) return
+    if (!(await withStorageErrors('read', root, () => isVacant(root)))) return
+    const message = `${root} is missing or empty, although versions were published to it; mount or restore it, or start over with mkdir -p ${root}/modules`
+    throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
+  }
   return {
     providers: createProviderUpstream(upstreamParts),
     modules: createModuleUpstream(upstreamParts),
@@ -182,15 +191,20 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
     directoryHosts: directory.hosts,
     index,
     tombstones,
-    removers: [new DirectoryRemoval(root), ...(bucket === undefined ? [] : [bucket.removal])],
+    removers: [
+      new DirectoryRemoval(root, { isOptional: bucket !== undefined }),
+      ...(bucket === undefined ? [] : [bucket.removal]),
+    ],
+    assertMounted,
     async publish(upload) {
       if (upload.item.kind === 'provider') {
         // Otherwise a version would be published that no client can install.
         originKeys.assertUsable(Date.now())
         if (rules.keys === undefined) await signingKey()
       }
-      const used = ['published-to', hash('sha256', root)]
-      if (bucket === undefined) await prepareRoot(root, { isUsed: (await records.get(used)) !== undefined })
+      // Files that are published in place of a volume disappear when it is mounted again.
+      await assertMounted()
+      if (bucket === undefined) await withStorageErrors('publish to', root, () => mkdir(root, { recursive: true }))
       const result = await publish(upload, { ...parts, ...rules, store }).finally(() => index.forget())
       if (bucket === undefined) await records.put(used, { root }).catch(warn('remember the directory'))
       return result
@@ -209,17 +223,6 @@ export async function openInHouseOrigin(hostname: Hostname, parts: InHouseParts)
       ])
     },
   }
-}
-
-/** Files that are published in place of a volume disappear when it is mounted again. @throws MirrorError `STORAGE_*` */
-async function prepareRoot(root: string, { isUsed }: { isUsed: boolean }): Promise<void> {
-  await withStorageErrors('publish to', root, async () => {
-    if (!isUsed) await mkdir(root, { recursive: true })
-    else if ((await unlessMissing(readdir(root), [])).length === 0) {
-      const message = `${root} is missing or empty, although versions were published to it; mount or restore it, or start over with mkdir -p ${root}/modules`
-      throw new MirrorError('STORAGE_FAILED', message, { operation: 'publish to' })
-    }
-  })
 }
 
 /** Reads from both, and writes to the bucket. A fleet that only publishes needs no directory. */

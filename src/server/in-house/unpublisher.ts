@@ -165,6 +165,7 @@ export class Unpublisher {
       if (origin.moduleHosts.includes(host) || each.isInDirectory) found.push(each)
     }
     if (found.some(({ tombstone, places, digests }) => tombstone || places.length + digests.length > 0)) return found
+    await origin.assertMounted()
     const name = `${formatItemAddress(item)} ${item.version}`
     const message = `${name} is not published; "terramirror show ${formatItemAddress(item)}" lists the versions`
     throw new MirrorError('ITEM_NOT_FOUND', message, { item: name })

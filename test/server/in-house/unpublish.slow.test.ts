@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { hash, randomBytes } from 'node:crypto'
-import { glob, readdir, readFile, symlink } from 'node:fs/promises'
+import { glob, mkdir, readdir, readFile, rename, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { describe, expect, test, vi } from 'vitest'
@@ -148,6 +148,22 @@ test('a version in a read-only directory is no longer served, also after a resta
   expect(await operate(mirror, 'unpublish', NETWORK, '1.0.0', '--yes')).toMatch(/^1 .*remains .*1\.0\.0\.zip: .*EROFS/s)
   await mirror.restart()
   expect(await moduleVersions(mirror)).toEqual([])
+})
+
+test('unpublish does not report success while the volume is not mounted, and the version stays away', async () => {
+  const root = join(await directoryWith(), 'volume')
+  await using mirror = await serve(root, await trusting(key))
+  for (const version of ['1.0.0', '1.1.0']) await publish(mirror, { 'main.tf': '# a' }, NETWORK, version)
+  await moduleFiles(mirror, '1.0.0')
+  await rename(root, `${root}.away`)
+  await mkdir(root)
+  for (const args of [['1.0.0', '--forget'], ['1.1.0']]) {
+    expect(await operate(mirror, 'unpublish', NETWORK, ...args, '--yes')).toMatch(/^1 .*missing or empty/s)
+  }
+  await rm(root, { recursive: true })
+  await rename(`${root}.away`, root)
+  await mirror.restart()
+  await expect.poll(() => moduleVersions(mirror), SOON).toEqual(['1.1.0'])
 })
 
 describe('a fleet', () => {
