@@ -1,5 +1,5 @@
 import { posix } from 'node:path'
-import { type Expression, isKind } from './hcl-body.ts'
+import { blocksOf, type Expression, type HclBody, isKind } from './hcl-body.ts'
 import { joinPath, parentOf } from './source-tree.ts'
 
 /** Files that the author has, but the package lacks. */
@@ -15,6 +15,8 @@ export const DECIDE = 'Add it with git add or --include. If clients do not need 
 /** Stands for `path.module` in a pattern. */
 const MODULE = '\0'
 const PATH_IN_COMMAND = new RegExp(`${MODULE}(/[^\\s"';${MODULE}]*)`, 'g')
+/** Each use of a local repeats its text, so a long one would multiply the work. */
+const MAX_LOCAL_LENGTH = 100
 /** Running tests leaves these next to the source code. */
 const TOOL_CACHE = /(?:^|\/)(?:__pycache__|\.\w+_cache)\//
 
@@ -27,13 +29,26 @@ export class FileReferences {
   readonly #created = new Set<string>()
   /** `fileset()` uses only some files of its directory. */
   readonly #filesetDirectories = new Set<Expression>()
+  /** The locals that begin with `path.module`, by directory and name. */
+  readonly #locals = new Map<string, Map<string, string>>()
+
+  /** Add the locals of all files before any expression. */
+  addLocals(file: string, body: HclBody): void {
+    const locals = this.#locals.get(parentOf(file)) ?? new Map<string, string>()
+    this.#locals.set(parentOf(file), locals)
+    for (const [name, { value }] of blocksOf(body, 'locals').flatMap((block) => [...block.body.attributes])) {
+      const pattern = toPattern(value, undefined)
+      if (pattern.startsWith(MODULE) && pattern.length <= MAX_LOCAL_LENGTH) locals.set(name, pattern)
+    }
+  }
 
   /** Add an expression before its parts. `isOutput` is true in an argument that names a file to create. */
   add(node: Expression, { file, line, isOutput }: { file: string; line: number; isOutput: boolean }): void {
     const isFileset = isKind(node, 'call') && node.name === 'fileset'
-    if (!isFileset && !isKind(node, 'template')) return
+    if (!isKind(node, 'call') && !isKind(node, 'template')) return
     if (isFileset) this.#filesetDirectories.add(node.args[0] ?? null)
-    const text = isFileset ? node.args.map(toPattern).join('/') : toPattern(node)
+    const locals = this.#locals.get(parentOf(file))
+    const text = (isFileset ? node.args : [node]).map((each) => toPattern(each, locals)).join('/')
     const whole = text.startsWith(`${MODULE}/`) ? [text.slice(1)] : []
     for (const suffix of [...whole, ...Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)]) {
       const path = joinPath(parentOf(file), `.${suffix}`)
@@ -50,8 +65,12 @@ export class FileReferences {
     const errors: string[] = []
     const warnings: string[] = []
     const outputs = [...this.#created].filter((pattern) => /[^*/]/.test(pattern)).map(matcher)
+    const created = withDirectories(this.#created)
     for (const [pattern, place] of this.#patterns) {
       if (this.#created.has(pattern)) continue
+      if (isOutside(pattern) && !created.has(pattern) && !outputs.some((creates) => creates(pattern))) {
+        errors.push(`${place} uses ${pattern}, which is outside the module. Move it into the module.`)
+      }
       const matches = matcher(pattern)
       const isUsed = (path: string): boolean =>
         path === pattern || (matches(path) && !TOOL_CACHE.test(path) && !outputs.some((creates) => creates(path)))
@@ -66,9 +85,8 @@ export class FileReferences {
     }
     const existing = withDirectories([...files, ...leftOut])
     for (const [path, place] of this.#paths) {
-      if (this.#created.has(path) || existing.has(path)) continue
-      if (isOutside(path)) errors.push(`${place} uses ${path}, which is outside the module. Move it into the module.`)
-      else warnings.push(`${place} uses ${path}, which does not exist. Unless the module creates it, build it first.`)
+      if (this.#created.has(path) || existing.has(path) || isOutside(path)) continue
+      warnings.push(`${place} uses ${path}, which does not exist. Unless the module creates it, build it first.`)
     }
     return { errors, warnings }
   }
@@ -79,12 +97,23 @@ export function isOutside(path: string): boolean {
   return `${path}/`.startsWith('../')
 }
 
-function toPattern(node: Expression): string {
+function toPattern(node: Expression, locals: ReadonlyMap<string, string> | undefined): string {
+  const inner = (part: Expression = null): string => toPattern(part, locals)
   if (typeof node === 'string') return node
-  if (isKind(node, 'template')) return node.parts.map(toPattern).join('')
-  if (isKind(node, 'call') && node.name === 'abspath') return node.args.map(toPattern).join('')
-  const isModulePath = isKind(node, 'index') && node.key === 'module' && isKind(node.of, 'name')
-  return isModulePath && node.of.name === 'path' ? MODULE : '*'
+  if (isKind(node, 'template')) return node.parts.map(inner).join('')
+  if (isKind(node, 'index') && isKind(node.of, 'name')) {
+    if (node.of.name === 'path' && node.key === 'module') return MODULE
+    if (node.of.name === 'local' && typeof node.key === 'string') return locals?.get(node.key) ?? '*'
+  }
+  if (!isKind(node, 'call')) return '*'
+  const [first, ...rest] = node.args
+  const [list = null] = rest
+  if (node.name === 'abspath') return inner(first)
+  if (node.name === 'format') {
+    return inner(first).replaceAll(/%[^%a-z]*[%a-z]/gi, (verb) => (verb === '%%' ? '%' : inner(rest.shift())))
+  }
+  const isPath = node.name === 'join' && (first === '/' || first === '') && isKind(list, 'list')
+  return isPath ? list.items.map(({ value }) => inner(value)).join(first) : '*'
 }
 
 function matcher(pattern: string): (path: string) => boolean {
@@ -97,6 +126,6 @@ function matcher(pattern: string): (path: string) => boolean {
 function withDirectories(paths: Iterable<string>): Set<string> {
   const all = new Set(paths)
   // The loop also visits the paths that it adds.
-  for (const path of all) if (path !== '') all.add(parentOf(path))
+  for (const path of all) if (path !== '' && posix.basename(path) !== '..') all.add(parentOf(path))
   return all
 }

@@ -123,6 +123,10 @@ async function checkContents(
   const references = new FileReferences()
   for (const file of usedFiles) {
     await pause({ signal })
+    references.addLocals(file, parseOrSkip(tree, file))
+  }
+  for (const file of usedFiles) {
+    await pause({ signal })
     const body = parseOrSkip(tree, file)
     for (const line of file.endsWith('.json') ? [] : findForeignLines(body)) {
       errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)

@@ -178,6 +178,10 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['"python #{abspath(path.module)}/dist/a.py --all"', 'dist/a.py', true],
     ['fileset(path.module, "src/*.js")', 'src/b.js', true],
     ['fileexists("@/local.yaml")', 'local.yaml', true],
+    ['format("%s/dist/%02d.js", path.module, 1)', 'dist/01.js', true],
+    ['join("/", [path.module, "dist", "a.js"])', 'dist/a.js', true],
+    ['fileset(local.top, "dist/*.js")', 'dist/a.js', true],
+    ['"#{local.top}/src/a.js"', 'src/notes.txt', false],
     ['1', 'examples/a/provider.tf', false],
     ['"@/#{var.file}"', 'notes.txt', false],
     ['"@/src"', 'src/__pycache__/a.pyc', false],
@@ -187,7 +191,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const text = `locals { a = ${expression} }\ndata "archive_file" "a" { output_path = "@/src/#{var.name}.zip" }`
     const main = text.replaceAll('@', '#{path.module}').replaceAll('#', '$')
     const files = { 'main.tf': main, 'src/a.js': '', 'examples/a/main.tf': '', '.gitignore': path }
-    const directory = await checkout(files, { [path]: '' })
+    const directory = await checkout({ ...files, 'z.tf': 'locals { top = path.module }' }, { [path]: '' })
     await using resources = new AsyncDisposableStack()
     const errors = async (include: string[], exclude: string[]) =>
       (await readModuleRelease([directory], { include, exclude, version: '1.0.0' }, resources)).errors
@@ -262,6 +266,9 @@ describe('a module', () => {
     [{ 'main.tf': calling('./A'), 'a/main.tf': TF }, 'calls A, which has no .tf file'],
     [{ 'main.tf': calling('/home/me/labels') }, 'which clients do not have'],
     [{ 'main.tf': using('../policy.json') }, 'uses ../policy.json, which is outside'],
+    [{ 'main.tf': using(`../\${var.name}.json`) }, 'uses ../*.json, which is outside'],
+    [{ 'main.tf': 'locals { a = fileset(path.module, "../a/*") }' }, 'uses ../a/*, which is outside'],
+    [{ 'main.tf': `locals { a = "sh \${path.module}/../a.sh -v" }` }, 'uses ../a.sh, which is outside'],
     [{ 'main.tf': TF, 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl has CRLF line endings'],
     [
       { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
@@ -277,6 +284,8 @@ describe('a module', () => {
   test('may have broken examples, and use a file that it creates', async () => {
     const directory = await directoryWith({
       'main.tf': `${using('a.zip')}data "archive_file" "a" { output_path = "\${path.module}/a.zip" }`,
+      'b.tf': `resource "local_file" "b" { filename = "\${path.module}/../out/\${var.name}.sh" }`,
+      'c.tf': `locals { c = "mkdir \${path.module}/../out && sh \${path.module}/../out/b.sh" }`,
       '.gitignore': '*.zip',
       'a.zip': '',
       'examples/a/main.tf': calling('../../../other'),
