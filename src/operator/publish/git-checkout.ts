@@ -20,7 +20,11 @@ export interface Checkout {
   /** What git stores as executable files and as links. A checkout on Windows has plain files for both. */
   readonly executables: readonly string[]
   readonly links: readonly string[]
+  /** Files that have CRLF only in this checkout, as Git for Windows writes them by default. */
+  readonly converted: readonly string[]
 }
+
+export const NO_GIT = 'git is not installed'
 
 const LIMIT_MS = 120_000
 const MAX_OUTPUT_BYTES = 200_000_000
@@ -44,6 +48,9 @@ export async function readCheckout(directory: string): Promise<Checkout> {
     conflicted: matching(/^M /i),
     executables: matching(/^. 100755 /),
     links: matching(/^. 120000 /),
+    converted: (await git(directory, ['ls-files', '--eol']).catch((): string[] => []))
+      .filter((line) => /^i\/lf +w\/crlf +(?![^\t]*eol=crlf)/.test(line))
+      .map(pathOf),
   }
   for (const line of index) {
     const path = pathOf(line)
@@ -85,7 +92,7 @@ async function git(cwd: string, [command = '', ...args]: readonly string[], inpu
     return (await running).stdout.split('\0').slice(0, -1)
   } catch (cause) {
     const { code, stderr, message } = cause as NodeJS.ErrnoException & { stderr?: string }
-    const reason = code === 'ENOENT' ? 'git is not installed' : (stderr || message).trim().replaceAll(/\s+/g, ' ')
+    const reason = code === 'ENOENT' ? NO_GIT : (stderr || message).trim().replaceAll(/\s+/g, ' ')
     throw new Error(reason, { cause })
   }
 }

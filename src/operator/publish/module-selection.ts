@@ -1,11 +1,12 @@
 import { readFile } from 'node:fs/promises'
 import { join, posix, relative, sep } from 'node:path'
+import { Readable } from 'node:stream'
 import { buffer, text } from 'node:stream/consumers'
 import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, findChangesSinceTag, readCheckout } from './git-checkout.ts'
+import { type Checkout, findChangesSinceTag, NO_GIT, readCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
 import type { ModuleEntry, ModuleSource } from './module-source.ts'
 import { reading } from './release.ts'
@@ -32,7 +33,7 @@ export interface Selection {
   reasonToLeaveOut(path: string): string | undefined
   /** The same, if only git decided. */
   reasonOfGit(path: string): string | undefined
-  /** The entries of the source, with the links and executable files that git has. */
+  /** The entries of the source, with the links, executable files and line endings that git has. */
   readonly entries: readonly ModuleEntry[]
   /** The tracked paths that are not checked out. */
   readonly absent: readonly string[]
@@ -49,6 +50,7 @@ interface GitView {
   /** As `findChangesSinceTag` returns them. */
   readonly sinceTag?: readonly string[]
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
+  readonly errors?: readonly string[]
   readonly warnings: readonly string[]
 }
 
@@ -96,9 +98,10 @@ export async function selectFiles(
   return {
     reasonToLeaveOut,
     reasonOfGit: git.reasonToLeaveOut,
-    entries: git.checkout ? await withModesOf(git.checkout, source.entries) : source.entries,
+    entries: git.checkout ? await asInGit(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
+      ...(git.errors ?? []),
       ...naming(
         'These tracked files are not checked out (see git submodule update --init, git sparse-checkout disable, or --exclude)',
         published(absent),
@@ -132,15 +135,20 @@ export function patternMatcher(patterns: readonly string[]): Matcher {
 }
 
 /** Without `core.symlinks`, git writes a link as a file that holds its target. Without `core.fileMode`, modes are lost. */
-async function withModesOf(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
+async function asInGit(checkout: Checkout, entries: readonly ModuleEntry[]): Promise<ModuleEntry[]> {
   const executables = new Set(checkout.executables)
   const links = new Set(checkout.links)
+  const converted = new Set(checkout.converted)
   for (const path of checkout.changed) links.delete(path)
   return await Array.fromAsync(entries, async (entry): Promise<ModuleEntry> => {
     const { path } = entry
     if (entry.kind !== 'file') return entry
     if (links.has(path)) return { kind: 'link', path, target: await text(entry.content()), from: 'folder' }
-    return { ...entry, executable: entry.executable || executables.has(path) }
+    const file = { ...entry, executable: entry.executable || executables.has(path) }
+    if (!converted.has(path)) return file
+    // Clients keep CRLF in heredocs and templates, where it breaks scripts and changes user data.
+    const bytes = Buffer.from((await buffer(entry.content())).toString('latin1').replaceAll('\r\n', '\n'), 'latin1')
+    return { ...file, size: bytes.length, content: () => Readable.from([bytes]) }
   })
 }
 
@@ -159,7 +167,11 @@ async function queryGit(source: ModuleSource, version: string): Promise<GitView>
   const consequence = 'so only .gitignore decides what is left out'
   const checkout = await readCheckout(local.top).catch((error: Error) => error)
   if (checkout instanceof Error) {
-    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
+    const problem = `Git cannot list the files, ${consequence}: ${checkout.message}`
+    // Git refuses another user's checkout, as in a container job. Its untracked and decrypted files would be published.
+    return checkout.message === NO_GIT
+      ? await byIgnoreFiles(problem)
+      : { ...(await byIgnoreFiles()), errors: [problem] }
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
   // In a monorepo, a tag with this number may belong to something else.

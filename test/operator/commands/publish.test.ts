@@ -1,6 +1,7 @@
 import { execFileSync } from 'node:child_process'
 import { chmod, rm, symlink } from 'node:fs/promises'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
@@ -80,6 +81,33 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
       stderr: expect.stringContaining('a_override.tf is not tracked by git, or is ignored'),
     })
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
+  })
+
+  test('is rejected if git refuses to read the checkout', async () => {
+    const directory = await checkout({ 'main.tf': TF })
+    const asOtherUser = {
+      GIT_TEST_ASSUME_DIFFERENT_OWNER: '1',
+      GIT_CONFIG_GLOBAL: '/dev/null',
+      GIT_CONFIG_NOSYSTEM: '1',
+    }
+    expect(await preview([directory, NETWORK, '1.0.0'], asOtherUser)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('safe.directory'),
+    })
+  })
+
+  test('has the line endings that git has, unless .gitattributes asks for CRLF', async () => {
+    const files = { 'main.tf': TF, 'run.sh': '#!/bin/sh\n', 'a.bat': 'a\n', 'dos.txt': 'a\r\n' }
+    const directory = await checkout({ ...files, '.gitattributes': '*.bat eol=crlf\n' })
+    git(directory, 'clone', '-c', 'core.autocrlf=true', '.', 'clone')
+    await using resources = new AsyncDisposableStack()
+    const options = { include: [], exclude: [], version: '1.0.0' }
+    const release = await readModuleRelease([join(directory, 'clone')], options, resources)
+    expect(release.errors).toEqual([])
+    for (const [path, content] of Object.entries({ ...files, 'a.bat': 'a\r\n' })) {
+      const file = release.files.get(path)
+      expect([file?.size, file && (await text(file.read()))]).toEqual([content.length, content])
+    }
   })
 
   test('is rejected if git stores a file through a filter, which may encrypt it', async () => {
