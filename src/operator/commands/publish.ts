@@ -87,10 +87,15 @@ async function publish(command: Command, words: readonly string[], options: Opti
   }
   const client = await openAdminClient(command, options)
   const send = (force?: string) => upload(client, release, { query: { address, version, force }, isModule, ...options })
-  const result = await send(options.force ? 'true' : undefined).catch((error: unknown) =>
-    // An older mirror has neither the parameter nor the checks.
-    error instanceof TooOld && error.unknown.includes('query.force') ? send() : Promise.reject(error),
-  )
+  // An older mirror has neither the parameter nor the checks, and silently drops a file such as `main.tfstate.tf`.
+  const dropped = [...release.files.keys()].find((path) => path.includes('.tfstate.'))
+  const result = await send(options.force || dropped ? String(options.force) : undefined).catch((error: unknown) => {
+    if (!(error instanceof TooOld && error.unknown.includes('query.force'))) throw error
+    if (dropped === undefined) return send()
+    throw new CommandError(
+      `nothing was published: this mirror would leave out ${dropped}; upgrade it, or rename the file`,
+    )
+  })
   const added = result.warnings.filter((warning) => !warnings.includes(warning))
   await (options.json
     ? printJson({ ...result, warnings: [...warnings, ...added], ...contents })

@@ -1,5 +1,8 @@
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { chmod, rm, symlink } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
@@ -326,6 +329,20 @@ describe('a module', () => {
     const files = Object.fromEntries(kept.map((name) => [name, name.endsWith('.tf') ? 'locals {}' : '{}']))
     const directory = await directoryWith({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
     expect((await previewModule(directory)).files).toEqual(kept)
+  })
+
+  test('is not sent to an older mirror that would take its configuration for state', async () => {
+    await using older = createServer(async (request, response) => {
+      await text(request)
+      const problems = request.url?.includes('force=') ? ['query.force: unknown'] : []
+      response.writeHead(400, { 'content-type': 'application/json' })
+      response.end(JSON.stringify({ error: 'invalid', code: 'REQUEST_INVALID', request_id: 'a', problems }))
+    }).listen(0, '127.0.0.1')
+    await once(older, 'listening')
+    const server = ['--server', `http://127.0.0.1:${(older.address() as AddressInfo).port}`, '--token', 'a']
+    const directory = await directoryWith({ 'a.tfstate.tf': TF })
+    const { stderr } = await runCommand(['publish', directory, NETWORK, '1.0.0', ...server])
+    expect(stderr).toContain('would leave out a.tfstate.tf')
   })
 
   test.each([
