@@ -1,6 +1,10 @@
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { chmod, rm, symlink } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
@@ -80,6 +84,33 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
       stderr: expect.stringContaining('a_override.tf is not tracked by git, or is ignored'),
     })
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
+  })
+
+  test('is rejected if git refuses to read the checkout', async () => {
+    const directory = await checkout({ 'main.tf': TF })
+    const asOtherUser = {
+      GIT_TEST_ASSUME_DIFFERENT_OWNER: '1',
+      GIT_CONFIG_GLOBAL: '/dev/null',
+      GIT_CONFIG_NOSYSTEM: '1',
+    }
+    expect(await preview([directory, NETWORK, '1.0.0'], asOtherUser)).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('safe.directory'),
+    })
+  })
+
+  test('has the line endings that git has, unless .gitattributes asks for CRLF', async () => {
+    const files = { 'main.tf': TF, 'run.sh': '#!/bin/sh\n', 'a.bat': 'a\n', 'dos.txt': 'a\r\n' }
+    const directory = await checkout({ ...files, '.gitattributes': '*.bat eol=crlf\n' })
+    git(directory, 'clone', '-c', 'core.autocrlf=true', '.', 'clone')
+    await using resources = new AsyncDisposableStack()
+    const options = { include: [], exclude: [], version: '1.0.0' }
+    const release = await readModuleRelease([join(directory, 'clone')], options, resources)
+    expect(release.errors).toEqual([])
+    for (const [path, content] of Object.entries({ ...files, 'a.bat': 'a\r\n' })) {
+      const file = release.files.get(path)
+      expect([file?.size, file && (await text(file.read()))]).toEqual([content.length, content])
+    }
   })
 
   test('is rejected if git stores a file through a filter, which may encrypt it', async () => {
@@ -178,6 +209,10 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['"python #{abspath(path.module)}/dist/a.py --all"', 'dist/a.py', true],
     ['fileset(path.module, "src/*.js")', 'src/b.js', true],
     ['fileexists("@/local.yaml")', 'local.yaml', true],
+    ['format("%s/dist/%02d.js", path.module, 1)', 'dist/01.js', true],
+    ['join("/", [path.module, "dist", "a.js"])', 'dist/a.js', true],
+    ['fileset(local.top, "dist/*.js")', 'dist/a.js', true],
+    ['"#{local.top}/src/a.js"', 'src/notes.txt', false],
     ['1', 'examples/a/provider.tf', false],
     ['"@/#{var.file}"', 'notes.txt', false],
     ['"@/src"', 'src/__pycache__/a.pyc', false],
@@ -187,7 +222,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const text = `locals { a = ${expression} }\ndata "archive_file" "a" { output_path = "@/src/#{var.name}.zip" }`
     const main = text.replaceAll('@', '#{path.module}').replaceAll('#', '$')
     const files = { 'main.tf': main, 'src/a.js': '', 'examples/a/main.tf': '', '.gitignore': path }
-    const directory = await checkout(files, { [path]: '' })
+    const directory = await checkout({ ...files, 'z.tf': 'locals { top = path.module }' }, { [path]: '' })
     await using resources = new AsyncDisposableStack()
     const errors = async (include: string[], exclude: string[]) =>
       (await readModuleRelease([directory], { include, exclude, version: '1.0.0' }, resources)).errors
@@ -262,6 +297,9 @@ describe('a module', () => {
     [{ 'main.tf': calling('./A'), 'a/main.tf': TF }, 'calls A, which has no .tf file'],
     [{ 'main.tf': calling('/home/me/labels') }, 'which clients do not have'],
     [{ 'main.tf': using('../policy.json') }, 'uses ../policy.json, which is outside'],
+    [{ 'main.tf': using(`../\${var.name}.json`) }, 'uses ../*.json, which is outside'],
+    [{ 'main.tf': 'locals { a = fileset(path.module, "../a/*") }' }, 'uses ../a/*, which is outside'],
+    [{ 'main.tf': `locals { a = "sh \${path.module}/../a.sh -v" }` }, 'uses ../a.sh, which is outside'],
     [{ 'main.tf': TF, 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl has CRLF line endings'],
     [
       { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
@@ -277,6 +315,8 @@ describe('a module', () => {
   test('may have broken examples, and use a file that it creates', async () => {
     const directory = await directoryWith({
       'main.tf': `${using('a.zip')}data "archive_file" "a" { output_path = "\${path.module}/a.zip" }`,
+      'b.tf': `resource "local_file" "b" { filename = "\${path.module}/../out/\${var.name}.sh" }`,
+      'c.tf': `locals { c = "mkdir \${path.module}/../out && sh \${path.module}/../out/b.sh" }`,
       '.gitignore': '*.zip',
       'a.zip': '',
       'examples/a/main.tf': calling('../../../other'),
@@ -289,6 +329,20 @@ describe('a module', () => {
     const files = Object.fromEntries(kept.map((name) => [name, name.endsWith('.tf') ? 'locals {}' : '{}']))
     const directory = await directoryWith({ ...files, 'a.tfstate.json': '', 'a.tfstate-old': '' })
     expect((await previewModule(directory)).files).toEqual(kept)
+  })
+
+  test('is not sent to an older mirror that would take its configuration for state', async () => {
+    await using older = createServer(async (request, response) => {
+      await text(request)
+      const problems = request.url?.includes('force=') ? ['query.force: unknown'] : []
+      response.writeHead(400, { 'content-type': 'application/json' })
+      response.end(JSON.stringify({ error: 'invalid', code: 'REQUEST_INVALID', request_id: 'a', problems }))
+    }).listen(0, '127.0.0.1')
+    await once(older, 'listening')
+    const server = ['--server', `http://127.0.0.1:${(older.address() as AddressInfo).port}`, '--token', 'a']
+    const directory = await directoryWith({ 'a.tfstate.tf': TF })
+    const { stderr } = await runCommand(['publish', directory, NETWORK, '1.0.0', ...server])
+    expect(stderr).toContain('would leave out a.tfstate.tf')
   })
 
   test.each([
