@@ -10,12 +10,16 @@ inputs:
     description: The SHA-256 fingerprint of that certificate, instead of the file.
   sha256:
     description: Fail unless the mirror's install/terramirror.tgz has this SHA-256 checksum.
+    default: none
   terraform-version:
     description: Also installs this version of Terraform. It can be a range, latest, or "file" for the version in a version file.
+    default: none
   tofu-version:
     description: The same for OpenTofu.
+    default: none
   terragrunt-version:
     description: The same for Terragrunt.
+    default: none
 outputs:
   sha256:
     description: The SHA-256 checksum of the installed package.

@@ -51,6 +51,13 @@ function readInput(name: string): string | undefined {
   return env[`INPUT_${name.toUpperCase()}`]?.trim() || undefined
 }
 
+/** An unset variable in a workflow's expression is empty, so only the default "none" turns such an input off. */
+function readUnlessNone(name: string): string | undefined {
+  const value = env[`INPUT_${name.toUpperCase()}`]?.trim()
+  if (value === '') throw new Error(`${name} is empty; check its expression, or omit the input, or set it to "none"`)
+  return value === 'none' ? undefined : value
+}
+
 /** A runner only warns about an input that the action does not have, so the job would go on with the image's program. */
 function rejectOtherVersionInputs(): void {
   const own = PROGRAMS.map((name) => `${name}-version`)
@@ -62,7 +69,7 @@ function rejectOtherVersionInputs(): void {
 }
 
 function readWantedProgram(name: string): string[] {
-  const version = readInput(`${name}-version`)
+  const version = readUnlessNone(`${name}-version`)
   if (version === undefined) return []
   const directory = DIRECTORY_INPUTS.find(readInput)
   if (version === 'file' && directory !== undefined) {
@@ -94,7 +101,7 @@ function readUrl(): URL {
 }
 
 function readPin(): string | undefined {
-  const pin = readInput('sha256')?.toLowerCase()
+  const pin = readUnlessNone('sha256')?.toLowerCase()
   if (pin === undefined || /^[\da-f]{64}$/.test(pin)) return pin
   throw new Error('sha256: expected 64 hexadecimal digits')
 }

@@ -43,7 +43,10 @@ async function runAction(inputs: Record<string, string>, variables: NodeJS.Proce
   const temp = await mkdtemp(join(directory, 'runner temp '))
   const files = { GITHUB_PATH: `${temp}/path`, GITHUB_ENV: `${temp}/env`, GITHUB_OUTPUT: `${temp}/output` }
   for (const file of Object.values(files)) await writeFile(file, '')
-  const given = Object.keys(action.inputs).map((name) => [`INPUT_${name.toUpperCase()}`, inputs[name] ?? ''])
+  const given = Object.keys(action.inputs).map((name) => [
+    `INPUT_${name.toUpperCase()}`,
+    inputs[name] ?? action.inputs[name].default ?? '',
+  ])
   const job = { HOME: temp, PATH: '/usr/bin:/bin', TERRAMIRROR_TOKEN: TOKEN, ...variables }
   const env = { ...job, RUNNER_TEMP: temp, ...files, ...Object.fromEntries(given) }
   const result = await finish(spawn(process.execPath, [action.runs.main], { cwd: directory, env }))
@@ -88,6 +91,8 @@ test.each([
   ['a version that does not exist', { 'ca-file': 'ca.pem', 'tofu-version': '0.0.1' }, 'cannot install tofu@0.0.1'],
   ['a range that a setup action reads differently', { 'tofu-version': '~> 1.11' }, 'write all three numbers'],
   ['a series that YAML may have shortened', { 'tofu-version': '1.1' }, 'write 1.10.x or 1.1.x'],
+  ['a version from an unset variable', { 'ca-file': 'ca.pem', 'tofu-version': '' }, 'tofu-version is empty'],
+  ['a checksum from an unset variable', { 'ca-file': 'ca.pem', sha256: '' }, 'sha256 is empty'],
   ['an unknown CA', {}, 'set ca-file or ca-fingerprint'],
   ['a checksum that is none', { sha256: 'latest' }, 'expected 64 hexadecimal digits'],
   ['plain http without a checksum', { url: 'http://mirror.example.test/' }, 'use an https URL'],
