@@ -289,6 +289,27 @@ describe('the arguments of install', () => {
     expect(await read(['terraform@1.6.0'], laptop.home)).toEqual(['terraform 1.6.0'])
   })
 
+  test('do not skip a nearer pin of tfswitch, or of an environment that mise selects without MISE_ENV', async () => {
+    onTestFinished(() => void vi.unstubAllEnvs())
+    await using laptop = await Laptop.create()
+    await laptop.write({
+      '.tool-versions': 'terraform 1.5.7\nterragrunt 1.0.6\n',
+      '.miserc.toml': 'env = ["ci"]\n',
+      'switch/.tfswitchrc': '1.9.8\n',
+      'switch/.tgswitchrc': '1.0.7\n',
+      'mise/mise.ci.toml': '[tools]\n"npm:@acme/terraform" = "2.0.0"\nterraform = "1.9.1"\n',
+      'mise/mise.prod.toml': '[tools]\nterraform = "1.9.2"\n',
+    })
+    const mise = join(laptop.home, 'mise')
+    expect(await read([], join(laptop.home, 'switch'))).toEqual(['terraform 1.9.8', 'terragrunt 1.0.7'])
+    expect(await read(['terraform'], mise)).toEqual(['terraform 1.9.1'])
+    vi.stubEnv('MISE_PROFILE', 'prod')
+    vi.stubEnv('MISE_DEFAULT_CONFIG_FILENAME', '.mise.toml')
+    expect(await read(['terraform'], mise)).toEqual(['terraform 1.9.2'])
+    vi.stubEnv('MISE_DEFAULT_CONFIG_FILENAME', 'tools.toml')
+    await expect(read(['terraform'], mise)).rejects.toThrow(/MISE_DEFAULT_CONFIG_FILENAME names tools\.toml/)
+  })
+
   test.each([['vault@1.0.0'], ['terraform@'], ['terraform@~'], ['terraform@^1.9'], ['tofu@1.8.0', 'opentofu@1.9.0']])(
     'must not be %s',
     async (...words) => {

@@ -12,6 +12,7 @@ import {
   type ProgramName,
   parseExactVersion,
 } from '../../terraform/protocol/programs.ts'
+import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
 import {
   isMiseFile,
   listVersionFiles,
@@ -40,6 +41,14 @@ const VERSION_VARIABLES: Readonly<Record<ProgramName, readonly string[]>> = {
   tofu: ['TOFUENV_TOFU_VERSION', 'MISE_OPENTOFU_VERSION', 'ASDF_OPENTOFU_VERSION'],
   terragrunt: ['TG_VERSION', 'MISE_TERRAGRUNT_VERSION', 'ASDF_TERRAGRUNT_VERSION'],
 }
+
+/** With these, mise reads files with other names. */
+const MISE_FILE_VARIABLES = [
+  'MISE_DEFAULT_CONFIG_FILENAME',
+  'MISE_OVERRIDE_CONFIG_FILENAMES',
+  'MISE_DEFAULT_TOOL_VERSIONS_FILENAME',
+  'MISE_OVERRIDE_TOOL_VERSIONS_FILENAMES',
+]
 
 /**
  * Reads the arguments of `install`. A program without a version gets the one from the nearest version file, in `directory` or
@@ -118,19 +127,50 @@ function fromPin(
   throw new CommandError(`${place}: "${text}" is not an exact version; ${remedy}`)
 }
 
-/** All pins, the nearest first. What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
+/** All pins, the nearest first. */
 async function findPins(start: string): Promise<Pin[]> {
+  const directories = listDirectories(start)
+  const env = await findMiseSettings(directories)
   const pins: Pin[] = []
-  for (let directory = start; ; directory = dirname(directory)) {
-    for (const name of listVersionFiles(process.env, (path) => attempt(() => readdirSync(join(directory, path))))) {
+  for (const directory of directories) {
+    for (const name of listVersionFiles(env, (path) => attempt(() => readdirSync(join(directory, path))))) {
       const file = join(directory, name)
-      if (!existsSync(file)) continue
-      const loaded = await loadText(file)
-      if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
-      for (const pin of parseVersionFile(name, loaded.text))
+      for (const pin of parseVersionFile(name, await readIfPresent(file)))
         pins.push({ ...pin, file, directory, isMise: isMiseFile(name) })
     }
-    const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
-    if (isCheckout || dirname(directory) === directory) return pins
   }
+  return pins
+}
+
+/** What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
+function listDirectories(directory: string): string[] {
+  const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
+  return [directory, ...(isCheckout || dirname(directory) === directory ? [] : listDirectories(dirname(directory)))]
+}
+
+/** The variables that select the files of mise. Its nearest `.miserc.toml` has the default for the environment. */
+async function findMiseSettings(directories: readonly string[]): Promise<NodeJS.ProcessEnv> {
+  const { env } = process
+  const known = listVersionFiles(env, () => undefined)
+  for (const variable of MISE_FILE_VARIABLES) {
+    const other = env[variable]?.split(':').find((name) => name && name !== 'none' && !known.includes(name))
+    if (other)
+      throw new CommandError(
+        `${variable} names ${other}, which install does not read; name a version, as in terraform@1.15.5`,
+      )
+  }
+  if (env.MISE_ENV || env.MISE_PROFILE) return env
+  for (const directory of directories) {
+    const values = [...readTomlValues(await readIfPresent(join(directory, '.miserc.toml')))]
+    const names = values.filter(({ key }) => key.join() === 'env').map(({ text }) => text)
+    if (names.length > 0) return { MISE_ENV: names.join() }
+  }
+  return env
+}
+
+async function readIfPresent(file: string): Promise<string> {
+  if (!existsSync(file)) return ''
+  const loaded = await loadText(file)
+  if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
+  return loaded.text
 }

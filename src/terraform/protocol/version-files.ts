@@ -1,8 +1,15 @@
-import { PROGRAMS, type Program, parseExactVersion } from './programs.ts'
+import { PROGRAMS, type Program, type ProgramName, parseExactVersion } from './programs.ts'
 import { readTomlValues } from './toml-values.ts'
 import type { Version } from './versions/version.ts'
 
 const TOOL_VERSIONS = '.tool-versions'
+/** The files of tfswitch and tgswitch, which tenv reads too. */
+const SWITCH_FILES: Readonly<Partial<Record<ProgramName, string>>> = {
+  terraform: '.tfswitchrc',
+  terragrunt: '.tgswitchrc',
+}
+/** A package in a language's registry may have the name of a program, but has versions of its own. */
+const LANGUAGE_PACKAGE = /^(?:npm|pipx|cargo|gem):/
 const MISE_STEMS = [
   '.mise',
   'mise',
@@ -30,7 +37,7 @@ export interface PinnedProgram {
  * @param list gives the names in a subdirectory, if it exists
  */
 export function listVersionFiles(
-  { MISE_ENV = '' }: NodeJS.ProcessEnv,
+  { MISE_PROFILE = '', MISE_ENV = MISE_PROFILE }: NodeJS.ProcessEnv,
   list: (path: string) => string[] | undefined,
 ): string[] {
   const environments = MISE_ENV.split(',').filter(Boolean).reverse()
@@ -38,6 +45,7 @@ export function listVersionFiles(
   const fragments = (list(MISE_FRAGMENTS) ?? []).map((name) => `${MISE_FRAGMENTS}/${name}`)
   return [
     ...Object.values(PROGRAMS).map(versionFileOf),
+    ...Object.values(SWITCH_FILES),
     ...suffixes.flatMap((suffix) => MISE_STEMS.map((stem) => `${stem}${suffix}.toml`)),
     ...fragments.filter(isMiseFile).sort().reverse(),
     TOOL_VERSIONS,
@@ -49,7 +57,9 @@ export function parseVersionFile(path: string, content: string): PinnedProgram[]
   const tools = isMiseFile(path) ? readMiseTools(content) : readTools(path.slice(path.lastIndexOf('/') + 1), content)
   return Object.values(PROGRAMS).flatMap((program) => {
     // mise also names a tool by its source and options, as in "ubi:opentofu/opentofu[exe=tofu]".
-    const pin = tools.find(({ tool }) => tool.replace(/\[.*/s, '').split(/[:/]/).at(-1) === program.toolName)
+    const pin = tools.find(
+      ({ tool }) => !LANGUAGE_PACKAGE.test(tool) && tool.replace(/\[.*/s, '').split(/[:/]/).at(-1) === program.toolName,
+    )
     if (pin === undefined) return []
     const text = pin.text.slice(0, MAX_LENGTH)
     return { program, line: pin.line, text, version: parseExactVersion(text) }
@@ -81,7 +91,9 @@ function readMiseTools(content: string) {
 }
 
 function readTools(name: string, content: string) {
-  const own = Object.values(PROGRAMS).find((program) => versionFileOf(program) === name)
+  const own = Object.values(PROGRAMS).find((program) =>
+    [versionFileOf(program), SWITCH_FILES[program.name]].includes(name),
+  )
   if (own === undefined && name !== TOOL_VERSIONS) return []
   return content.split('\n').flatMap((written, index) => {
     const bare = written.replace(/#.*/s, '').trim()
