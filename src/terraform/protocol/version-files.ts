@@ -84,10 +84,20 @@ export function versionFileOf({ toolName }: Program): string {
 }
 
 function readMiseTools(content: string) {
-  return [...readTomlValues(content)].flatMap(({ key: [table, tool = '', option = 'version'], text, line }) => {
+  const limitedByOs = new Set<string>()
+  const pins = [...readTomlValues(content)].flatMap(({ key: [table, name = '', option = 'version'], text, line }) => {
+    const tool = name.slice(0, MAX_LENGTH)
+    if (table === 'tools' && option === 'os') limitedByOs.add(tool)
     if (table !== 'tools' || !['version', 'prefix', 'ref', 'path'].includes(option)) return []
-    return { tool: tool.slice(0, MAX_LENGTH), text: option === 'version' ? text : `${option}:${text}`, line }
+    return { tool, text: option === 'version' ? text : `${option}:${text}`, line }
   })
+  // The first of several versions may be for another system.
+  const last = new Map(pins.map(({ tool, text }) => [tool, text]))
+  return pins.map((pin) =>
+    limitedByOs.has(pin.tool) && last.get(pin.tool) !== pin.text
+      ? { ...pin, text: `${pin.text} or another, by os` }
+      : pin,
+  )
 }
 
 function readTools(name: string, content: string) {

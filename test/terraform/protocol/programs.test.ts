@@ -82,6 +82,11 @@ describe('version files', () => {
     expect(read('mise.toml', text)).toEqual([`tofu 1.9.0 in line ${line}`])
   })
 
+  test('mise.toml has no exact version if that depends on the operating system', () => {
+    const text = '[tools]\nopentofu = [{ version = "1.8.0", os = ["macos"] }, { version = "1.9.0", os = ["linux"] }]'
+    expect(read('mise.toml', text)).toEqual(['tofu undefined in line 2'])
+  })
+
   test.each(['latest', 'latest:^1.3', 'min-required', '1.9', '~> 1.9.0'])('"%s" is not an exact version', (text) => {
     expect(read('.terraform-version', text)).toEqual(['terraform undefined in line 1'])
   })
