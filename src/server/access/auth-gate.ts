@@ -111,6 +111,8 @@ export class AuthGate implements Gate {
       // A JWT that is not for us may be for the origin, like any other unknown token.
       if (requiredIdentity || this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED'))
         throw error
+      // Otherwise a key that the mirror could not load yet, or a wrong clock, would silently change a job's policy.
+      if (identities.isUnverifiable(token, error.fields.reason)) throw error
       this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
       const { holder } = error.fields
       if (holder === undefined) return this.anonymous

@@ -14,6 +14,7 @@ const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
 const VERIFY_AGAIN_MS = 3_600_000
 const MAX_SHOWN_CLAIM = 120
+const NO_MATCH = 'its claims match no identity'
 const UNVERIFIED_EMAIL =
   'an identity accepted an unverified email address; add email_verified: true to its claims, or "*" if people cannot choose their address'
 const MISSING_CLAIMS =
@@ -97,9 +98,18 @@ export class Identities {
       throw new MirrorError('TOKEN_EXPIRED', message, { ...(holder && { holder }) })
     }
     const cause = new Error(mismatches.join('; ') || `no identity has the issuer ${redactUrl(issuer).slice(0, 200)}`)
-    if (isValid) reason = 'its claims match no identity'
+    if (isValid) reason = NO_MATCH
     const message = `the JWT was rejected: ${reason}; the operator can find the details in the mirror's log`
     throw new MirrorError('TOKEN_REFUSED', message, { reason, ...(holder && { holder }) }, cause)
+  }
+
+  /** True if a token that `verify` has rejected for this `reason` was meant for an identity, but could not be verified. */
+  isUnverifiable(token: string, reason: string | undefined): boolean {
+    const { iss, aud } = decodeJwt(token)
+    const isForUs = this.#identities.some(
+      ({ config }) => config.issuer === iss && [aud].flat().includes(config.audience),
+    )
+    return isForUs && reason !== NO_MATCH
   }
 
   async #read(token: string, { config, keys }: Identity): Promise<Reading> {
@@ -143,7 +153,7 @@ function describeFailure(error: unknown, { keys }: IdentityConfig): string {
   if (error instanceof errors.JOSEAlgNotAllowed) return 'its algorithm is not asymmetric'
   if (error instanceof errors.JWKSNoMatchingKey) {
     return keys === undefined
-      ? 'its issuer does not publish the key that it names'
+      ? 'its key is not among those that the mirror last loaded from its issuer'
       : 'its key is not in the identity\'s "keys" file, which may be out of date'
   }
   if (!(error instanceof errors.JWTClaimValidationFailed)) return 'its signature is not valid'

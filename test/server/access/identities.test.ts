@@ -65,7 +65,7 @@ describe('the JWT of a job', () => {
     ['no expiry', () => key.jwt({ exp: undefined }), /"exp"/],
     ['a past expiry', () => key.jwt({ exp: inSeconds(-61) }), /has expired/],
     ['a future start', () => key.jwt({ nbf: inSeconds(300) }), /not valid yet/],
-    ['an unknown key', () => new IssuerKey().jwt(), /does not publish the key/],
+    ['an unknown key', () => new IssuerKey().jwt(), /key is not among those/],
     ['the signature of another token', () => `${withoutSignature('RS256')}.${key.jwt().split('.')[2]}`, /signature/],
   ])('is refused with %s, without telling what is expected', async (_, jwt, reason) => {
     const answer = await mirror.index('red/widget', bearer(jwt()))
@@ -96,6 +96,17 @@ describe('the JWT of a job', () => {
     expect(await sees({ aud: 'the origin' })).toEqual([false, false, true])
     expect(own.logText).toContain('it was issued for another audience')
     expect(keyRequests()).toHaveLength(1)
+  })
+
+  test('is rejected instead of anonymous if it is meant for the mirror but cannot be verified', async () => {
+    await using own = await start({ anonymous: 'public' })
+    expect(await ask(own, key.jwt())).toBe('200')
+    origin.fault({ host: ISSUER_HOST }, { status: 500 })
+    const rotated = new IssuerKey()
+    for (const jwt of [rotated.jwt(), rotated.jwt({}, { kid: undefined }), key.jwt({ nbf: inSeconds(300) })])
+      expect(await ask(own, jwt, 'acme/widget')).toBe('401 TOKEN_REFUSED')
+    for (const claims of [{ aud: 'the origin' }, { iss: `${ISSUER}/other` }])
+      expect(await ask(own, rotated.jwt(claims), 'acme/widget')).toBe('200')
   })
 })
 
