@@ -57,12 +57,19 @@ export class Identities {
     if (issuer === undefined) return undefined
     const mismatches: string[] = []
     const missing = new Set<string>()
+    const outages = new Map<string, unknown>()
+    let signer: string | undefined
     let holder: TokenHolder | undefined
     let isValid = false
     let isExpired = false
     let reason = 'its issuer is not configured here'
     for (const { config, keys } of this.#identities.filter(({ config }) => config.issuer === issuer)) {
-      const reading = await this.#read(token, { config, keys })
+      // Kubernetes clusters share an issuer name, and one that is down must not lock out the others.
+      const source = `${config.keysUrl} ${config.address}`
+      if (outages.has(source)) continue
+      const reading = await this.#read(token, { config, keys }).catch((error) => void outages.set(source, error))
+      if (reading === undefined) continue
+      if (reading.payload) signer = source
       holder ??= reading.payload && findHolder(reading.payload)
       if (reading.problem !== undefined) {
         reason = reading.problem
@@ -92,6 +99,8 @@ export class Identities {
       const fault = describeClaim(payload, claim)
       mismatches.push(`${config.name} requires ${claim} to match "${pattern}", but ${fault} for ${holder?.subject}`)
     }
+    const outage = signer === undefined ? [...outages.values()][0] : outages.get(signer)
+    if (outage !== undefined) throw outage
     if (isExpired) {
       const message =
         'the JWT has expired; request a new one right before the command, or have the operator raise "leeway" of the identity'

@@ -143,6 +143,23 @@ describe('stored keys', () => {
     expect(await restarted.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
   })
 
+  test('that are missing for one cluster lock out no other cluster with the same issuer name', async () => {
+    const withKeys = (config: IdentityConfig, known?: KeySet) => {
+      const load = () => Promise.reject(new Error('down'))
+      return { config, keys: new IssuerKeys({ issuer: ISSUER, known, load, now: Date.now, log: silentLog() }) }
+    }
+    const red = withKeys({ ...usual, name: 'red' })
+    const withBlue = (more: object) =>
+      new Identities([red, withKeys({ ...usual, name: 'blue', ...more }, { keys: [jwk] })], Date.now)
+    const clusters = withBlue({ address: 'blue.test:443' })
+    expect(await clusters.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+    const outage = { code: 'ISSUER_UNAVAILABLE' }
+    await expect(clusters.verify(new IssuerKey().jwt())).rejects.toMatchObject(outage)
+    await expect(withBlue({ keys: 'same-issuer.json' }).verify(key.jwt())).rejects.toMatchObject(outage)
+    const team = withKeys({ ...usual, name: 'team', claims: { team: 'x' }, keys: 'same-issuer.json' }, { keys: [jwk] })
+    await expect(new Identities([team, red], Date.now).verify(key.jwt())).rejects.toMatchObject(outage)
+  })
+
   test('of another replica count only while the issuer is down', async () => {
     let inBucket: KeySet | undefined
     const fleet = {
