@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { existsSync, globSync } from 'node:fs'
-import { lchown, readFile, rm, stat } from 'node:fs/promises'
+import { lchown, mkdir, readFile, rm, stat } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
 import { z } from 'zod'
 import { writeAtomically } from '../../base/files/replace-file.ts'
@@ -71,7 +71,10 @@ export class LoginFile {
   /** Keeps other processes from changing the login. Required for `write` and `remove`. */
   lock(): Promise<AsyncDisposable> {
     const signal = AbortSignal.timeout(LOCK_LIMIT_MS)
-    return withStorageErrors('lock', this.#directory, () => lockDirectory(this.#directory, signal))
+    return withStorageErrors('lock', this.#directory, async () => {
+      await createPrivately(this.#directory)
+      return await lockDirectory(this.#directory, signal)
+    })
   }
 
   write(login: StoredLogin): Promise<void> {
@@ -86,6 +89,18 @@ export class LoginFile {
 /** Writes a file that only the owner of its directory can read, even under `sudo` or in a container that mounts it. */
 export async function writePrivately(path: string, text: string): Promise<void> {
   await writeAtomically(path, text, { mode: 0o600 })
+  await inheritOwner(path)
+}
+
+/** As `writePrivately`, for a directory and its missing parents. */
+async function createPrivately(directory: string): Promise<void> {
+  if (existsSync(directory) || directory === dirname(directory)) return
+  await createPrivately(dirname(directory))
+  await mkdir(directory, { recursive: true, mode: 0o700 })
+  await inheritOwner(directory)
+}
+
+async function inheritOwner(path: string): Promise<void> {
   if (process.geteuid?.() !== 0) return
   const { uid, gid } = await stat(dirname(path))
   // Some file systems have no owners to change.
