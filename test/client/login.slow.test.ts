@@ -184,6 +184,7 @@ describe('login', () => {
     await using laptop = await createLaptop(provider, mirror)
     await logIn(laptop)
     await rm(join(laptop.home, '.config/terramirror/logins/default'))
+    await rm(join(loginFiles(laptop)[0] ?? '', '../details.json'))
     await expire(laptop, { kind: undefined, scopes: undefined, parameters: undefined })
     expect(await use(laptop)).toMatchObject({ code: 0 })
     expect((await laptop.terramirror(['logout'])).stderr).toContain("name the mirror's URL")

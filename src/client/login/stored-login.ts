@@ -44,11 +44,14 @@ export function isSameAccount(a: StoredLogin, b: StoredLogin): boolean {
 export class LoginFile {
   readonly path: string
   readonly #directory: string
+  /** A copy of what a renewal by an older release drops from the file. It has no secrets. */
+  readonly #detailsPath: string
 
   constructor(mirror: URL) {
     const name = `${toFileName(mirror.host)}-${hash('sha256', mirror.origin + mirror.pathname).slice(0, 8)}`
     this.#directory = join(findConfigDirectory(), 'logins', name)
     this.path = join(this.#directory, 'login.json')
+    this.#detailsPath = join(this.#directory, 'details.json')
   }
 
   /** How many mirrors with this host name have a login. */
@@ -59,8 +62,8 @@ export class LoginFile {
 
   /** Undefined if there is no login, or if the file is damaged or unreadable, as the home of a container's user may be. */
   async read(): Promise<StoredLogin | undefined> {
-    const text = await readFile(this.path, 'utf8').catch(() => '')
-    return StoredLogin.safeParse(parseJsonObject(text)).data
+    const load = async (path: string) => parseJsonObject(await readFile(path, 'utf8').catch(() => ''))
+    return StoredLogin.safeParse({ ...(await load(this.#detailsPath)), ...(await load(this.path)) }).data
   }
 
   /** Also true for a file that `read` cannot use. */
@@ -78,11 +81,17 @@ export class LoginFile {
   }
 
   write(login: StoredLogin): Promise<void> {
-    return withStorageErrors('write', this.path, () => writePrivately(this.path, JSON.stringify(login)))
+    const { identity, kind, scopes, parameters } = login
+    return withStorageErrors('write', this.path, async () => {
+      await writePrivately(this.path, JSON.stringify(login))
+      await writePrivately(this.#detailsPath, JSON.stringify({ identity, kind, scopes, parameters }))
+    })
   }
 
   remove(): Promise<void> {
-    return withStorageErrors('remove', this.path, () => rm(this.path, { force: true }))
+    return withStorageErrors('remove', this.path, async () => {
+      for (const path of [this.path, this.#detailsPath]) await rm(path, { force: true })
+    })
   }
 }
 
