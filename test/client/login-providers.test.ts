@@ -137,6 +137,16 @@ test('a renewal whose response is lost is repeated at once, while the provider s
   expect(await keepRenewed(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
 })
 
+test('after a failed renewal, other commands use the valid token without waiting for the provider', async () => {
+  const login = { ...(await signIn()), renewAt: 0 }
+  await writeFile(login.file, JSON.stringify(login))
+  habits.discovery = vi.fn(() => ({ issuer: undefined }))
+  const tokens = await Promise.all([1, 2, 3].map(() => keepRenewed(new URL(mirror.url), login)()))
+  expect(tokens).toEqual(Array(3).fill(login.token))
+  await using _idle = await new LoginFile(new URL(mirror.url)).lock()
+  expect(habits.discovery).toHaveBeenCalledOnce()
+})
+
 test('the discovery of a provider may redirect', async () => {
   habits.discovery = vi.fn(() => ({})).mockReturnValueOnce({ error: 'moved', status: 301 })
   expect(await signIn()).toMatchObject({ user: 'alice' })

@@ -1,5 +1,5 @@
 import { MirrorError } from '../../base/errors.ts'
-import { type GetToken, keepValid } from '../token-renewal.ts'
+import { type GetToken, keepValid, RENEW_AGAIN_MS } from '../token-renewal.ts'
 import { holdSignals, waitIfEnding } from './held-signals.ts'
 import { isSameAccount, LoginFile, type StoredLogin } from './stored-login.ts'
 
@@ -26,11 +26,12 @@ async function renew(file: LoginFile, first: StoredLogin, rejected: string | und
   if (!isSameAccount(first, login)) throw new Error('you logged in with another account while this command was running')
   if (Date.now() < login.renewAt && login.token !== rejected) return login
   if (login.refreshToken === undefined) throw new Error('the provider issued no refresh token')
+  // A full disk shows before the refresh token is used up. If the provider hangs, other commands do not queue up to try it.
+  await file.write({ ...login, renewAt: Math.min(Date.now() + RENEW_AGAIN_MS, login.expiresAt) })
   // Loaded here because most commands find a valid token, and should start fast.
   const { OidcProvider } = await import('./oidc-provider.ts')
   const provider = await OidcProvider.discover(login)
-  // The request uses up the refresh token, so neither a full disk nor Ctrl-C may keep its successor from being stored.
-  await file.write(login)
+  // The request uses up the refresh token, so Ctrl-C may not keep its successor from being stored.
   using _signals = holdSignals()
   const { tokens, refreshToken = login.refreshToken } = await provider.refresh(login.refreshToken)
   const token = tokens.find(({ kind }) => kind === (login.kind ?? kind))
