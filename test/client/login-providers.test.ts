@@ -1,10 +1,10 @@
 import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { chown, mkdir, rm, stat, writeFile } from 'node:fs/promises'
+import { chown, mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
 import { afterAll, beforeAll, beforeEach, expect, onTestFinished, test, vi } from 'vitest'
@@ -135,6 +135,16 @@ test('a renewal whose response is lost is repeated at once, while the provider s
   const login = await signIn()
   habits.token = vi.fn(() => ({})).mockReturnValueOnce({ error: 'bad_gateway', status: 502 })
   expect(await keepRenewed(new URL(mirror.url), login)(login.token)).not.toBe(login.token)
+})
+
+test('after a failed renewal, other commands use the valid token without waiting for the provider', async () => {
+  const login = { ...(await signIn()), renewAt: 0 }
+  await writeFile(login.file, JSON.stringify(login))
+  habits.discovery = vi.fn(() => ({ issuer: undefined }))
+  const tokens = await Promise.all([1, 2, 3].map(() => keepRenewed(new URL(mirror.url), login)()))
+  expect(tokens).toEqual(Array(3).fill(login.token))
+  await using _idle = await new LoginFile(new URL(mirror.url)).lock()
+  expect(habits.discovery).toHaveBeenCalledOnce()
 })
 
 test('the discovery of a provider may redirect', async () => {
@@ -276,6 +286,16 @@ test('a renewal that drops a claim moves neither a login nor a running command t
   expect(await findIdentity()).toBe('staff')
 })
 
+test('a login keeps its identity after an older release has renewed it', async () => {
+  await configure({ name: 'team' }, { claims: undefined })
+  const access_token = await sign({ groups: undefined })
+  habits.token = () => ({ access_token })
+  const { file, clientId, audience, renewAt, expiresAt, refreshToken, ca } = await signIn()
+  const older = { issuer, clientId, audience, token: access_token, renewAt, expiresAt, refreshToken, ca }
+  await writeFile(file, JSON.stringify(older))
+  expect(await findIdentity()).toBe('team')
+})
+
 test('a login follows an identity that is renamed, and moves to an earlier one', async () => {
   await configure({ name: 'team' }, {})
   await signIn()
@@ -404,11 +424,15 @@ test('Ctrl-C during a renewal ends the command, and keeps the rotated refresh to
   expect(await file.read()).toMatchObject({ refreshToken: 'second' })
 })
 
-test.runIf(process.geteuid?.() === 0)('a login that root renews still belongs to its user', async () => {
-  const login = await signIn()
-  await chown(dirname(login.file), 65_534, 65_534)
-  await renew(login)
-  expect(await stat(login.file)).toMatchObject({ uid: 65_534 })
+test.runIf(process.geteuid?.() === 0)('a login that root creates or renews still belongs to its user', async () => {
+  const home = join(mirror.folder, 'home')
+  await mkdir(home)
+  await chown(home, 65_534, 65_534)
+  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(home, '.config/terramirror'))
+  onTestFinished(() => void vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.folder, 'user')))
+  await renew(await signIn())
+  for (const name of await readdir(home, { recursive: true }))
+    expect([name, (await stat(join(home, name))).uid]).toEqual([name, 65_534])
 })
 
 test('the device flow outlasts any number of failed polls', async () => {
