@@ -4,6 +4,7 @@ import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import { pinKey } from '../../cache/pins/pinned-item.ts'
 import { originCall } from '../../mirror/call.ts'
 import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
@@ -119,8 +120,9 @@ export class Fetching implements WarmWork {
   /** Marks items as failed that are no longer cached: with too little space, later items evict earlier ones. */
   async checkAll(): Promise<void> {
     const { inventory, repositories } = this.#parts
-    const copies = new Set((await repositories?.all())?.map(({ name }) => name))
-    const listMissing = (): string[] => [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(name))
+    const copies = new Set((await repositories?.all())?.map(({ name }) => pinKey(name)))
+    const listMissing = (): string[] =>
+      [...this.#cached].filter((name) => !inventory.has(name) && !copies.has(pinKey(name)))
     if (listMissing().length === 0) return
     // Only an inventory that was compared with the records can tell what is missing. Unreadable records prevent that.
     if (!(await settledWithin(inventory.whenReconciled(this.signal), INVENTORY_MS)) || this.signal.aborted) return

@@ -110,6 +110,13 @@ test.skipIf(!ready)('warm says that a repository is outside `include`', async ()
   expect(stdout + stderr).toContain('no `include` in the `git`')
 })
 
+test.skipIf(!ready)('warm pins a repository that is cached in another letter case', async () => {
+  await stage.publish('spelled')
+  await run('warm', itemOf('spelled'))
+  await run('warm', itemOf('Spelled'), '--pin', 'spelled')
+  expect(await run('export', stage.newPath(), '--pins=spelled')).toContain('exported 1 item,')
+})
+
 describe.skipIf(!ready)('a sealed mirror', () => {
   async function exportOf(name: string): Promise<string> {
     const file = stage.newPath()
