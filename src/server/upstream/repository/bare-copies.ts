@@ -28,7 +28,7 @@ import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
 import { arePacksWhole } from './pack-check.ts'
 import { RecentResponses } from './recent-responses.ts'
 import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
-import { readRefsDate, writeRefsDate } from './refs-date.ts'
+import { isOlderThanCopy, readRefsDate, writeRefsDate } from './refs-date.ts'
 import { answerUploadPack } from './upload-pack.ts'
 import { fetchWanted, type Wanted } from './wanted-commits.ts'
 
@@ -139,8 +139,7 @@ export class BareCopies implements RepositoryCopies {
     return await withBundleErrors(workspace, 'import', async () => {
       const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
       const copy = this.#directoryOf(address)
-      const seenAt = await readRefsDate(copy)
-      const isOlder = seenAt === undefined || bundle.seenAt === undefined ? undefined : bundle.seenAt < seenAt
+      const isOlder = await isOlderThanCopy(bundle.seenAt, copy)
       // This is the only way to repair a copy of a sealed mirror.
       const merged = (await this.isIntact(address, options)) ? await withNewerRefs(remote, copy, isOlder) : undefined
       const updated = merged

@@ -8,10 +8,20 @@ export async function readRefsDate(copy: string): Promise<number | undefined> {
   return Number(await readFile(join(copy, FILE), 'utf8').catch(() => '')) || undefined
 }
 
-/** A date in the future is not kept, because it would outrank every later export. */
+/**
+ * Whether a bundle saw the origin before a copy did. Undefined if a date is missing, or if only that of the copy is in the
+ * future: it may come from a clock that has been corrected, and must not outrank every later export.
+ */
+export async function isOlderThanCopy(seenAt: number | undefined, copy: string): Promise<boolean | undefined> {
+  const own = await readRefsDate(copy)
+  const now = Date.now()
+  return seenAt === undefined || own === undefined || (own > now && seenAt <= now) ? undefined : seenAt < own
+}
+
+/** Keeps the date as it is, because the clock of an air-gapped server can be far from that of the exporting mirror. */
 export async function writeRefsDate(copy: string, seenAt: number | undefined): Promise<void> {
   const file = join(copy, FILE)
   const forget = () => rm(file, { force: true })
   // A full disk must not fail an update that has succeeded.
-  await (seenAt === undefined ? forget() : writeFile(file, String(Math.min(seenAt, Date.now()))).catch(forget))
+  await (seenAt === undefined ? forget() : writeFile(file, String(seenAt)).catch(forget))
 }

@@ -1,6 +1,6 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { sha256 } from '../../../../src/server/store/digest.ts'
 import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
 import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
@@ -181,6 +181,22 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect(await stage.clone(sealed, 'rewritten')).toBe('# one')
     for (const file of [rebased, bad]) await take(sealed, file)
     expect(await stage.clone(sealed, 'rewritten')).toBe('# rebased')
+  })
+
+  test('an older export moves no branch if the clocks of the two mirrors differ', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('skewed')
+    const exportAhead = async (content: string, hours: number): Promise<string> => {
+      await repository.commit({ 'main.tf': content })
+      const now = Date.now
+      using _clock = vi.spyOn(Date, 'now').mockImplementation(() => now() + hours * 3_600_000)
+      return await exportOf('skewed')
+    }
+    const [old, recent] = [await exportAhead('# old', 1), await exportAhead('# recent', 2)]
+    for (const file of [recent, old]) await take(sealed, file)
+    expect(await stage.clone(sealed, 'skewed')).toBe('# recent')
+    await take(sealed, await exportAhead('# corrected', 0))
+    expect(await stage.clone(sealed, 'skewed')).toBe('# corrected')
   })
 
   test('a default branch, tag or branch that was replaced stays replaced, whatever the order of the imports', async () => {
