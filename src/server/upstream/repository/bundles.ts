@@ -12,7 +12,7 @@ import type { Workspace } from '../module-source/workspace.ts'
 import type { CreatedBundle, IncomingBundle } from '../repository-copies.ts'
 import type { Remote } from './copy-update.ts'
 import { readHead, readRefs, succeeds, writeRefs } from './local-git.ts'
-import { KEPT_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
+import { BUNDLED_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
 import { readRefsDate } from './refs-date.ts'
 
 const FILE = 'repository.bundle'
@@ -30,7 +30,7 @@ export async function createBundle(
   if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
   const seenAt = await readRefsDate(cwd)
   const file = join(git.directory, FILE)
-  await git.run(['bundle', 'create', '--quiet', file, '--branches', '--tags', `--glob=${KEPT_REFS}*`], { cwd })
+  await git.run(['bundle', 'create', '--quiet', file, ...BUNDLED_REFS], { cwd })
   return {
     digest: await digestOf(createReadStream(file)),
     size: (await stat(file)).size,

@@ -5,6 +5,7 @@ import { findRemoteRef } from '../../../terraform/protocol/module-source.ts'
 import { GitObjects } from '../git/git-objects.ts'
 import type { CommitTree } from '../repository-copies.ts'
 import { localEnvironment, localGit } from './local-git.ts'
+import { BUNDLED_REFS } from './refs.ts'
 
 /** Only the names are kept in memory, so sizes do not matter. */
 const LIMITS: ModuleLimits = { files: 200_000, downloadBytes: Infinity, unpackedBytes: Infinity }
@@ -15,8 +16,13 @@ export async function resolveCommit(copy: string, ref: string, signal: AbortSign
     .flat()
     .map((name) => `${name}^{commit}\n`)
     .join('')
-  const found = await localGit(copy, signal).run(['cat-file', '--batch-check=%(objectname)'], { cwd: copy, input })
-  return /^([0-9a-f]+)$/m.exec(found)?.[1]
+  const git = localGit(copy, signal)
+  const found = await git.run(['cat-file', '--batch-check=%(objectname)'], { cwd: copy, input })
+  const commit = /^([0-9a-f]+)$/m.exec(found)?.[1]
+  if (!commit?.startsWith(ref.toLowerCase())) return commit
+  // The commits of a deleted or rebased branch stay in the copy, but neither a clone nor an export has them.
+  const orphan = await git.run(['rev-list', '--max-count=1', commit, '--not', ...BUNDLED_REFS], { cwd: copy })
+  return orphan === '' ? commit : undefined
 }
 
 /** As `RepositoryCopies.open`, for the repository in a directory. */

@@ -30,6 +30,9 @@ const RELEASE = /\d+[._-]\d+[._-]\d+/
 /** Holds commits that were fetched by their ids, so that bundles have them. Clients do not see these refs. */
 export const KEPT_REFS = 'refs/kept/'
 
+/** The arguments of git that select the refs of a bundle. */
+export const BUNDLED_REFS = ['--branches', '--tags', `--glob=${KEPT_REFS}*`] as const
+
 /** Reads the output of `git ls-remote --symref` or `git show-ref --dereference`. */
 export function parseRefs(text: string): Refs {
   const [, head] = /^ref: (\S+)\tHEAD$/m.exec(text) ?? []

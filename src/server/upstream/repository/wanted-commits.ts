@@ -1,6 +1,6 @@
 import { isFullCommitId } from '../../../terraform/protocol/repository-address.ts'
 import { fetchObjects, isMissingCommit, type Remote } from './copy-update.ts'
-import { listRefs, writeRefs } from './local-git.ts'
+import { listRefs, succeeds, writeRefs } from './local-git.ts'
 import { KEPT_REFS, parseOtherRefs } from './refs.ts'
 
 /** What to fetch besides branches and tags. */
@@ -28,9 +28,13 @@ export async function fetchWanted(
   const fetched = new Map<string, string>()
   for (const name of wanted) {
     const [ref, id] = isFullCommitId(name) ? [KEPT_REFS + name, name] : [name, listed.get(name)]
-    if (id === undefined || own.get(ref) === id || !(allowsUnlisted || listedIds.has(id))) continue
+    if (id === undefined || own.get(ref) === id) continue
+    // The copy may have the commit from a deleted branch, even if the remote no longer hands it out.
+    const walk = ['rev-list', '--quiet', '--objects', `${id}^{commit}`, '--not', '--all']
+    const isHere = await succeeds(remote.git.run(walk, { cwd }))
+    if (!(isHere || allowsUnlisted || listedIds.has(id))) continue
     try {
-      await fetchObjects(remote, cwd, new Set([id]))
+      if (!isHere) await fetchObjects(remote, cwd, new Set([id]))
       fetched.set(ref, id)
     } catch (error) {
       if (!isMissingCommit(error)) throw error

@@ -199,6 +199,20 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect(await stage.clone(sealed, 'skewed')).toBe('# corrected')
   })
 
+  test('gets a warmed commit whose branch was deleted after it was cached', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('squashed')
+    repository.git('checkout', '--quiet', '-b', 'feature')
+    await repository.commit({ 'main.tf': '# feature' })
+    const source = `${itemOf('squashed')}?ref=${repository.git('rev-parse', 'HEAD')}`
+    repository.git('checkout', '--quiet', 'main')
+    await run('warm', '--module', source)
+    repository.git('branch', '-D', 'feature')
+    await run('warm', '--module', source)
+    await take(sealed, await exportOf('squashed'))
+    expect(await operate(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
+  })
+
   test('a default branch, tag or branch that was replaced stays replaced, whatever the order of the imports', async () => {
     await using sealed = await stage.start({ mode: 'sealed' })
     const repository = await stage.publish('rebranded')
