@@ -1,6 +1,6 @@
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { sha256 } from '../../../../src/server/store/digest.ts'
 import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
 import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
@@ -110,6 +110,13 @@ test.skipIf(!ready)('warm says that a repository is outside `include`', async ()
   expect(stdout + stderr).toContain('no `include` in the `git`')
 })
 
+test.skipIf(!ready)('warm pins a repository that is cached in another letter case', async () => {
+  await stage.publish('spelled')
+  await run('warm', itemOf('spelled'))
+  await run('warm', itemOf('Spelled'), '--pin', 'spelled')
+  expect(await run('export', stage.newPath(), '--pins=spelled')).toContain('exported 1 item,')
+})
+
 describe.skipIf(!ready)('a sealed mirror', () => {
   async function exportOf(name: string): Promise<string> {
     const file = stage.newPath()
@@ -174,6 +181,36 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     expect(await stage.clone(sealed, 'rewritten')).toBe('# one')
     for (const file of [rebased, bad]) await take(sealed, file)
     expect(await stage.clone(sealed, 'rewritten')).toBe('# rebased')
+  })
+
+  test('an older export moves no branch if the clocks of the two mirrors differ', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('skewed')
+    const exportAhead = async (content: string, hours: number): Promise<string> => {
+      await repository.commit({ 'main.tf': content })
+      const now = Date.now
+      using _clock = vi.spyOn(Date, 'now').mockImplementation(() => now() + hours * 3_600_000)
+      return await exportOf('skewed')
+    }
+    const [old, recent] = [await exportAhead('# old', 1), await exportAhead('# recent', 2)]
+    for (const file of [recent, old]) await take(sealed, file)
+    expect(await stage.clone(sealed, 'skewed')).toBe('# recent')
+    await take(sealed, await exportAhead('# corrected', 0))
+    expect(await stage.clone(sealed, 'skewed')).toBe('# corrected')
+  })
+
+  test('gets a warmed commit whose branch was deleted after it was cached', async () => {
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const repository = await stage.publish('squashed')
+    repository.git('checkout', '--quiet', '-b', 'feature')
+    await repository.commit({ 'main.tf': '# feature' })
+    const source = `${itemOf('squashed')}?ref=${repository.git('rev-parse', 'HEAD')}`
+    repository.git('checkout', '--quiet', 'main')
+    await run('warm', '--module', source)
+    repository.git('branch', '-D', 'feature')
+    await run('warm', '--module', source)
+    await take(sealed, await exportOf('squashed'))
+    expect(await operate(sealed, 'warm', '--module', source)).toMatchObject({ code: 0 })
   })
 
   test('a default branch, tag or branch that was replaced stays replaced, whatever the order of the imports', async () => {
