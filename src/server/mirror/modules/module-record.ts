@@ -22,6 +22,8 @@ const moduleState = z.object({
   /** The directory of the module inside the archive; empty for the root. */
   subfolder: z.string(),
   cachedAt: z.string(),
+  /** For an imported state: when the first mirror got it from the origin. */
+  fetchedAt: z.string().optional(),
 })
 /** One state of a module version's files, and where it came from. */
 export type ModuleState = z.infer<typeof moduleState>

@@ -265,7 +265,9 @@ describe('what one mirror exports', () => {
     await using inside = await startSealed()
     const outcomes: string[] = []
     for (const path of [...exports, ...exports]) outcomes.push(...Object.values(await importInto(inside, path)))
-    expect(outcomes).toEqual(['done', 'done', 'held', 'held'])
+    await using newestFirst = await startSealed()
+    for (const path of exports.toReversed()) outcomes.push(...Object.values(await importInto(newestFirst, path)))
+    expect(outcomes).toEqual(['done', 'done', 'held', 'held', 'done', 'held'])
   })
 
   const flipBytes = async (path: string) => {

@@ -68,7 +68,8 @@ async function takeModule(
   const { source, subfolder, revision } = exported
   const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
   using kept = new DisposableStack()
-  const state = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, kept, signal })
+  const packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, kept, signal })
+  const state = { ...packed, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
   const recorded = await moduleRecorder.keep(id, { spelling, tieOrder, state, before, earlier: statesOf(before) })
   // Another replica may have been first.
   assertUnchanged(id, recorded.state, state)
@@ -76,6 +77,11 @@ async function takeModule(
 }
 
 /** True for an earlier state of a branch. An old export must not replace a newer state. */
-function isOutdated({ revision }: ModuleState, { earlier }: ModuleRecord): boolean {
-  return earlier.some((state) => isDeepStrictEqual(state.revision, revision))
+function isOutdated(
+  { revision, cachedAt, fetchedAt = cachedAt }: ModuleState,
+  { state, earlier }: ModuleRecord,
+): boolean {
+  const isBranch = state.revision.kind === 'commit' && state.revision.moving
+  if (isBranch && state.fetchedAt !== undefined) return fetchedAt < state.fetchedAt
+  return earlier.some((each) => isDeepStrictEqual(each.revision, revision))
 }
