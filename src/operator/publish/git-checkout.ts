@@ -1,6 +1,8 @@
 import { execFile } from 'node:child_process'
 import { existsSync } from 'node:fs'
-import { join } from 'node:path'
+import { mkdtempDisposable } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join, resolve } from 'node:path'
 import { promisify } from 'node:util'
 
 /** What git knows about a directory, including its submodules. Paths are relative to that directory. */
@@ -24,40 +26,59 @@ export interface Checkout {
   readonly converted: readonly string[]
 }
 
-export const NO_GIT = 'git is not installed'
+interface Place {
+  readonly cwd: string
+  readonly env?: NodeJS.ProcessEnv
+}
 
 const LIMIT_MS = 120_000
 const MAX_OUTPUT_BYTES = 200_000_000
 const SUBMODULE_MODE = '160000'
 
 /** @throws Error with git's reason, if git is missing or does not read the repository */
-export async function readCheckout(directory: string): Promise<Checkout> {
-  const index = await git(directory, ['ls-files', '--stage', '-v'])
+export function readCheckout(directory: string): Promise<Checkout> {
+  return readIndex({ cwd: directory }, readCheckout)
+}
+
+/**
+ * Git refuses another user's checkout, as in a container job, because its configuration can run programs. This reads only the
+ * index, from an empty repository, so `changed` and `converted` are empty. Throws as `readCheckout`.
+ */
+export async function readUntrustedCheckout(directory: string, workTree = directory): Promise<Checkout> {
+  await using empty = await mkdtempDisposable(join(tmpdir(), 'terramirror-git-'))
+  await run({ cwd: empty.path }, ['init', '--bare', '--template='])
+  const own = await run({ cwd: empty.path }, ['rev-parse', '--resolve-git-dir', resolve(workTree, '.git')])
+  const env = { GIT_DIR: empty.path, GIT_WORK_TREE: resolve(workTree), GIT_INDEX_FILE: join(own.trimEnd(), 'index') }
+  return await readIndex({ cwd: directory, env }, readUntrustedCheckout)
+}
+
+async function readIndex(place: Place, readSubmodule: (directory: string) => Promise<Checkout>): Promise<Checkout> {
+  const index = await git(place, ['ls-files', '--stage', '-v'])
   const pathOf = (line: string): string => line.slice(line.indexOf('\t') + 1)
   // A line is `STATUS MODE OBJECT STAGE\tPATH`.
   const matching = (pattern: RegExp): string[] => [...new Set(index.filter((line) => pattern.test(line)).map(pathOf))]
   const checkout = {
     tracked: [] as string[],
-    untracked: await git(directory, ['ls-files', '--others', '--exclude-standard']),
+    untracked: await git(place, ['ls-files', '--others', '--exclude-standard']),
     // This fails before the first commit.
-    changed: await git(directory, ['diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--']).catch(
+    changed: await git(place, ['diff', '--name-only', '--relative', '--ignore-submodules', 'HEAD', '--']).catch(
       (): string[] => [],
     ),
-    filtered: await findFiltered(directory, index.map(pathOf)),
+    filtered: await findFiltered(place, index.map(pathOf)),
     overlooked: matching(/^[hsS] /),
     conflicted: matching(/^M /i),
     executables: matching(/^. 100755 /),
     links: matching(/^. 120000 /),
-    converted: (await git(directory, ['ls-files', '--eol']).catch((): string[] => []))
+    converted: (await git(place, ['ls-files', '--eol']).catch((): string[] => []))
       .filter((line) => /^i\/lf +w\/crlf +(?![^\t]*eol=crlf)/.test(line))
       .map(pathOf),
   }
   for (const line of index) {
     const path = pathOf(line)
     if (!line.startsWith(SUBMODULE_MODE, 2)) checkout.tracked.push(path)
-    else if (!existsSync(join(directory, path, '.git'))) checkout.tracked.push(`${path}/`)
+    else if (!existsSync(join(place.cwd, path, '.git'))) checkout.tracked.push(`${path}/`)
     else {
-      const inner = await readCheckout(join(directory, path))
+      const inner = await readSubmodule(join(place.cwd, path))
       for (const key of Object.keys(inner) as (keyof Checkout)[]) {
         checkout[key] = checkout[key].concat(inner[key].map((each) => `${path}/${each}`))
       }
@@ -69,30 +90,34 @@ export async function readCheckout(directory: string): Promise<Checkout> {
 /** The files that differ between the last commit and a version's tag. None if there is no such tag. */
 export async function findChangesSinceTag(directory: string, version: string): Promise<string[]> {
   const since = (tag: string) =>
-    git(directory, ['diff', '--name-only', '--no-renames', `refs/tags/${tag}`, 'HEAD', '--'])
+    git({ cwd: directory }, ['diff', '--name-only', '--no-renames', `refs/tags/${tag}`, 'HEAD', '--'])
   return await since(`v${version}`)
     .catch(() => since(version))
     .catch(() => [])
 }
 
-async function findFiltered(directory: string, paths: readonly string[]): Promise<string[]> {
+async function findFiltered(place: Place, paths: readonly string[]): Promise<string[]> {
   // Three fields for each path: the path, the attribute, and its value.
-  const fields = await git(directory, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
+  const fields = await git(place, ['check-attr', '--stdin', 'filter'], paths.join('\0'))
   return paths.filter((_, index) => !/^(?:unspecified|unset|lfs|)$/.test(fields[3 * index + 2] ?? ''))
 }
 
-async function git(cwd: string, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
+async function git(place: Place, [command = '', ...args]: readonly string[], input = ''): Promise<string[]> {
+  return (await run(place, [command, '-z', ...args], input)).split('\0').slice(0, -1)
+}
+
+async function run({ cwd, env: added }: Place, args: readonly string[], input = ''): Promise<string> {
   // Git sets these for its hooks. They would make it take `cwd` for the top of the repository.
   const { GIT_DIR, GIT_WORK_TREE, GIT_INDEX_FILE, ...env } = process.env
   try {
-    const options = { cwd, env, timeout: LIMIT_MS, maxBuffer: MAX_OUTPUT_BYTES }
-    const running = promisify(execFile)('git', [command, '-z', ...args], options)
+    const options = { cwd, env: { ...env, ...added }, timeout: LIMIT_MS, maxBuffer: MAX_OUTPUT_BYTES }
+    const running = promisify(execFile)('git', args, options)
     // If git ends early, its own error says why.
     running.child.stdin?.on('error', () => undefined).end(input)
-    return (await running).stdout.split('\0').slice(0, -1)
+    return (await running).stdout
   } catch (cause) {
     const { code, stderr, message } = cause as NodeJS.ErrnoException & { stderr?: string }
-    const reason = code === 'ENOENT' ? NO_GIT : (stderr || message).trim().replaceAll(/\s+/g, ' ')
+    const reason = code === 'ENOENT' ? 'git is not installed' : (stderr || message).trim().replaceAll(/\s+/g, ' ')
     throw new Error(reason, { cause })
   }
 }

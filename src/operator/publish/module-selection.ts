@@ -6,7 +6,7 @@ import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, findChangesSinceTag, NO_GIT, readCheckout } from './git-checkout.ts'
+import { type Checkout, findChangesSinceTag, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
 import type { ModuleEntry, ModuleSource } from './module-source.ts'
 import { reading } from './release.ts'
@@ -50,7 +50,6 @@ interface GitView {
   /** As `findChangesSinceTag` returns them. */
   readonly sinceTag?: readonly string[]
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
-  readonly errors?: readonly string[]
   readonly warnings: readonly string[]
 }
 
@@ -101,7 +100,6 @@ export async function selectFiles(
     entries: git.checkout ? await asInGit(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
-      ...(git.errors ?? []),
       ...naming(
         'These tracked files are not checked out (see git submodule update --init, git sparse-checkout disable, or --exclude)',
         published(absent),
@@ -165,18 +163,22 @@ async function queryGit(source: ModuleSource, version: string): Promise<GitView>
   }
   if (local.workTree === undefined) return await byIgnoreFiles()
   const consequence = 'so only .gitignore decides what is left out'
-  const checkout = await readCheckout(local.top).catch((error: Error) => error)
+  const unchecked: string[] = []
+  const checkout = await readCheckout(local.top)
+    .catch((error: Error) => {
+      if (!error.message.includes('safe.directory')) throw error
+      unchecked.push(`Uncommitted changes, tags and line endings were not checked: ${error.message}`)
+      return readUntrustedCheckout(local.top, local.workTree)
+    })
+    .catch((error: Error) => error)
   if (checkout instanceof Error) {
-    const problem = `Git cannot list the files, ${consequence}: ${checkout.message}`
-    // Git refuses another user's checkout, as in a container job. Its untracked and decrypted files would be published.
-    return checkout.message === NO_GIT
-      ? await byIgnoreFiles(problem)
-      : { ...(await byIgnoreFiles()), errors: [problem] }
+    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
   // In a monorepo, a tag with this number may belong to something else.
   const sinceTag = local.top === local.workTree ? await findChangesSinceTag(local.top, version) : []
-  return { ...viewOfCheckout(checkout), checkout, sinceTag }
+  const view = viewOfCheckout(checkout)
+  return { ...view, checkout, sinceTag, warnings: [...unchecked, ...view.warnings] }
 }
 
 function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {

@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { chmod, rm, symlink } from 'node:fs/promises'
+import { chmod, readdir, rm, symlink } from 'node:fs/promises'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -86,17 +86,21 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
   })
 
-  test('is rejected if git refuses to read the checkout', async () => {
-    const directory = await checkout({ 'main.tf': TF })
-    const asOtherUser = {
-      GIT_TEST_ASSUME_DIFFERENT_OWNER: '1',
-      GIT_CONFIG_GLOBAL: '/dev/null',
-      GIT_CONFIG_NOSYSTEM: '1',
-    }
-    expect(await preview([directory, NETWORK, '1.0.0'], asOtherUser)).toMatchObject({
-      code: 2,
+  test("that belongs to another user has only its tracked files, and runs none of that user's programs", async () => {
+    const top = await checkout({ 'net/main.tf': TF, 'net/key.pem': '' }, { 'net/token.json': '' })
+    const directory = join(top, 'net')
+    git(top, '-c', 'protocol.file.allow=always', 'submodule', 'add', await checkout({ 'a.txt': '' }), 'net/lib')
+    await write(directory, { 'lib/token.json': '' })
+    git(top, 'config', 'core.fsmonitor', `touch '${top}/ran' #`)
+    const env = { GIT_TEST_ASSUME_DIFFERENT_OWNER: '1', GIT_CONFIG_GLOBAL: '/dev/null', GIT_CONFIG_NOSYSTEM: '1' }
+    expect(await preview([directory, NETWORK, '1.0.0'], env)).toMatchObject({
+      code: 0,
+      files: ['key.pem', 'lib/a.txt', 'main.tf'],
       stderr: expect.stringContaining('safe.directory'),
     })
+    await write(top, { '.gitattributes': '*.pem filter=git-crypt\n' })
+    expect((await preview([directory, NETWORK, '1.0.0'], env)).stderr).toMatch(/decrypted.*: key\.pem/)
+    expect(await readdir(top)).not.toContain('ran')
   })
 
   test('has the line endings that git has, unless .gitattributes asks for CRLF', async () => {
