@@ -16,7 +16,8 @@ Examples:
   terramirror exec --record used.txt -- terragrunt run --all init
 
 Credentials, in order of precedence:
-  --token-file, TERRAMIRROR_TOKEN, "terramirror login", the OIDC token of a GitHub Actions job
+  --token-file, TERRAMIRROR_TOKEN, "terramirror login", the OIDC token of a GitHub Actions job,
+  Terraform's own token for the mirror's host
 
 Exit codes:
   the command's own   1 usage error, or the mirror cannot be used   126 the command cannot be run   127 it was not found
@@ -40,7 +41,7 @@ export function defineExec(command: Command): void {
       collect,
       [],
     )
-    .option('--no-prepare', 'do not unpack the locked providers before an init')
+    .option('--no-prepare', 'do not unpack providers before an init')
     .addOption(
       new Option('--link-mode <mode>', 'how prepared providers get into .terraform: link (the default) or copy').env(
         'TERRAMIRROR_LINK_MODE',

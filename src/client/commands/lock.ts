@@ -116,6 +116,8 @@ async function printResults(results: readonly LockResult[], platforms: readonly 
   }
   const { size } = new Set(results.flatMap(({ unverified }) => unverified))
   if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
+  if (results.some(({ status }) => status === 'incomplete'))
+    note('To add the missing hashes, run this command without --check.')
   const counts = [...Map.groupBy(results, ({ status }) => status)].map(([status, { length }]) => `${length} ${status}`)
   const files = pluralize(results.length, 'lock file')
   await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)

@@ -39,6 +39,7 @@ const RENAMED: Readonly<Record<string, string>> = {
   'docs/git-sandbox.md': 'docs/security.md#git-sandbox',
   'docs/glossary.md': 'docs/internals/README.md#terms-in-the-source',
   'docs/image.md': 'docs/install.md#container-image',
+  'docs/internals/': 'docs/internals/README.md',
   'docs/lock.md': 'docs/laptop.md#complete-lock-files-for-several-platforms',
   'docs/login.md': 'docs/laptop.md#2-sign-in',
   'docs/modules.md': 'docs/origins.md#registry-modules',

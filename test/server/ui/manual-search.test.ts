@@ -12,6 +12,10 @@ test.each([
   ['--strict', /--strict/],
   ['x509 unknown authority', /x509: certificate signed by unknown authority/],
   ['how do I back up', /^Back ?up/],
+  ['roll back', /^Roll back/],
+  ['clear the cache', /terramirror purge/],
+  ['block a version', /^Policies/],
+  ['allowlist', /^Policies/],
   ['terragrunt', /^Terragrunt/],
   ['airgap', /air-gapped/i],
 ])('one of the first three results for "%s" has the answer', async (query, answer) => {
