@@ -11,7 +11,7 @@ import { PackageItems } from '../../src/server/mirror/providers/package-items.ts
 import { Stock, type StockQuery } from '../../src/server/operations/stock.ts'
 import { openDataDirectory } from '../../src/server/store/disk/data-directory.ts'
 import { PackageHasher } from '../../src/terraform/verify/h1-worker.ts'
-import { describingKinds } from '../server/cache/inventory/stock-fixture.ts'
+import { createHolds, describingKinds } from '../server/cache/inventory/stock-fixture.ts'
 import type { BenchMirror } from './bench-mirror.ts'
 import { fillDataFolder } from './fill-data-folder.ts'
 import { Rounds, spreadOf } from './rounds.ts'
@@ -87,7 +87,7 @@ async function measurePages(dataDir: string): Promise<Row[]> {
   await using hasher = new PackageHasher()
   const inventory = new Inventory({ log, journal: await folder.openJournal('inventory') })
   const cachedProviders = new CachedProviders(folder.records, inventory, log)
-  const modules = new CachedModules(folder.records, inventory, log)
+  const modules = new CachedModules({ ...folder, inventory, holds: createHolds(inventory, folder.blobs), log })
   const hashes = new PackageHashes({ records: folder.records, blobs: folder.blobs, hasher, log })
   const usage = { of: () => ({ lastUsedAt: undefined, hits: 0 }) }
   const kinds = describingKinds({ cachedProviders, modules, hashes, read: async () => null })

@@ -3,11 +3,10 @@ import type { Addresses, ItemAddress, ItemKind } from '../../terraform/protocol/
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import type { ItemRemoval } from '../cache/inventory/item-removal.ts'
-import type { PendingBlobs } from '../cache/inventory/pending-blobs.ts'
 import type { MirrorObserver } from '../cache/observer.ts'
 import type { Sources } from '../mirror/upstreams.ts'
 import type { Part } from '../operations/kinds/kind.ts'
-import type { BlobLeases } from '../store/blob-leases.ts'
+import type { BlobHolds } from '../store/blob-holds.ts'
 import type { BlobStore } from '../store/blob-store.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
@@ -21,8 +20,7 @@ export interface FleetParts {
   /** How long responses of origins stay fresh. Milliseconds. */
   readonly freshForMs: number
   readonly blobs: BlobStore
-  readonly pending: PendingBlobs
-  readonly leases: BlobLeases
+  readonly holds: BlobHolds
   /** A replica keeps what it knows as pinned, even if one that lacked the pin has purged it. */
   readonly pins: { isPinned(item: string): boolean }
   /** By item name. An older replica can put such a version into the bucket again, from its directory or an import. */

@@ -7,7 +7,8 @@ import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId, parseItemName } from '../cache/item-name.ts'
 import type { CachedModules } from '../mirror/modules/cached-modules.ts'
 import { isChanged } from '../mirror/modules/module-change.ts'
-import { ModuleRecord, moduleItem, statesOf } from '../mirror/modules/module-record.ts'
+import type { ModuleOffer } from '../mirror/modules/module-fleet.ts'
+import { ModuleRecord, statesOf } from '../mirror/modules/module-record.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
@@ -65,15 +66,12 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** As `FleetModules.keep`. `requestedAt` is when the first try began, as `performance.now()`. */
-  keep(
-    id: ModuleId,
-    record: ModuleRecord,
-    { before, requestedAt }: { before: ModuleRecord | undefined; requestedAt: number },
-  ): Promise<ModuleRecord> {
+  keep(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
     const change = (current: SharedModule | undefined) => {
       assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
+      assertWanted()
       return succeed(current, record, before)
     }
     return this.#inTurn(id, async () => {
@@ -177,12 +175,14 @@ export class ModuleSync implements ChangeFollower {
   }
 
   async #copy(id: ModuleId, record: ModuleRecord, also?: Sha256): Promise<ModuleRecord | undefined> {
-    const { store, cachedModules, pending, rememberVersions } = this.#parts
+    const { store, cachedModules, holds, rememberVersions } = this.#parts
     const digests = statesOf(record).map(({ digest }) => digest)
-    using _kept = await pending.keep(digests)
+    await using held = new AsyncDisposableStack()
+    for (const digest of digests) held.use(await holds.hold(digest, 'recording'))
     if (!(await store.blobs.download(record.state.digest))) return undefined
     if (also !== undefined && digests.includes(also)) await store.blobs.download(also)
-    if (!isDeepStrictEqual(await cachedModules.find(id), record)) await cachedModules.save(id, record)
+    using version = await cachedModules.lock(id)
+    if (version.items.length === 0 || !isDeepStrictEqual(version.recalled, record)) await version.save(record)
     rememberVersions({ kind: 'module', address: id.address })
     return record
   }
@@ -193,16 +193,15 @@ export class ModuleSync implements ChangeFollower {
     const name = formatModuleName(id)
     const own = await cachedModules.recall(id)
     if (own === undefined) return true
-    if (purged && this.#parts.pins.isPinned(name) && (await cachedModules.find(id)) !== undefined) return true
-    if (purged) await removal.remove(moduleItem(name, own))
+    const item = { kind: 'module', ...id } as const
+    if (purged && (await removal.removeVersion(item, 'purged', { forget: false })).pinned.length > 0) return true
     if (record !== null && !isChanged(own.state, record.state)) {
       // A branch has moved, or the same files were packed differently.
       if (!purged && own.state.digest !== record.state.digest) await this.#copy(id, record)
       return true
     }
     if (overrules) {
-      await removal.remove(moduleItem(name, own))
-      await cachedModules.forget(id)
+      await removal.removeVersion(item, 'invalid', { forget: true })
       return true
     }
     observer.releaseChanged(name)

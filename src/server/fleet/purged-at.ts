@@ -1,5 +1,5 @@
 import { z } from 'zod'
-import { MirrorError } from '../../base/errors.ts'
+import { purgedMeanwhile } from '../mirror/upstreams.ts'
 import type { Bucket } from '../store/bucket/bucket.ts'
 
 /** Replicas know the clock of the bucket only to a second. */
@@ -18,7 +18,5 @@ export function assertRequestedSincePurge(
   { purgedAt = 0, requestedAt }: { purgedAt: number | undefined; requestedAt: number },
   bucket: Pick<Bucket, 'now'>,
 ): void {
-  if (bucket.now() - purgedAt + CLOCK_ERROR_MS >= performance.now() - requestedAt) return
-  const message = `${item} was purged while this request was waiting; request it again if you still need it`
-  throw new MirrorError('ITEM_PURGED', message, { item })
+  if (bucket.now() - purgedAt + CLOCK_ERROR_MS < performance.now() - requestedAt) throw purgedMeanwhile(item)
 }

@@ -34,7 +34,7 @@ export interface ReleaseSyncParts extends FleetParts {
   /** Uploads a cached archive in the background. */
   readonly resumeUpload: (id: PackageId) => void
   /** A function, because `Releases` is made of the fleet too. */
-  readonly releases: () => Pick<Releases, 'adopt' | 'forget'>
+  readonly releases: () => Pick<Releases, 'adopt'>
 }
 
 type Change = (shared: SharedRelease | undefined, cached: CachedVersion) => Promise<SharedRelease | undefined>
@@ -221,16 +221,17 @@ export class ReleaseSync implements ChangeFollower {
     const name = formatReleaseName(id)
     this.#stored.set(name, shared === undefined ? [] : storedPlatforms(shared))
     if (shared === undefined || (shared.release && (await this.#parts.isUnpublished(name)))) return
-    await releases().adopt(id, (cached) => planAdoption(cached, shared))
-    const cached = await cachedProviders.find(id)
-    const isPinned = (platform: string): boolean => this.#parts.pins.isPinned(`${name} ${platform}`)
-    const isProtected = !shared.overrulesPins && [...cached.archives.keys()].some(isPinned)
-    const isForgotten = shared.release === null && !isProtected && isOverruled(cached, shared)
+    using version = await cachedProviders.lock(id)
+    const adoption = planAdoption(version.cached, shared)
+    if (adoption !== undefined) await releases().adopt(version, adoption)
+    const { cached } = version
+    const isForgotten = shared.release === null && isOverruled(cached, shared)
+    const reason = isForgotten && shared.overrulesPins ? 'invalid' : 'purged'
     for (const [platform, archive] of cached.archives) {
-      if (isForgotten || (shared.archives[platform]?.state === 'purged' && !isPinned(platform)))
-        await removal.remove(packageItem(`${name} ${platform}`, archive))
+      if (isForgotten || shared.archives[platform]?.state === 'purged')
+        await removal.removeFrom(version, packageItem(`${name} ${platform}`, archive), reason)
     }
-    if (isForgotten) await releases().forget(id, () => cachedProviders.deleteVersion(id, { forget: true }))
+    if (isForgotten && version.items.length === 0) await version.clear({ forget: true })
     const conflict = findConflict(cached, shared)
     if (conflict === undefined) return
     observer.releaseChanged(name)

@@ -67,12 +67,12 @@ export class SharedArchives implements FleetArchives {
   }
 
   async #upload(id: PackageId): Promise<void> {
-    const { store, cachedProviders, leases, releaseBlob, rememberVersions } = this.#parts
+    const { store, cachedProviders, holds, releaseBlob, rememberVersions } = this.#parts
     const platform = formatPlatform(id.platform)
     const digest = (await cachedProviders.find(id)).archives.get(platform)?.digest
     if (digest === undefined) return
     rememberVersions({ kind: 'provider', address: id.address })
-    using _notEvicted = await leases.lease(digest)
+    await using _notEvicted = await holds.hold(digest, 'reading')
     const shared = await this.#sync.exchange(id)
     const state = shared?.archives[platform]?.state
     if (shared?.release?.platforms[platform]?.digest !== digest || state === 'purged') return

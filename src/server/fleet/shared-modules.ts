@@ -3,7 +3,7 @@ import { LRUCache } from 'lru-cache'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatModuleName, type ModuleId } from '../cache/item-name.ts'
 import { chooseFailure } from '../mirror/fleet-failure.ts'
-import type { FleetModules, OriginFetch } from '../mirror/modules/module-fleet.ts'
+import type { FleetModules, ModuleOffer, OriginFetch } from '../mirror/modules/module-fleet.ts'
 import type { ModuleRecord } from '../mirror/modules/module-record.ts'
 import { SingleFlight } from '../mirror/single-flight.ts'
 import type { FleetParts } from './fleet-parts.ts'
@@ -58,9 +58,9 @@ export class SharedModules implements FleetModules {
     }
   }
 
-  keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord> {
+  keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord> {
     const requestedAt = performance.now()
-    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, record, { before, requestedAt }))
+    return this.#parts.store.waits.patiently(() => this.#sync.keep(id, offer, requestedAt))
   }
 
   async find(id: ModuleId): Promise<ModuleRecord | undefined> {

@@ -30,3 +30,9 @@ export function notCached(item: string): MirrorError<'NOT_CACHED'> {
   const message = `${item} is not cached, and this mirror is sealed: import it, or warm it while online`
   return new MirrorError('NOT_CACHED', message, { item })
 }
+
+/** The error for a fetch that must not bring back what an operator has removed since it began. */
+export function purgedMeanwhile(item: string): MirrorError<'ITEM_PURGED'> {
+  const message = `${item} was purged while this request was waiting; request it again if you still need it`
+  return new MirrorError('ITEM_PURGED', message, { item })
+}

@@ -78,7 +78,6 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const verify = new Verify({
     ...parts,
     records: dataDirectory.records,
-    leases: space.leases,
     restoration,
     rate: () => config.verify.rate,
     observer: metrics.storage,
@@ -217,7 +216,7 @@ function createWarm(mirror: Mirror, policyReview: PolicyReview): Warm {
 
 /** Imports an export, or a directory that `providers mirror` wrote. */
 function createImport(mirror: Mirror): Operations['import'] {
-  const { config, inventory, inHouse, access, git, view, shutdown } = mirror
+  const { config, inHouse, access, git, view, shutdown } = mirror
   const parts = { ...mirror, assertImportable: (item: ItemVersion) => inHouse.assertImportable(item) }
   const exports = new Import({
     ...parts,
@@ -227,7 +226,7 @@ function createImport(mirror: Mirror): Operations['import'] {
     unpack: unpackDirectory,
   })
   const maxArchiveBytes = config.archives.maxArchiveSize
-  const directories = new MirrorDirectoryImport({ ...parts, pending: inventory.pending, readLockFile, maxArchiveBytes })
+  const directories = new MirrorDirectoryImport({ ...parts, readLockFile, maxArchiveBytes })
   return {
     take: (archive, leaving, { layout }) => {
       const signal = AbortSignal.any([leaving, shutdown])

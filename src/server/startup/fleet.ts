@@ -46,7 +46,7 @@ export type Fleet = ReturnType<typeof createFleet>
 
 /** Puts the shared parts together. `releases` is not called before the use cases are complete. */
 export function createFleet(store: SharedStore, foundation: Foundation, releases: () => Releases) {
-  const { config, dataDirectory, blobs, space, pins, inventory, removal, cachedProviders, cachedModules } = foundation
+  const { config, dataDirectory, blobs, holds, pins, removal, cachedProviders, cachedModules } = foundation
   const { sources, clientWork, metrics, shutdown, log } = foundation
   const releaseBlob = (digest: string): void =>
     store.waits.later('delete a purged archive from the bucket', cleanup.deleteBlobs([digest]))
@@ -58,8 +58,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     sources,
     freshForMs: config.freshness.versions,
     blobs,
-    pending: inventory.pending,
-    leases: space.leases,
+    holds,
     pins,
     isUnpublished: (name) => foundation.inHouse.isUnpublished(name),
     removal,

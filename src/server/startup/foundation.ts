@@ -34,10 +34,12 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
 
   const storage = await openStorage({ ...options, ...common }, opened)
   const { dataDirectory, state, workspaces } = storage
+  const cache = await openCache({ ...common, ...storage }, opened)
+  const { blobs } = cache
   // Only a fleet loads the AWS SDK.
   const sharedStore = opened.use(
     config.shared &&
-      (await (await import('./shared-store.ts')).openSharedStore(config.shared, { ...common, ...storage })),
+      (await (await import('./shared-store.ts')).openSharedStore(config.shared, { ...common, state, blobs })),
   )
 
   const keyStateOf = (hostname: string) => inHouse.find(hostname)?.keys.describe()
@@ -54,7 +56,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
   return {
     ...common,
     ...storage,
-    ...(await openCache({ ...common, ...storage }, opened)),
+    ...cache,
     /** Undefined without other replicas. */
     sharedStore,
     origins,

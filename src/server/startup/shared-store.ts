@@ -3,6 +3,7 @@ import type { Config } from '../../config/schema.ts'
 import type { SharedConfig } from '../../config/shared-schema.ts'
 import { BucketMetrics } from '../metrics/bucket-metrics.ts'
 import type { Metrics } from '../metrics/metrics.ts'
+import type { BlobStore } from '../store/blob-store.ts'
 import { FleetKeys } from '../store/bucket/fleet-keys.ts'
 import { openS3Bucket } from '../store/bucket/s3-bucket.ts'
 import { SharedStore } from '../store/bucket/shared-store.ts'
@@ -12,7 +13,13 @@ import type { Storage } from './storage.ts'
 /** Connects to the bucket of a fleet. The caller disposes of the result. @throws MirrorError `CONFIGURATION`, `BUCKET_REFUSED` */
 export async function openSharedStore(
   shared: SharedConfig,
-  parts: Storage & { config: Config; metrics: Metrics; shutdown: AbortSignal; log: Log },
+  parts: Pick<Storage, 'state'> & {
+    blobs: BlobStore
+    config: Config
+    metrics: Metrics
+    shutdown: AbortSignal
+    log: Log
+  },
 ): Promise<SharedStore> {
   const { config, state, blobs, metrics, shutdown, log } = parts
   const observer = new BucketMetrics(metrics.registry)

@@ -2,6 +2,7 @@ import { realpath } from 'node:fs/promises'
 import { MirrorError } from '../../base/errors.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ItemKind } from '../../terraform/protocol/item-address.ts'
+import { assertSha256 } from '../../terraform/protocol/package-hash.ts'
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { Inventory } from '../cache/inventory/inventory.ts'
 import type { ItemRecords } from '../cache/inventory/item-records.ts'
@@ -19,10 +20,11 @@ import { ModuleItems } from '../mirror/modules/module-items.ts'
 import { CachedProviders } from '../mirror/providers/cached-providers.ts'
 import { PackageHashes } from '../mirror/providers/package-hashes.ts'
 import { PackageItems } from '../mirror/providers/package-items.ts'
+import { BlobHolds } from '../store/blob-holds.ts'
 import { CheckedBlobStore } from '../store/checked-blob-store.ts'
 import { type DataDirectory, findDataDirectory, openDataDirectory } from '../store/disk/data-directory.ts'
 import { openStateDirectory } from '../store/disk/state-directory.ts'
-import { LeasedBlobStore } from '../store/leased-blob-store.ts'
+import { HoldingBlobStore } from '../store/holding-blob-store.ts'
 import type { StateStore } from '../store/state-store.ts'
 import type { ServerOptions } from './server-options.ts'
 
@@ -57,9 +59,7 @@ export async function openStorage(parts: StorageParts, opened: AsyncDisposableSt
     dataDirectory,
     /** What belongs to this instance alone. */
     state,
-    /** The blobs for all use cases: counted, checked and leased. */
-    blobs: new LeasedBlobStore(checked, space.leases),
-    /** The part of `blobs` that hashes. */
+    /** The layer of the blob store that hashes. */
     checked,
     space,
     /** Temporary directories, which count as used space. */
@@ -75,7 +75,7 @@ export type Storage = Awaited<ReturnType<typeof openStorage>>
  * are evicted when space is short. @throws MirrorError `STORAGE_FAILED`
  */
 export async function openCache(parts: StorageParts & Storage, opened: AsyncDisposableStack) {
-  const { dataDirectory, state, blobs, space, pins, metrics, shutdown, now, log } = parts
+  const { dataDirectory, state, checked, space, pins, metrics, shutdown, now, log } = parts
   const { records } = dataDirectory
   const usage = new Usage({ journal: opened.use(await state.journal('usage')), now, log })
   const inventory = new Inventory({
@@ -83,28 +83,30 @@ export async function openCache(parts: StorageParts & Storage, opened: AsyncDisp
     onRemoved: (name) => usage.forget(name),
     log,
   })
+  const holds: BlobHolds = new BlobHolds({
+    blobs: checked,
+    isReferenced: (digest) => !inventory.isComplete || inventory.needs(assertSha256(digest)),
+    async onDeleted(digest) {
+      for (const derived of [hashes, calls]) await derived.forget(assertSha256(digest))
+    },
+    onReleased: () => space.ledger.poke(),
+    log,
+  })
+  const blobs = new HoldingBlobStore(checked, holds)
   const cachedProviders = new CachedProviders(records, inventory, log)
-  const cachedModules = new CachedModules(records, inventory, log)
+  const cachedModules = new CachedModules({ records, inventory, holds, log })
   const itemRecords = Object.values({
     provider: new PackageItems(cachedProviders),
     module: new ModuleItems(cachedModules),
   } satisfies Record<ItemKind, ItemRecords>)
   const hashes = new PackageHashes({ records, blobs, hasher: new PackageHasher(), log })
   const calls = new ModuleCallsReader({ records, blobs, shutdown, log })
-  const removal = new ItemRemoval({
-    itemRecords,
-    inventory,
-    blobs,
-    forget: async (digest) => {
-      await hashes.forget(digest)
-      await calls.forget(digest)
-    },
-  })
-  const common = { inventory, leases: space.leases, observer: metrics.storage, log }
+  const removal = new ItemRemoval({ itemRecords, holds, pins })
+  const common = { inventory, holds, observer: metrics.storage, log }
   const orphans = new OrphanSweep({ ...common, blobs })
   const evictor = new Evictor({ ...common, usage, pins, removal, orphans, shutdown })
   space.ledger.evictBy((options) => evictor.evict(options))
-  return { usage, inventory, cachedProviders, cachedModules, itemRecords, hashes, calls, removal }
+  return { blobs, holds, usage, inventory, cachedProviders, cachedModules, itemRecords, hashes, calls, removal }
 }
 
 /**

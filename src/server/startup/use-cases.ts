@@ -64,12 +64,12 @@ export async function createUseCases(foundation: Foundation, onList: OnList) {
 }
 
 function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
-  const { config, dataDirectory, blobs, space, cachedProviders, inventory, hashes, removal, usage } = foundation
+  const { config, dataDirectory, blobs, holds, cachedProviders, hashes, removal, usage } = foundation
   const { sources, clientWork, metrics, shutdown, now, log } = foundation
   const common = { cachedProviders, upstreamFor: sources.providers, hashes, log }
   const fetching = {
     ...common,
-    pending: inventory.pending,
+    holds,
     blobs,
     observer: metrics.verification,
     clientWork,
@@ -93,7 +93,6 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     fleet: fleet?.archives,
     findUnsafety,
     delivery: config.archives.delivery,
-    leases: space.leases,
   })
   const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet?.releases })
   const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
@@ -102,10 +101,10 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
 }
 
 function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
-  const { blobs, cachedModules, inventory, usage, sources, clientWork, metrics, shutdown, now, log } = foundation
+  const { blobs, holds, cachedModules, usage, sources, clientWork, metrics, shutdown, now, log } = foundation
   const common = { cachedModules, upstreamFor: sources.modules, blobs, fleet: fleet?.modules, now, log }
   const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet?.moduleVersions })
-  const moduleRecorder = new ModuleRecorder({ ...common, pending: inventory.pending })
+  const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification
   const fetches = new ModuleFetches({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
   const moduleArchives = new ModuleArchives({ ...common, fetches, freshness: lists.freshness, clientWork })

@@ -18,13 +18,15 @@ import { ReleaseReplacement } from '../../../src/server/mirror/providers/release
 import { Releases } from '../../../src/server/mirror/providers/releases.ts'
 import { VersionDetails } from '../../../src/server/mirror/providers/version-details.ts'
 import type { View } from '../../../src/server/mirror/view.ts'
-import { BlobLeases } from '../../../src/server/store/blob-leases.ts'
+import type { BlobHolds } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { MetadataCache } from '../../../src/server/store/metadata-cache.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
 import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
+import { assertSha256 } from '../../../src/terraform/protocol/package-hash.ts'
 import { parseProviderAddressText } from '../../../src/terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { createHolds, NO_PINS } from '../cache/inventory/stock-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
@@ -90,6 +92,7 @@ export interface TestParts {
   readonly clock: StillClock
   readonly records: RecordStore
   readonly blobs: BlobStore
+  readonly holds: BlobHolds
   readonly inventory: Inventory
   readonly cachedProviders: CachedProviders
   readonly providerLists: ProviderLists
@@ -132,11 +135,11 @@ export function createParts(options: PartsOptions = {}): TestParts {
     downloading: (change) => observed.push(`downloading ${change}`),
   }
   const inventory = new Inventory({ log })
-  const { pending } = inventory
+  const holds: BlobHolds = createHolds(inventory, blobs, (digest) => hashes.forget(assertSha256(digest)))
   const cachedProviders = new CachedProviders(records, inventory, log)
-  const common = { cachedProviders, upstreamFor, pending, blobs, observer, shutdown: controller.signal, now, log }
+  const common = { cachedProviders, upstreamFor, holds, blobs, observer, shutdown: controller.signal, now, log }
   const providerLists = new ProviderLists({ ...common, cache, freshness: () => times })
-  const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], inventory, blobs })
+  const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], holds, pins: NO_PINS })
   const replacement = new ReleaseReplacement({ cachedProviders, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
   const releases = new Releases({
@@ -148,8 +151,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
     freshness: () => times,
   })
   const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
-  const leases = new BlobLeases()
-  const archives = new Archives({ ...common, releases, hashes, leases, delivery, findUnsafety })
+  const archives = new Archives({ ...common, releases, hashes, delivery, findUnsafety })
   const downloads = new DownloadDocuments({ cachedProviders, releases, hashes, upstreamFor, log })
   const details = new VersionDetails({ ...common, cache, freshness: () => times, lists: providerLists })
   const usage = { touch: (name: string): void => void used.push(name) }
@@ -179,7 +181,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
       hashes,
       providers,
     },
-    ...{ replacement, shutdown: controller, log, lines, observed, used },
+    ...{ holds, replacement, shutdown: controller, log, lines, observed, used },
   }
 }
 

@@ -8,7 +8,7 @@ import { ModuleFetches } from '../../../src/server/mirror/modules/module-fetch.t
 import { ModuleLists } from '../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
 import { Modules } from '../../../src/server/mirror/modules/modules.ts'
-import { BlobLeases } from '../../../src/server/store/blob-leases.ts'
+import type { BlobHolds } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
 import type { ModuleTree, ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
@@ -17,6 +17,7 @@ import { parseModuleAddressText } from '../../../src/terraform/protocol/module-a
 import type { ModuleLocation } from '../../../src/terraform/protocol/module-location.ts'
 import { parseRemoteSource } from '../../../src/terraform/protocol/module-source.ts'
 import { assertVersion } from '../../../src/terraform/protocol/versions/version.ts'
+import { createHolds } from '../cache/inventory/stock-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
@@ -99,6 +100,7 @@ export function createModuleParts(
     records?: RecordStore
     blobs?: BlobStore
     inventory?: Inventory
+    holds?: BlobHolds
     isSealed?: boolean
   } = {},
 ) {
@@ -109,8 +111,8 @@ export function createModuleParts(
   const { now } = clock
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
   const shutdown = new AbortController().signal
-  const { inventory = new Inventory({ log }) } = options
-  const cachedModules = new CachedModules(records, inventory, log)
+  const { inventory = new Inventory({ log }), holds = createHolds(inventory, blobs) } = options
+  const cachedModules = new CachedModules({ records, inventory, holds, log })
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
   const lists = new ModuleLists({ cachedModules, upstreamFor, cache, freshness: () => freshness, shutdown, now, log })
@@ -120,12 +122,11 @@ export function createModuleParts(
     releaseChanged: () => void observed.push('changed'),
     downloading: () => undefined,
   }
-  const recorder = new ModuleRecorder({ cachedModules, pending: inventory.pending, blobs, now, log })
+  const recorder = new ModuleRecorder({ cachedModules, holds, blobs, now, log })
   const fetches = new ModuleFetches({
     ...{ cachedModules, lists, recorder, upstreamFor, shutdown, observer, now, log },
     ...(filesMs === undefined ? {} : { filesMs }),
   })
-  const leases = new BlobLeases()
   const used: string[] = []
   const usage = { touch: (name: string, hits = 1): void => void used.push(`${name} ${hits}`) }
   const archives = new ModuleArchives({
@@ -139,7 +140,7 @@ export function createModuleParts(
   })
   const modules = new Modules({ lists, archives, usage })
   return {
-    ...{ used, upstream, clock, blobs, leases, records, inventory },
+    ...{ used, upstream, clock, blobs, holds, records, inventory },
     ...{ cachedModules, lists, recorder, archives, modules, lines, observed },
   }
 }

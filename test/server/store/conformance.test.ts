@@ -1,14 +1,14 @@
 import { expect } from 'vitest'
 import { silentLog } from '../../../src/base/log.ts'
-import { BlobLeases } from '../../../src/server/store/blob-leases.ts'
+import { BlobHolds } from '../../../src/server/store/blob-holds.ts'
 import { CheckedBlobStore } from '../../../src/server/store/checked-blob-store.ts'
 import { DiskBlobStore } from '../../../src/server/store/disk/disk-blob-store.ts'
 import { DiskRecordStore } from '../../../src/server/store/disk/disk-record-store.ts'
 import { DurableDirectories } from '../../../src/server/store/disk/durable-directories.ts'
 import { MetadataFiles } from '../../../src/server/store/disk/metadata-files.ts'
 import { openStateDirectory } from '../../../src/server/store/disk/state-directory.ts'
+import { HoldingBlobStore } from '../../../src/server/store/holding-blob-store.ts'
 import { KeyvMetadataCache } from '../../../src/server/store/keyv-metadata-cache.ts'
-import { LeasedBlobStore } from '../../../src/server/store/leased-blob-store.ts'
 import { blobStoreSuite } from '../conformance/blob-store.suite.ts'
 import { metadataCacheSuite } from '../conformance/metadata-cache.suite.ts'
 import { recordStoreSuite } from '../conformance/record-store.suite.ts'
@@ -41,9 +41,9 @@ blobStoreSuite('CheckedBlobStore over DiskBlobStore', async () => {
   return { ...disk, store: new CheckedBlobStore(new DiskBlobStore(disk.folders), checking) }
 })
 
-blobStoreSuite('LeasedBlobStore over MemoryBlobStore', async () => ({
+blobStoreSuite('HoldingBlobStore over MemoryBlobStore', async () => ({
   ...nothing,
-  store: new LeasedBlobStore(new MemoryBlobStore(), new BlobLeases()),
+  store: withHolds(new MemoryBlobStore()),
 }))
 
 recordStoreSuite('MemoryRecordStore', async () => ({ ...nothing, store: new MemoryRecordStore() }))
@@ -73,3 +73,7 @@ metadataCacheSuite('KeyvMetadataCache without memory', async () => {
   const store = new MetadataFiles(disk.folders)
   return { ...disk, cache: new KeyvMetadataCache({ store, log: silentLog(), maxCharacters: 1 }) }
 })
+
+function withHolds(blobs: MemoryBlobStore): HoldingBlobStore {
+  return new HoldingBlobStore(blobs, new BlobHolds({ blobs, isReferenced: () => false, log: silentLog() }))
+}

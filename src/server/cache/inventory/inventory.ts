@@ -11,7 +11,6 @@ import { type InventoryFact, lineOf, snapshotLines } from './inventory-line.ts'
 import { ItemIndex, type ItemQuery } from './item-index.ts'
 import type { ItemRecords } from './item-records.ts'
 import { Pace } from './pace.ts'
-import { PendingBlobs } from './pending-blobs.ts'
 
 /** If more changes than this follow the snapshot, the start writes a new one. */
 const MIN_CHANGES_AT_START = 1_000
@@ -31,8 +30,6 @@ export interface InventoryParts {
  * is loaded from the journal, which survives a crash at any moment, and then compared with all records in the background.
  */
 export class Inventory {
-  /** Protects blobs that a record is about to refer to. */
-  readonly pending = new PendingBlobs()
   readonly #index = new ItemIndex()
   #evidence = new Set<Sha256>()
   readonly #parts: InventoryParts

@@ -33,6 +33,15 @@ export interface FileGroup {
   files(): Promise<CachedFile[]>
 }
 
+/** A version that no one else may write until this is disposed of. `ItemRemoval` takes care of pins and blobs. */
+export interface LockedItems extends Disposable {
+  readonly items: readonly CachedItem[]
+  /** Deletes the record of an item, if there is one. If the item is fetched again, it must be the same. */
+  deleteItem(name: string): Promise<void>
+  /** Call it when no item is left. With `forget`, the files may change. True if there was anything to forget. */
+  clear(options: { forget: boolean }): Promise<boolean>
+}
+
 /**
  * The records of one kind of item: everything that the inventory, eviction, purging and verification need to know of it.
  * The records are the truth; the inventory is a copy of them.
@@ -43,8 +52,8 @@ export interface ItemRecords {
   recorded(): AsyncIterable<Recorded>
   /** One item as it is recorded now. @throws MirrorError `STORAGE_FAILED` */
   readItem(name: string): Promise<CachedItem | undefined>
-  /** Deletes the record of an item, if there is one. The caller deletes its blobs. @throws MirrorError `STORAGE_*` */
-  deleteItem(id: ItemVersion): Promise<void>
+  /** Waits until no one else may write a version of this kind. @throws MirrorError `STORAGE_FAILED` */
+  lock(id: ItemVersion): Promise<LockedItems>
   /** Every blob that a record refers to, for items whose name begins with `prefix`. @throws MirrorError `STORAGE_FAILED` */
   files(prefix: string): AsyncIterable<FileGroup>
 }

@@ -1,20 +1,24 @@
-import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { BlobStore } from '../../store/blob-store.ts'
+import { formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import { parseItemName } from '../item-name.ts'
-import { blobsOf, type CachedItem } from './cached-item.ts'
-import type { Inventory } from './inventory.ts'
-import type { ItemRecords } from './item-records.ts'
+import type { PinnedSets } from '../pins/pinned-sets.ts'
+import { type CachedItem, isSameItem } from './cached-item.ts'
+import type { ItemRecords, LockedItems } from './item-records.ts'
 
 export interface ItemRemovalParts {
   /** One for each kind of item. */
   readonly itemRecords: readonly ItemRecords[]
-  readonly inventory: Inventory
-  readonly blobs: BlobStore
-  /** Called after a blob was deleted, to delete what was computed from its content. */
-  readonly forget?: (digest: Sha256) => Promise<void>
+  readonly holds: BlobHolds
+  readonly pins: Pick<PinnedSets, 'unlessPinned'>
 }
 
-/** Removes cached items. The record goes first, so that a crash leaves at worst a blob without a record. */
+/** Only an `invalid` item is removed despite a pin: it was unpublished or replaced, or its archive is lost for good. */
+export type RemovalReason = 'evicted' | 'purged' | 'invalid'
+
+/**
+ * Removes cached items, and the blobs that only they need. The record goes first, so that a crash leaves at worst a
+ * blob without a record. Methods throw MirrorError `STORAGE_FULL` and `STORAGE_FAILED`.
+ */
 export class ItemRemoval {
   readonly #parts: ItemRemovalParts
 
@@ -22,38 +26,44 @@ export class ItemRemoval {
     this.#parts = parts
   }
 
-  /**
-   * Removes an item. Its blobs are deleted too, unless another item or a release needs them, or a record that is about to be
-   * written. Returns the bytes of the deleted blobs. Reads that are already running continue. While the inventory is not
-   * complete, no blob is deleted.
-   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
-   */
-  async remove(item: CachedItem): Promise<number> {
-    await this.#deleteRecord(item.name)
-    let freed = 0
-    for (const digest of blobsOf(item)) freed += await this.removeBlob(digest)
-    return freed
+  /** Returns the freed bytes, or undefined if a pin keeps the item. */
+  removeFrom(version: LockedItems, item: CachedItem, reason: RemovalReason): Promise<number | undefined> {
+    const { holds, pins } = this.#parts
+    const deleteRecord = () => version.deleteItem(item.name)
+    const remove = async (): Promise<number> => {
+      // The disk frees a file only when it is closed, so an eviction leaves an item that is being read.
+      const despiteReaders = reason !== 'evicted'
+      if (despiteReaders) await deleteRecord()
+      let freed = await holds.deleteIfUnused(item.digest, despiteReaders ? { despiteReaders } : { deleteRecord })
+      for (const digest of item.earlier ?? []) freed += await holds.deleteIfUnused(digest, { despiteReaders })
+      return freed
+    }
+    return reason === 'invalid' ? remove() : pins.unlessPinned(item.name, remove)
   }
 
-  /**
-   * Deletes a blob whose record is gone, by the same rules as `remove`. Returns its bytes, or 0 if it stays.
-   * @throws MirrorError `STORAGE_FAILED`
-   */
-  async removeBlob(digest: Sha256): Promise<number> {
-    const { inventory, blobs, forget } = this.#parts
-    const removed = await inventory.pending.unlessPending(digest, async () => {
-      if (!inventory.isComplete || inventory.needs(digest)) return 0
-      const stat = await blobs.stat(digest)
-      await blobs.delete(digest)
-      await forget?.(digest)
-      return stat?.size ?? 0
-    })
-    return removed ?? 0
+  /** Removes an item that was chosen without its lock, unless it was stored again since. Returns the freed bytes. */
+  async remove(item: CachedItem, reason: RemovalReason): Promise<number> {
+    const id = parseItemName(item.name)
+    if (id === undefined) return 0
+    using version = await this.#lock(id)
+    const current = version.items.find(({ name }) => name === item.name) ?? item
+    return isSameItem(current, item) ? ((await this.removeFrom(version, item, reason)) ?? 0) : 0
   }
 
-  async #deleteRecord(name: string): Promise<void> {
-    const id = parseItemName(name)
-    const records = this.#parts.itemRecords.find(({ kind }) => kind === id?.kind)
-    if (id !== undefined) await records?.deleteItem(id)
+  /** Removes the items of a version, or one platform. Unless one stays, `forget` allows the version to change. */
+  async removeVersion(id: ItemVersion, reason: RemovalReason, { forget }: { forget: boolean }) {
+    using version = await this.#lock(id)
+    const result = { removed: [] as string[], pinned: [] as string[], bytes: 0 }
+    for (const item of version.items.filter(({ name }) => id.platform === undefined || name === formatItemName(id))) {
+      const freed = await this.removeFrom(version, item, reason)
+      result[freed === undefined ? 'pinned' : 'removed'].push(item.name)
+      result.bytes += freed ?? 0
+    }
+    const isEmpty = id.platform === undefined && result.pinned.length === 0
+    return { ...result, hasForgotten: isEmpty && (await version.clear({ forget })) }
+  }
+
+  #lock(id: ItemVersion): Promise<LockedItems> {
+    return (this.#parts.itemRecords.find(({ kind }) => kind === id.kind) as ItemRecords).lock(id)
   }
 }

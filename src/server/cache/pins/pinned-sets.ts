@@ -41,6 +41,7 @@ export class PinnedSets {
   /** The names of the sets by pinned item. */
   readonly #setsByItem = new Map<string, Set<string>>()
   readonly #serial = new SerialByKey()
+  readonly #removals = new Set<Promise<unknown>>()
 
   private constructor(parts: PinnedSetsParts) {
     this.#parts = parts
@@ -67,7 +68,7 @@ export class PinnedSets {
   }
 
   /**
-   * Creates or replaces a set. It is effective when this resolves.
+   * Creates or replaces a set. Whatever it names and is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
   async put(name: string, items: Iterable<string>): Promise<PinnedSet> {
@@ -81,6 +82,7 @@ export class PinnedSets {
       await this.#parts.records.put(['pins', name], { format: 1, updatedAt, items })
       this.#drop(name)
       this.#take(set)
+      await Promise.allSettled(this.#removals)
       return set
     })
   }
@@ -98,6 +100,14 @@ export class PinnedSets {
   /** True if a set has this item, its version or its address. */
   isPinned(item: string): boolean {
     return pinnableForms(item).some((form) => this.#setsByItem.has(form))
+  }
+
+  /** Runs `remove` unless the item is pinned. A new set waits for it, so that no pin is confirmed too late to count. */
+  async unlessPinned<T>(item: string, remove: () => Promise<T>): Promise<T | undefined> {
+    if (this.isPinned(item)) return undefined
+    const removal = remove()
+    this.#removals.add(removal)
+    return await removal.finally(() => this.#removals.delete(removal))
   }
 
   /** The names of the sets that protect this item, sorted. */

@@ -1,7 +1,7 @@
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import type { Log } from '../../../base/log.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { BlobLeases } from '../../store/blob-leases.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import { blobsOf, type CachedItem } from '../inventory/cached-item.ts'
 import type { Inventory } from '../inventory/inventory.ts'
 import type { ItemRemoval } from '../inventory/item-removal.ts'
@@ -26,12 +26,12 @@ export interface UsageTimes {
 }
 
 export interface EvictorParts {
-  readonly inventory: Pick<Inventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled' | 'pending'>
+  readonly inventory: Pick<Inventory, 'all' | 'ownersOf' | 'isComplete' | 'whenReconciled'>
   readonly usage: UsageTimes
   readonly pins: Pick<PinnedSets, 'isPinned'>
   readonly removal: Pick<ItemRemoval, 'remove'>
   readonly orphans: Pick<OrphanSweep, 'run'>
-  readonly leases: BlobLeases
+  readonly holds: BlobHolds
   readonly observer: Pick<SpaceObserver, 'evicted'>
   readonly shutdown: AbortSignal
   readonly log: Log
@@ -73,10 +73,10 @@ export class Evictor {
     return { freed, mayFreeMore: this.#survey.isBusy, pinned: this.#survey.pinned }
   }
 
-  /** Makes one more blob evictable. The end of its leases causes the next eviction. */
+  /** Makes one more blob evictable. The end of its holds causes the next eviction. */
   #dropSlowClients(): void {
-    const { inventory, pins, leases } = this.#parts
-    const dropped = leases.dropSlowClients((digest) => {
+    const { inventory, pins, holds } = this.#parts
+    const dropped = holds.dropSlowClients((digest) => {
       const owners = inventory.ownersOf(assertSha256(digest))
       return owners.length > 0 && !owners.some((item) => pins.isPinned(item.name))
     })
@@ -132,20 +132,17 @@ export class Evictor {
   }
 
   async #remove({ digest, usedAt }: EvictionCandidate): Promise<number> {
-    const { inventory, usage, pins, leases, removal, observer, log } = this.#parts
+    const { inventory, usage, pins, removal, observer, log } = this.#parts
     const owners = inventory.ownersOf(digest)
     const isUsedSince = owners.some(({ name, cachedAt }) => (usage.of(name).lastUsedAt ?? cachedAt) > usedAt)
     if (isUsedSince || owners.some((item) => pins.isPinned(item.name))) return 0
-    if (owners.some((item) => this.#isBusy(item))) return this.#skipBusy()
-    using locks = new DisposableStack()
-    for (const blob of new Set(owners.flatMap((item) => [...blobsOf(item)]))) {
-      const lock = leases.lockOut(blob)
-      if (lock === undefined) return this.#skipBusy()
-      locks.use(lock)
+    if (owners.some((item) => this.#isBusy(item))) {
+      this.#survey = { ...this.#survey, isBusy: true }
+      return 0
     }
     let freed = 0
     try {
-      for (const item of owners) freed += await removal.remove(item)
+      for (const item of owners) freed += await removal.remove(item, 'evicted')
     } catch (error) {
       log.warn({ items: owners.map(({ name }) => name), err: error }, 'could not evict')
     }
@@ -156,14 +153,8 @@ export class Evictor {
     return freed
   }
 
-  #skipBusy(): 0 {
-    this.#survey = { ...this.#survey, isBusy: true }
-    return 0
-  }
-
   #isBusy(item: CachedItem): boolean {
-    const { leases, inventory } = this.#parts
-    return [...blobsOf(item)].some((digest) => leases.isLeased(digest) || inventory.pending.has(digest))
+    return [...blobsOf(item)].some((digest) => this.#parts.holds.isHeld(digest))
   }
 }
 

@@ -1,6 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Log } from '../../../base/log.ts'
-import { BlobLeases } from '../../store/blob-leases.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
 import { CountedBlobStore } from './counted-blob-store.ts'
@@ -45,7 +44,6 @@ export interface SpaceParts {
 export class Space {
   readonly ledger: SpaceLedger
   readonly blobs: CountedBlobStore
-  readonly leases = new BlobLeases()
   readonly #parts: SpaceParts
 
   constructor(parts: SpaceParts) {
@@ -54,7 +52,6 @@ export class Space {
     const onFailure = (error: unknown): void => log.error({ err: error }, 'could not make space')
     this.ledger = new SpaceLedger({ ...parts, onFailure })
     this.blobs = new CountedBlobStore(blobs, this.ledger, onChange)
-    this.leases.onReleased = () => this.ledger.poke()
   }
 
   /** The current usage and limits. @throws MirrorError `STORAGE_FAILED` */

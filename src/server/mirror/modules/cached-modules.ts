@@ -8,11 +8,29 @@ import {
 } from '../../../terraform/protocol/module-address.ts'
 import { parseModuleVersion, sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
+import type { LockedItems } from '../../cache/inventory/item-records.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import { findSpellings } from '../../store/record-spellings.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
-import { ModuleRecord, moduleItem } from './module-record.ts'
+import { type Epoch, Epochs } from '../epochs.ts'
+import { ModuleRecord, moduleItem, statesOf } from './module-record.ts'
+
+export interface CachedModulesParts {
+  readonly records: RecordStore
+  readonly inventory: Inventory
+  readonly holds: BlobHolds
+  readonly log: Log
+}
+
+/** The only way to write the records of a module version. Methods throw MirrorError `STORAGE_*`. */
+export interface LockedModule extends LockedItems {
+  /** What `recall` found when the lock was taken. */
+  readonly recalled: ModuleRecord | undefined
+  /** Hold its archive. Deletes the archives that only the previous record needed. */
+  save(record: ModuleRecord): Promise<void>
+}
 
 /**
  * What is recorded of module versions, with a bounded number of copies in memory.
@@ -22,17 +40,15 @@ import { ModuleRecord, moduleItem } from './module-record.ts'
  */
 export class CachedModules {
   readonly #records: RecordStore
-  readonly #inventory: Inventory
-  readonly #log: Log
+  readonly #parts: CachedModulesParts
   /** Orders reads and changes of one version, so that a copy in memory is never older than the disk. */
-  readonly #serial = new SerialByKey()
+  readonly #locks = new SerialByKey()
+  readonly #epochs = new Epochs()
   readonly #known = new LRUCache<string, ModuleRecord>({ max: 1_000 })
 
-  /** Reports changes of items to `inventory`. */
-  constructor(records: RecordStore, inventory: Inventory, log: Log) {
-    this.#records = records
-    this.#inventory = inventory
-    this.#log = log
+  constructor(parts: CachedModulesParts) {
+    this.#parts = parts
+    this.#records = parts.records
   }
 
   /** The record of a cached version. @throws MirrorError `STORAGE_FAILED` */
@@ -40,7 +56,7 @@ export class CachedModules {
     const name = formatModuleName(id)
     const known = this.#known.get(name)
     if (known !== undefined) return known
-    return this.#serial.run(name, async () => {
+    return this.#locks.run(anySpelling(id), async () => {
       const record = await this.read(id)
       if (record !== undefined) this.#known.set(name, record)
       return record
@@ -103,35 +119,51 @@ export class CachedModules {
     }
   }
 
-  /** @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
-  async save(id: ModuleId, record: ModuleRecord): Promise<void> {
-    await this.#change(id, async () => {
-      await this.#records.put(recordKey(id), record)
-      this.#known.set(formatModuleName(id), record)
-      return record
-    })
+  /** Ends when the version is forgotten. Files that were fetched before that must not be recorded. */
+  epochOf(id: ModuleId): Epoch {
+    return this.#epochs.of(anySpelling(id))
   }
 
-  /**
-   * Deletes the record of a cached version, if there is one; `recall` still finds it. Its blobs stay: see `ItemRemoval`.
-   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`
-   */
-  async delete(id: ModuleId): Promise<void> {
-    await this.#change(id, async () => {
-      const record = await this.read(id)
-      if (record !== undefined) await this.#records.put(formerKey(id), { ...record, earlier: [] })
-      await this.#records.delete(recordKey(id))
-      return undefined
-    })
-  }
-
-  /** As `delete`, but `recall` finds nothing: the version may come back with other files. @throws MirrorError `STORAGE_FAILED` */
-  async forget(id: ModuleId): Promise<void> {
-    await this.#change(id, async () => {
-      await this.#records.delete(recordKey(id))
-      await this.#records.delete(formerKey(id))
-      return undefined
-    })
+  /** Waits until no one else may write a version. `find` waits too, until the caller disposes of the result. */
+  async lock(id: ModuleId): Promise<LockedModule> {
+    const { records, inventory, holds } = this.#parts
+    const name = formatModuleName(id)
+    using taking = new DisposableStack()
+    taking.use(await this.#locks.lock(anySpelling(id)))
+    let cached = await this.read(id)
+    const recalled = cached ?? (await this.#read(formerKey(id)))
+    const lock = taking.move()
+    const write = (next: ModuleRecord | undefined) =>
+      inventory.change(name, async () => {
+        if (lock.disposed) throw new Error(`${name} is no longer locked`)
+        // If the write fails, it may have reached the disk all the same.
+        this.#known.delete(name)
+        if (cached && !next) await records.put(formerKey(id), { ...cached, earlier: [] })
+        await (next ? records.put(recordKey(id), next) : records.delete(recordKey(id)))
+        this.#known.set(name, next)
+        cached = next
+        return next && moduleItem(name, next)
+      })
+    return {
+      recalled,
+      get items() {
+        return cached ? [moduleItem(name, cached)] : []
+      },
+      async save(record) {
+        const replaced = statesOf(cached)
+        await write(record)
+        for (const { digest } of replaced) await holds.deleteIfUnused(digest, { despiteReaders: true })
+      },
+      deleteItem: () => write(undefined),
+      clear: async ({ forget }) => {
+        if (!forget) return false
+        this.#epochs.end(anySpelling(id))
+        await write(undefined)
+        await records.delete(formerKey(id))
+        return recalled !== undefined
+      },
+      [Symbol.dispose]: () => lock.dispose(),
+    }
   }
 
   async #spelledKeys(address: ModuleAddress): Promise<RecordKey[]> {
@@ -140,20 +172,12 @@ export class CachedModules {
   }
 
   #read(key: RecordKey): Promise<ModuleRecord | undefined> {
-    return readStoredRecord({ records: this.#records, log: this.#log }, key, ModuleRecord)
+    return readStoredRecord(this.#parts, key, ModuleRecord)
   }
+}
 
-  #change(id: ModuleId, write: () => Promise<ModuleRecord | undefined>): Promise<void> {
-    const name = formatModuleName(id)
-    return this.#serial.run(name, () =>
-      this.#inventory.change(name, async () => {
-        // If the write fails, it may have reached the disk all the same.
-        this.#known.delete(name)
-        const record = await write()
-        return record && moduleItem(name, record)
-      }),
-    )
-  }
+function anySpelling(id: ModuleId): string {
+  return formatModuleName(id).toLowerCase()
 }
 
 function toVersions(names: Iterable<string>): Version[] {

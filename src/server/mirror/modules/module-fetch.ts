@@ -10,15 +10,15 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import type { ModuleLocation } from '../../../terraform/protocol/module-location.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
-import type { ModuleTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
+import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
 import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
 import type { CachedModules } from './cached-modules.ts'
-import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Offered } from './module-change.ts'
+import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Judge, type Offered } from './module-change.ts'
 import type { FleetModules, OriginFetch } from './module-fleet.ts'
 import type { ModuleLists } from './module-lists.ts'
-import { type ModuleRecord, type ModuleState, statesOf } from './module-record.ts'
-import type { ModuleRecorder, Packing, RecordedChange } from './module-recorder.ts'
+import { type ModuleRecord, statesOf } from './module-record.ts'
+import type { ModuleRecorder, PackedArchive, RecordedChange } from './module-recorder.ts'
 
 /** How long all files of a module may take: a repository with a long history takes minutes. */
 const FILES_MS = 15 * 60_000
@@ -51,8 +51,6 @@ export interface ModuleFetchesParts {
   readonly filesMs?: number
 }
 
-type Keeping = Pick<Packing, 'judge' | 'kept'>
-
 /** Fetches modules from their origins: location, files, one archive, record. The blob is stored first, the record last. */
 export class ModuleFetches {
   readonly #parts: ModuleFetchesParts
@@ -71,9 +69,11 @@ export class ModuleFetches {
   async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
     const { fleet } = this.#parts
     const locate = () => this.#prepare(id, request)
-    if (fleet !== undefined) return await fleet.fetch(id, { ...request, locate })
-    const fetchFiles = await locate()
-    return await fetchFiles()
+    const attempt = () => fleet?.fetch(id, { ...request, locate }) ?? locate().then((fetchFiles) => fetchFiles())
+    // After `purge --forget` or `unpublish`, only what the origin has now counts.
+    return await attempt().catch((error: unknown) =>
+      isMirrorError(error) && error.is('ITEM_PURGED') ? attempt() : Promise.reject(error),
+    )
   }
 
   /** As `OriginFetch.locate`. */
@@ -91,9 +91,8 @@ export class ModuleFetches {
       const earlier = own && first && isChanged(own.state, first.state) ? own : (first ?? own)
       const pinned = earlier ?? (await cachedModules.recallOtherSpelling(id))
       const judge = (offered: Offered): void => pinned && assertUnchanged(id, pinned.state, offered)
-      using kept = new DisposableStack()
-      const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge, kept }))
-      return await this.#keep(id, { spelling, tieOrder, state, before: earlier, earlier: statesOf(earlier) })
+      await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge }))
+      return await this.#keep(id, packed, { spelling, tieOrder, before: earlier, earlier: statesOf(earlier) })
     }
   }
 
@@ -114,9 +113,8 @@ export class ModuleFetches {
     // A source may name a commit by the first digits of its id.
     if (now === undefined || revision.commit.startsWith(now)) return cached
     if (revision.moving) {
-      using kept = new DisposableStack()
-      const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge: acceptAll, kept }))
-      return await this.#keep(id, { spelling: cached.spelling, state, before: cached, earlier: statesOf(cached) })
+      await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge: acceptAll }))
+      return await this.#keep(id, packed, { spelling: cached.spelling, before: cached, earlier: statesOf(cached) })
     }
     this.#moved.set(formatModuleName(id), { at: this.#parts.now(), offered: now })
     this.#parts.observer.releaseChanged(formatModuleName(id))
@@ -133,7 +131,7 @@ export class ModuleFetches {
 
   /**
    * Fetches a cached version again, for an operator. With `replace`, its files may change; the record then refers to the new
-   * ones alone, and the caller removes the archives that it no longer refers to.
+   * ones alone.
    * @throws MirrorError `ACCEPT_REQUIRED` if files changed, without `replace`; as `fetch`
    */
   async review(
@@ -149,12 +147,12 @@ export class ModuleFetches {
     const judge = (offered: Offered): void => {
       if (!replace && isChanged(cached.state, offered)) throw acceptRequired(id, cached.state, offered)
     }
-    using kept = new DisposableStack()
-    const state = await this.#inTurn(id, () => this.#fetch(id, location, { request, judge, kept }))
+    await using packed = await this.#inTurn(id, () => this.#pack(id, location, { request, judge }))
+    const { state } = packed
     const sameFiles = state.tarDigest === cached.state.tarDigest
     if (sameFiles && (!replace || isDeepStrictEqual(state.revision, cached.state.revision))) return cached
     const moving = cached.state.revision.kind === 'commit' && cached.state.revision.moving
-    return await this.#keep(id, { spelling, state, before: cached, earlier: moving ? statesOf(cached) : [] })
+    return await this.#keep(id, packed, { spelling, before: cached, earlier: moving ? statesOf(cached) : [] })
   }
 
   /** The commit that the tag of a cached version was last found to point to, if it was moved. Does not query the origin. */
@@ -175,38 +173,25 @@ export class ModuleFetches {
     return limit.run(work)
   }
 
-  async #fetch(
+  async #pack(
     id: ModuleId,
     location: ModuleLocation,
-    { request, ...rest }: { request: FetchRequest } & Keeping,
-  ): Promise<ModuleState> {
-    const { filesMs = FILES_MS, observer } = this.#parts
+    { request, judge }: { request: FetchRequest; judge: Judge },
+  ): Promise<PackedArchive> {
+    const { filesMs = FILES_MS, recorder, observer, log } = this.#parts
+    const source = describeSource(location)
     observer.downloading(1)
-    try {
-      return await this.#within(filesMs, { id, request }, (upstreamRequest) =>
-        this.#archive(id, location, { request: upstreamRequest, ...rest }),
-      )
-    } finally {
-      observer.downloading(-1)
-    }
+    const packed = await this.#within(filesMs, { id, request }, ({ signal, hops }) => {
+      const open = () => this.#upstream(id).open(location, { signal, hops })
+      return recorder.pack(id, { open, source, subfolder: servedSubfolder(location) }, { judge, signal })
+    }).finally(() => observer.downloading(-1))
+    const { revision, digest, size, files } = packed.state
+    log.info({ module: formatModuleName(id), source, revision, digest, size, files }, 'fetched a module')
+    return packed
   }
 
-  async #archive(
-    id: ModuleId,
-    location: ModuleLocation,
-    { request, ...keeping }: { request: UpstreamRequest } & Keeping,
-  ): Promise<ModuleState> {
-    const { recorder, log } = this.#parts
-    const open = (): Promise<ModuleTree> => this.#upstream(id).open(location, request)
-    const files = { open, source: describeSource(location), subfolder: servedSubfolder(location) }
-    const state = await recorder.pack(id, files, { ...keeping, signal: request.signal })
-    const { source, revision, digest, size, files: count } = state
-    log.info({ module: formatModuleName(id), source, revision, digest, size, files: count }, 'fetched a module')
-    return state
-  }
-
-  async #keep(id: ModuleId, change: RecordedChange): Promise<ModuleRecord> {
-    const record = await this.#parts.recorder.keep(id, change)
+  async #keep(id: ModuleId, packed: PackedArchive, change: RecordedChange): Promise<ModuleRecord> {
+    const record = await this.#parts.recorder.keep(id, packed, change)
     this.#moved.delete(formatModuleName(id))
     return record
   }

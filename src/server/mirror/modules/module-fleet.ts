@@ -15,6 +15,13 @@ export interface OriginFetch {
   readonly locate: () => Promise<(first?: ModuleRecord) => Promise<ModuleRecord>>
 }
 
+/** A new record, the one that it was checked against, and `PackedArchive.assertWanted`. */
+export interface ModuleOffer {
+  readonly record: ModuleRecord
+  readonly before: ModuleRecord | undefined
+  readonly assertWanted: () => void
+}
+
 /**
  * What the use cases of modules need from the other replicas. A mirror without a bucket has none; `../fleet` implements it.
  * Methods that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
@@ -23,7 +30,7 @@ export interface FleetModules {
   /** Caches a version from the bucket. If it is not there, one replica fetches it from the origin. Also throws what that throws. */
   fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
   /** Records a version that was just packed, in the bucket and here. If another replica was first, returns its record instead. */
-  keep(id: ModuleId, record: ModuleRecord, before: ModuleRecord | undefined): Promise<ModuleRecord>
+  keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */
   find(id: ModuleId): Promise<ModuleRecord | undefined>
   /** Caches an archive to which another replica may have sent a client, if the bucket has it. */

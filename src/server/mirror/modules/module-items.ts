@@ -44,8 +44,8 @@ export class ModuleItems implements ItemRecords, RecordSchemas {
     return record && moduleItem(name, record)
   }
 
-  async deleteItem(id: ItemVersion): Promise<void> {
-    if (id.kind === 'module') await this.#cachedModules.delete(id)
+  lock(id: ItemVersion & ModuleId) {
+    return this.#cachedModules.lock(id)
   }
 
   async *files(prefix: string): AsyncIterable<FileGroup> {

@@ -1,15 +1,16 @@
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { escapeSubfolder } from '../../../terraform/protocol/module-source.ts'
 import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
-import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { ModuleTree } from '../../upstream/module-upstream.ts'
+import { purgedMeanwhile } from '../upstreams.ts'
 import type { CachedModules } from './cached-modules.ts'
 import type { Judge } from './module-change.ts'
+import { assertUnchanged } from './module-change.ts'
 import type { FleetModules } from './module-fleet.ts'
 import type { ModuleRecord, ModuleState } from './module-record.ts'
 
@@ -19,7 +20,7 @@ const MAX_COPIES = 5
 
 export interface ModuleRecorderParts {
   readonly cachedModules: CachedModules
-  readonly pending: PendingBlobs
+  readonly holds: BlobHolds
   readonly blobs: BlobStore
   /** Undefined without other replicas. */
   readonly fleet?: FleetModules | undefined
@@ -32,13 +33,11 @@ export interface ModuleFiles extends Pick<ModuleState, 'source' | 'subfolder'> {
   readonly open: () => Promise<ModuleTree>
 }
 
-/** How files are packed. */
-export interface Packing {
-  /** Throws if these files must not be cached. */
-  readonly judge: Judge
-  /** Keeps the blob of the archive from being deleted. The caller disposes of it after writing the record. */
-  readonly kept: DisposableStack
-  readonly signal: AbortSignal
+/** An archive whose blob is held. The caller disposes of it after `keep`. */
+export interface PackedArchive extends AsyncDisposable {
+  readonly state: ModuleState
+  /** @throws MirrorError `ITEM_PURGED` if the version was forgotten or unpublished since its files were opened */
+  assertWanted(): void
 }
 
 /** What a new record is made from. */
@@ -46,8 +45,7 @@ export interface RecordedChange {
   readonly spelling: string
   /** By default, that of `before`. */
   readonly tieOrder?: ModuleRecord['tieOrder']
-  readonly state: ModuleState
-  /** The record at the time when `state` was checked. */
+  /** The record at the time when the archive was checked. */
   readonly before: ModuleRecord | undefined
   /** States that clients may still request, the newest first. */
   readonly earlier: readonly ModuleState[]
@@ -56,7 +54,6 @@ export interface RecordedChange {
 /** Stores modules: one archive with all files, then the record. */
 export class ModuleRecorder {
   readonly #parts: ModuleRecorderParts
-  readonly #keeping = new SerialByKey()
 
   constructor(parts: ModuleRecorderParts) {
     this.#parts = parts
@@ -66,9 +63,10 @@ export class ModuleRecorder {
   async pack(
     id: ModuleId,
     { open, source, subfolder }: ModuleFiles,
-    { judge, kept, signal }: Packing,
-  ): Promise<ModuleState> {
-    const { blobs, pending, now, log } = this.#parts
+    { judge, signal }: { judge: Judge; signal: AbortSignal },
+  ): Promise<PackedArchive> {
+    const { cachedModules, blobs, holds, now, log } = this.#parts
+    const epoch = cachedModules.epochOf(id)
     // Before the tree is opened: if the disk is full, nothing is downloaded for it.
     await using incoming = await blobs.create()
     await using tree = await open()
@@ -81,9 +79,10 @@ export class ModuleRecorder {
     const files = withEscapedCopy(tree.files, subfolder)
     const { tarDigest, unpackedBytes } = await packModule({ files }, incoming, signal)
     judge({ tarDigest, digest: incoming.digest(), revision })
-    kept.use(await pending.keep([incoming.digest()]))
+    await using held = new AsyncDisposableStack()
+    held.use(await holds.hold(incoming.digest(), 'recording'))
     const { digest, size } = await incoming.commit()
-    return {
+    const state = {
       digest: assertSha256(digest),
       size,
       tarDigest: assertSha256(tarDigest),
@@ -94,33 +93,42 @@ export class ModuleRecorder {
       subfolder,
       cachedAt: new Date(now()).toISOString(),
     }
+    const assertWanted = (): void => {
+      if (!epoch.isCurrent) throw purgedMeanwhile(formatModuleName(id))
+    }
+    return Object.assign(held.move(), { state, assertWanted })
   }
 
   /**
    * Writes the record. If the record has changed since `before`, an operator has replaced it meanwhile, and it stays.
-   * @throws MirrorError `STORAGE_*`
+   * @throws MirrorError `ITEM_PURGED`, `RELEASE_CHANGED`, `STORAGE_*`
    */
-  keep(
+  async keep(
     id: ModuleId,
-    { spelling, state, before, earlier, tieOrder = before?.tieOrder }: RecordedChange,
+    { state, assertWanted }: Pick<PackedArchive, 'state' | 'assertWanted'>,
+    { spelling, before, earlier, tieOrder = before?.tieOrder }: RecordedChange,
   ): Promise<ModuleRecord> {
     const { cachedModules, fleet } = this.#parts
-    return this.#keeping.run(formatModuleName(id), async () => {
-      const record: ModuleRecord = {
-        format: 1,
-        address: formatModuleAddress(id.address),
-        version: id.version,
-        spelling,
-        ...(tieOrder && { tieOrder }),
-        state,
-        earlier: earlier.filter(({ digest }) => digest !== state.digest).slice(0, MAX_EARLIER_STATES),
-      }
-      if (fleet !== undefined) return await fleet.keep(id, record, before)
-      const current = await cachedModules.find(id)
-      if (current !== undefined && current.state.digest !== before?.state.digest) return current
-      await cachedModules.save(id, record)
-      return record
-    })
+    const record: ModuleRecord = {
+      format: 1,
+      address: formatModuleAddress(id.address),
+      version: id.version,
+      spelling,
+      ...(tieOrder && { tieOrder }),
+      state,
+      earlier: earlier.filter(({ digest }) => digest !== state.digest).slice(0, MAX_EARLIER_STATES),
+    }
+    const shared = await fleet?.keep(id, { record, before, assertWanted })
+    if (shared !== undefined) return shared
+    using version = await cachedModules.lock(id)
+    assertWanted()
+    const { recalled } = version
+    if (recalled !== undefined && recalled.state.digest !== before?.state.digest) {
+      if (version.items.length > 0) return recalled
+      assertUnchanged(id, recalled.state, state)
+    }
+    await version.save(record)
+    return record
   }
 }
 

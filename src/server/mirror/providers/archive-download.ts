@@ -43,15 +43,15 @@ const downloads = new Budget({ name: 'provider downloads (256 at a time)', total
 
 /**
  * Makes sure that an archive is stored and verified; returns its size. If its bytes are already stored, nothing is
- * downloaded, but they must be safe by the rules for this package too.
+ * downloaded, but they must be safe by the rules for this package too. The caller holds the blob.
  * @throws MirrorError `UPSTREAM_*`, `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`, `OVERLOADED`
  */
-export async function downloadArchive(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
+export async function downloadAndVerify(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
   const { name, published } = wanted
   await using stored = await parts.blobs.open(published.digest)
-  if (stored === undefined) return await download(wanted, parts)
+  const size = stored?.size ?? (await download(wanted, parts))
   await assertSafe(name, published, parts)
-  return stored.size
+  return size
 }
 
 async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<number> {
@@ -88,7 +88,7 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
       }
     }
     assertDigest(name, published, incoming.digest())
-    return await keep(wanted, incoming, parts)
+    return (await incoming.commit()).size
   } finally {
     observer.downloading(-1)
   }
@@ -97,24 +97,6 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
 /** The safety of an unsigned archive shows in its directory, at the end: no one may unpack a part of it before that. */
 function mayBeShown({ authentication }: ReleasePackage, { delivery }: DownloadParts): boolean {
   return delivery === 'progressive' && authentication.rule === 'signed-checksums'
-}
-
-/** Stores the archive. If it is rejected, it is deleted again, unless the same bytes were stored before. */
-async function keep(
-  { name, published }: ArchiveDownload,
-  incoming: IncomingBlob,
-  parts: DownloadParts,
-): Promise<number> {
-  const { blobs } = parts
-  const before = await blobs.stat(published.digest)
-  const { size } = await incoming.commit()
-  try {
-    await assertSafe(name, published, parts)
-  } catch (error) {
-    if (before === undefined) await blobs.delete(published.digest)
-    throw error
-  }
-  return size
 }
 
 /** @throws MirrorError `CHECKSUM_MISMATCH` unless the archive has the published digest */

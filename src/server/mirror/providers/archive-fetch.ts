@@ -6,14 +6,13 @@ import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
-import type { BlobLeases } from '../../store/blob-leases.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
 import type { Call } from '../call.ts'
 import { waitForOrigin } from '../patience.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
-import { type ArchiveDownload, type DownloadParts, downloadArchive } from './archive-download.ts'
+import { type ArchiveDownload, type DownloadParts, downloadAndVerify } from './archive-download.ts'
 import type { ArchiveProgress } from './archive-progress.ts'
 import type { ArchiveRefusals } from './archive-refusals.ts'
 import type { CachedProviders } from './cached-providers.ts'
@@ -29,8 +28,7 @@ const MAX_ATTEMPTS = 2
 
 export interface ArchiveFetchParts extends DownloadParts {
   readonly cachedProviders: CachedProviders
-  readonly pending: PendingBlobs
-  readonly leases: BlobLeases
+  readonly holds: BlobHolds
   readonly releases: Releases
   readonly hashes: PackageHashes
   readonly upstreamFor: UpstreamFor
@@ -111,33 +109,38 @@ export async function storeArchive(
   },
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord | undefined> {
-  const { releases, hashes, pending, leases, fleet, shutdown } = parts
+  const { hashes, holds, fleet, shutdown } = parts
   const { progress, signal = shutdown } = source
   const { digest, statedHashes } = published
   const name = formatPackageName(id)
-  using _kept = await pending.keep([digest])
-  using _lease = untilNextTurn(await leases.lease(digest))
+  await using _hold = await holds.hold(digest, 'recording')
   using turn = new DisposableStack()
   // If the archive comes from the bucket, the download finds it stored.
   turn.use(await fleet?.obtain(digest, { progress: () => progress.arrived.bytes, signal }))
   const onOpen: ArchiveDownload['onOpen'] = (...arriving) => turn.use(fleet?.uploadEarly(digest, ...arriving))
-  const size = await downloadArchive({ name, published, onOpen, ...source }, parts)
+  const size = await downloadAndVerify({ name, published, onOpen, ...source }, parts)
   await fleet?.freeze(id, digest, () => progress.requestedAt)
-  const record = await releases.whileCurrent(id, digest, ({ generation }) =>
-    writeRecord(id, { published, size, generation }, parts),
-  )
+  const record = await recordArchive(id, { published, size }, parts)
   if (record === undefined) return undefined
   if (!findProgramAt(id.address.hostname)) hashes.ensure(digest, statedHashes, name)
   fleet?.publishLater(id, turn.move())
   return record
 }
 
-/** Freezes the version first: once an archive is recorded, no known file of the version may change. */
-async function writeRecord(
+/** Freezes the version, and then records the archive. Undefined if the recorded release no longer has its digest. */
+async function recordArchive(
   id: PackageId,
-  { published, size, generation }: { published: ReleasePackage; size: number; generation: number },
-  { cachedProviders, now }: ArchiveFetchParts,
-): Promise<ArchiveRecord> {
+  { published, size }: { published: ReleasePackage; size: number },
+  { cachedProviders, releases, now }: ArchiveFetchParts,
+): Promise<ArchiveRecord | undefined> {
+  using version = await cachedProviders.lock(id)
+  const { release, frozen } = version.cached
+  if (release?.platforms[formatPlatform(id.platform)]?.digest !== published.digest) {
+    const unsaved = releases.remembered(id).check?.unsaved
+    if (unsaved !== undefined) throw unsaved.error
+    return undefined
+  }
+  const { generation } = release
   const at = new Date(now()).toISOString()
   const record: ArchiveRecord = {
     format: 1,
@@ -152,15 +155,9 @@ async function writeRecord(
     archiveUrl: redactUrl(published.archiveUrl),
     cachedAt: at,
   }
-  const { frozen } = await cachedProviders.find(id)
-  if (frozen === undefined) await cachedProviders.saveFreeze(id, { format: 1, generation, pinnedAt: at })
-  await cachedProviders.saveArchive(id, record)
+  if (frozen === undefined) await version.freeze(generation, at)
+  await version.saveArchive(record)
   return record
-}
-
-/** Callers open the blob in the turn in which the flight ends. Until then the lease protects it from eviction. */
-function untilNextTurn(lease: Disposable): Disposable {
-  return { [Symbol.dispose]: () => void setImmediate(() => lease[Symbol.dispose]()) }
 }
 
 /** True if the origin sent the same wrong bytes twice. Different ones may be the fault of a connection. */

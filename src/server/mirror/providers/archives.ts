@@ -137,7 +137,8 @@ export class Archives {
     const record = published && (await storeArchive(id, published, source, this.#parts))
     const name = formatPackageName(id)
     if (record === undefined) {
-      throw new MirrorError('CHECKSUM_MISSING', `no recorded release has a checksum for ${name}`, { filename: name })
+      const message = `no recorded release has the checksum of ${name}; if it was just purged or replaced, try again`
+      throw new MirrorError('CHECKSUM_MISSING', message, { filename: name })
     }
     this.#failures.delete(name)
     await this.#publish(id)

@@ -60,9 +60,8 @@ export class PackageItems implements ItemRecords, RecordSchemas {
     return record && packageItem(name, record)
   }
 
-  async deleteItem(item: ItemVersion): Promise<void> {
-    const id = asPackage(item)
-    if (id !== undefined) await this.#cachedProviders.deleteArchive(id)
+  lock(id: ItemVersion & ReleaseId) {
+    return this.#cachedProviders.lock(id)
   }
 
   async *files(prefix: string): AsyncIterable<FileGroup> {

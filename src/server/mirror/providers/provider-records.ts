@@ -21,9 +21,7 @@ export interface CachedVersion {
 export const NOTHING_CACHED: CachedVersion = { release: undefined, frozen: undefined, archives: new Map() }
 
 /**
- * The records of providers as they are on disk, typed. This class keeps no copies in memory and does not order changes:
- * to change something, use `CachedProviders`. Every method throws MirrorError `STORAGE_FAILED`; those that write throw
- * `STORAGE_FULL` too.
+ * Reads the records of providers as they are on disk. Every method throws MirrorError `STORAGE_FAILED`.
  *
  * On disk: `providers/HOST/NAMESPACE/TYPE/{trust, versions/VERSION/{release, pin, archives/OS_ARCH}}`.
  */
@@ -80,47 +78,17 @@ export class ProviderRecords {
     return this.#read(releaseKey(id), Release)
   }
 
-  saveRelease(id: ReleaseId, release: Release): Promise<void> {
-    return this.#records.put(releaseKey(id), release)
-  }
-
   readFreeze(id: ReleaseId): Promise<FreezeRecord | undefined> {
     return this.#read(freezeKey(id), FreezeRecord)
-  }
-
-  saveFreeze(id: ReleaseId, freeze: FreezeRecord): Promise<void> {
-    return this.#records.put(freezeKey(id), freeze)
   }
 
   readArchive(id: PackageId): Promise<ArchiveRecord | undefined> {
     return this.#read(archiveKey(id), ArchiveRecord)
   }
 
-  saveArchive(id: PackageId, archive: ArchiveRecord): Promise<void> {
-    return this.#records.put(archiveKey(id), archive)
-  }
-
-  deleteArchive(id: PackageId): Promise<void> {
-    return this.#records.delete(archiveKey(id))
-  }
-
-  /** Deletes the release record of a version, and the record that it is frozen. */
-  async deleteRelease(id: ReleaseId): Promise<void> {
-    await this.#records.delete(releaseKey(id))
-    await this.#records.delete(freezeKey(id))
-  }
-
   /** Set once a release of this provider was signed. */
   async readTrust(address: ProviderAddress): Promise<TrustRecord | undefined> {
     return (await this.#read(trustKey(address), TrustRecord)) ?? (await this.#findSignedRelease(address))
-  }
-
-  saveTrust(address: ProviderAddress, record: TrustRecord): Promise<void> {
-    return this.#records.put(trustKey(address), record)
-  }
-
-  deleteTrust(address: ProviderAddress): Promise<void> {
-    return this.#records.delete(trustKey(address))
   }
 
   async #readArchives(id: ReleaseId): Promise<Map<string, ArchiveRecord>> {
@@ -174,7 +142,7 @@ function providerKey({ hostname, namespace, type }: ProviderAddress): RecordKey 
   return ['providers', hostname, namespace, type]
 }
 
-function trustKey(address: ProviderAddress): RecordKey {
+export function trustKey(address: ProviderAddress): RecordKey {
   return [...providerKey(address), 'trust']
 }
 
@@ -188,7 +156,7 @@ export function releaseKey(id: ReleaseId): RecordKey {
 }
 
 /** `pin` on disk: the name is older than the pins of operators, which are something else. */
-function freezeKey(id: ReleaseId): RecordKey {
+export function freezeKey(id: ReleaseId): RecordKey {
   return [...versionKey(id), 'pin']
 }
 

@@ -71,6 +71,7 @@ export class ReleaseChecks {
   constructor(parts: ReleaseChecksParts, recorder: ReleaseRecorder) {
     this.#parts = parts
     this.#recorder = recorder
+    parts.cachedProviders.onForgotten = (id) => this.forget(id)
     this.#flights = new SingleFlight({ clientWork: parts.clientWork })
   }
 
@@ -165,13 +166,13 @@ export class ReleaseChecks {
   async #check(id: ReleaseId, question: ReleaseQuestion): Promise<ReleaseCheck> {
     const name = formatReleaseName(id)
     const { now, log, cachedProviders } = this.#parts
-    const cached = await cachedProviders.find(id)
-    const before = this.#checks.get(name)
     try {
       return await this.#fetch(id, question)
     } catch (error) {
       if (!isMirrorError(error) || question.abandoned.aborted) throw error
       this.#failures.set(name, { at: now(), error })
+      const cached = await cachedProviders.find(id)
+      const before = this.#checks.get(name)
       const known = cached.release === undefined ? before?.known : knownRelease(cached.release, before?.known)
       if (known === undefined || isEmpty(known)) throw error
       // A version that was withdrawn before anyone installed it is not kept alive by its release record.
@@ -189,6 +190,8 @@ export class ReleaseChecks {
     // An abandoned response may lack parts that the origin would have given.
     question.abandoned.throwIfAborted()
     if (fetched.unchanged !== undefined) {
+      // The response confirms a record that may have been purged since.
+      if ((await this.#parts.cachedProviders.find(id)).release === undefined) return await this.#fetch(id, question)
       const at = this.#parts.now()
       return this.#remember(id, { known: knownRelease(fetched.unchanged), at, confirmedAt: at })
     }

@@ -1,18 +1,17 @@
 import { isDeepStrictEqual } from 'node:util'
-import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import { isMirrorError, type MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { ListedVersion } from '../../../terraform/protocol/provider-versions.ts'
 import type { AuthenticatedRelease } from '../../../terraform/verify/authenticate-release.ts'
-import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
-import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseName } from '../../cache/item-name.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { CachedProviders } from './cached-providers.ts'
 import { type KnownRelease, missingPlatforms, problemsOf, releaseWithGaps, unchangedRelease } from './known-release.ts'
-import type { CachedVersion } from './provider-records.ts'
+import type { LockedVersion } from './locked-version.ts'
 import {
   type Candidate,
   type ChangedFile,
@@ -42,7 +41,7 @@ export interface AcceptedRelease {
   readonly changed?: { readonly files: readonly ChangedFile[]; readonly adopted: boolean; readonly error: MirrorError }
 }
 
-/** A release that another replica has authenticated and frozen. */
+/** A release that this mirror or another replica has authenticated. */
 export interface Adoption extends ReleaseWithEvidence {
   /** True if it is a new generation, which takes the place of the recorded one. */
   readonly replaces: boolean
@@ -50,7 +49,7 @@ export interface Adoption extends ReleaseWithEvidence {
 
 export interface ReleaseRecorderParts {
   readonly cachedProviders: CachedProviders
-  readonly pending: PendingBlobs
+  readonly holds: BlobHolds
   readonly blobs: BlobStore
   /** Removes the archives of replaced generations. */
   readonly replacement: ReleaseReplacement
@@ -65,15 +64,9 @@ export interface ReleaseRecorderParts {
  */
 export class ReleaseRecorder {
   readonly #parts: ReleaseRecorderParts
-  readonly #recording = new SerialByKey()
 
   constructor(parts: ReleaseRecorderParts) {
     this.#parts = parts
-  }
-
-  /** Runs `work` while no other release of this version can be recorded. @throws what `work` throws */
-  exclusively<T>(id: ReleaseId, work: () => Promise<T>): Promise<T> {
-    return this.#recording.run(formatReleaseName(id), work)
   }
 
   /**
@@ -90,63 +83,56 @@ export class ReleaseRecorder {
   ): Promise<AcceptedRelease> {
     const id = { address, version: listed.version }
     report(formatReleaseName(id), offered, this.#parts)
-    return await this.exclusively(id, () => this.#accept(id, listed, { offered, replace }))
-  }
-
-  /** Records and freezes what `plan` returns, if anything. True if that replaced a release. @throws MirrorError `STORAGE_*` */
-  adopt(id: ReleaseId, plan: (cached: CachedVersion) => Adoption | undefined): Promise<boolean> {
-    const { cachedProviders, replacement, now } = this.#parts
-    return this.exclusively(id, async () => {
-      const cached = await cachedProviders.find(id)
-      const next = plan(cached)
-      if (next === undefined) return false
-      const { release, evidence, replaces } = next
-      const save = () => this.#saveOrThrow(id, next)
-      if (replaces && cached.frozen !== undefined) await replacement.carryOut(id, release, save)
-      else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(evidence))) await save()
-      const pinnedAt = new Date(now()).toISOString()
-      if (cached.frozen === undefined)
-        await cachedProviders.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt })
-      return replaces
-    })
-  }
-
-  async #accept(
-    id: ReleaseId,
-    listed: ListedVersion,
-    { offered, replace }: { offered: AuthenticatedRelease; replace: boolean },
-  ): Promise<AcceptedRelease> {
-    const { cachedProviders, replacement, now } = this.#parts
-    const at = now()
-    const cached = await cachedProviders.find(id)
+    using version = await this.#parts.cachedProviders.lock(id)
+    const { cached } = version
+    const at = this.#parts.now()
     const problems = problemsOf(offered, id)
     const missing = missingPlatforms(offered)
     const candidate: Candidate = { id, listed, offered, cached, missing, at: new Date(at).toISOString() }
     const files = findChangedFiles(candidate)
-    const error = files[0] && releaseChanged(id, files[0])
-    if (error !== undefined && !replace) {
-      this.#reportChange(candidate, error)
-      if (cached.frozen !== undefined && cached.release === undefined) throw error
-      if (cached.frozen !== undefined && cached.release !== undefined) {
-        const known = unchangedRelease(cached.release, offered, { changed: error, problems })
-        return { known, at, changed: { files, adopted: false, error } }
-      }
+    const adopted = replace || cached.frozen === undefined
+    const changed = files[0] && { files, adopted, error: releaseChanged(id, files[0]) }
+    if (changed && !replace) this.#reportChange(candidate, changed.error)
+    if (changed && !adopted) {
+      if (cached.release === undefined) throw changed.error
+      return { known: unchangedRelease(cached.release, offered, { changed: changed.error, problems }), at, changed }
     }
     const unusable = [...offered.refused, ...offered.unanswered][0]?.error
     if (offered.packages.length === 0 && unusable !== undefined) throw unusable
+    const next = { ...createRelease(candidate), replaces: replace && files.length > 0 }
+    const unsaved = await this.#record(version, next, offered)
+    return { known: releaseWithGaps(next.release, offered, problems), at, unsaved, ...(changed && { changed }) }
+  }
 
-    const next = createRelease(candidate)
-    const known = releaseWithGaps(next.release, offered, problems)
-    const accepted = { known, at, ...(error && { changed: { files, adopted: true, error } }) }
-    if (replace && files.length > 0) {
+  /** Records and freezes a release. @throws MirrorError `STORAGE_*` */
+  async adopt(version: LockedVersion, next: Adoption): Promise<void> {
+    const { replacement, now } = this.#parts
+    const { cached } = version
+    const { release, evidence, replaces } = next
+    const save = () => this.#save(version, next)
+    if (replaces && cached.frozen !== undefined) await replacement.carryOut(version, release, save)
+    else if (!isDeepStrictEqual(cached.release, release) || !(await this.#hasAll(evidence))) await save()
+    if (cached.frozen === undefined) await version.freeze(release.generation, new Date(now()).toISOString())
+  }
+
+  async #record(version: LockedVersion, next: Adoption, offered: AuthenticatedRelease): Promise<Unsaved | undefined> {
+    const { replacement, log } = this.#parts
+    const { release, evidence } = next
+    if (next.replaces) {
       // A platform without a response would be lost, although the origin may still publish it.
       if (offered.unanswered[0] !== undefined) throw offered.unanswered[0].error
-      await replacement.carryOut(id, next.release, () => this.#saveOrThrow(id, next))
-      return accepted
+      await replacement.carryOut(version, release, () => this.#save(version, next))
+      return undefined
     }
-    const isRecorded = isSameRelease(cached.release, next.release) && (await this.#hasAll(next.evidence))
-    if (isRecorded || offered.packages.length === 0) return accepted
-    return { ...accepted, unsaved: await this.#save(id, next) }
+    const isRecorded = isSameRelease(version.cached.release, release) && (await this.#hasAll(evidence))
+    try {
+      if (!isRecorded && offered.packages.length > 0) await this.#save(version, next)
+      return undefined
+    } catch (error) {
+      if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
+      log.error({ release: formatReleaseName(version.id), err: error }, 'could not record a release')
+      return { error, evidence }
+    }
   }
 
   #reportChange({ id, cached }: Candidate, err: MirrorError): void {
@@ -156,34 +142,23 @@ export class ReleaseRecorder {
   }
 
   /** Writes evidence before trust, and trust before the release: a crash in between leaves nothing wrong. */
-  async #save(id: ReleaseId, { release, evidence }: ReleaseWithEvidence): Promise<Unsaved | undefined> {
-    const { cachedProviders, pending, blobs, log } = this.#parts
-    using _kept = await pending.keep(evidence.keys())
-    try {
-      for (const bytes of evidence.values()) await blobs.put(bytes)
-      const signed = Object.values(release.platforms).find(
-        ({ authentication: { rule } }) => rule === 'signed-checksums',
-      )
-      if (
-        signed?.authentication.rule === 'signed-checksums' &&
-        (await cachedProviders.findTrust(id.address)) === undefined
-      ) {
-        const { keyId, fingerprint } = signed.authentication.signer
-        const { version, recordedAt: signedSince } = release
-        await cachedProviders.saveTrust(id.address, { format: 1, signedSince, version, keyId, fingerprint })
-      }
-      await cachedProviders.saveRelease(id, release)
-      return undefined
-    } catch (error) {
-      if (!isMirrorError(error) || !error.is('STORAGE_FULL', 'STORAGE_FAILED')) throw error
-      log.error({ release: formatReleaseName(id), err: error }, 'could not record a release')
-      return { error, evidence }
+  async #save(locked: LockedVersion, { release, evidence }: ReleaseWithEvidence): Promise<void> {
+    const { cachedProviders, holds, blobs } = this.#parts
+    const { address } = locked.id
+    await using held = new AsyncDisposableStack()
+    for (const [digest, bytes] of evidence) {
+      held.use(await holds.hold(digest, 'recording'))
+      await blobs.put(bytes)
     }
-  }
-
-  async #saveOrThrow(id: ReleaseId, next: ReleaseWithEvidence): Promise<void> {
-    const unsaved = await this.#save(id, next)
-    if (unsaved !== undefined) throw unsaved.error
+    const signed = Object.values(release.platforms)
+      .map(({ authentication }) => authentication)
+      .find((authentication) => authentication.rule === 'signed-checksums')
+    if (signed !== undefined && (await cachedProviders.findTrust(address)) === undefined) {
+      const { keyId, fingerprint } = signed.signer
+      const { version, recordedAt: signedSince } = release
+      await cachedProviders.saveTrust(address, { format: 1, signedSince, version, keyId, fingerprint })
+    }
+    await locked.saveRelease(release)
   }
 
   async #hasAll(evidence: Evidence): Promise<boolean> {

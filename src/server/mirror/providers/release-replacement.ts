@@ -2,20 +2,20 @@ import { z } from 'zod'
 import { isMirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { parsePlatform } from '../../../terraform/protocol/platform.ts'
 import { parseProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { parseVersion } from '../../../terraform/protocol/versions/version.ts'
 import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import { formatPackageName, formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import type { CachedProviders } from './cached-providers.ts'
+import type { LockedVersion } from './locked-version.ts'
 import type { Release } from './release-record.ts'
 import { packageItem } from './release-record.ts'
 
 export interface ReleaseReplacementParts {
   readonly cachedProviders: CachedProviders
   readonly records: RecordStore
-  readonly removal: Pick<ItemRemoval, 'remove'>
+  readonly removal: Pick<ItemRemoval, 'removeFrom'>
   readonly log: Log
 }
 
@@ -34,21 +34,21 @@ export class ReleaseReplacement {
   }
 
   /**
-   * Puts `next` in service. `save` must write it, or throw. Nothing else of the version may be recorded meanwhile. If an old
-   * archive cannot be removed, that is logged, and the next start tries again.
+   * Puts `next` in service. `save` must write it, or throw. If an old archive cannot be removed, that is logged,
+   * and the next start tries again.
    * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED`; what `save` throws. Then the old generation stays
    */
-  async carryOut(id: ReleaseId, next: Release, save: () => Promise<void>): Promise<void> {
+  async carryOut(version: LockedVersion, next: Release, save: () => Promise<void>): Promise<void> {
     const { records, log } = this.#parts
     const { generation, recordedAt: at } = next
-    await records.put(intentKey(id), { format: 1, generation, at })
+    await records.put(intentKey(version.id), { format: 1, generation, at })
     await save()
-    const release = formatReleaseName(id)
+    const release = formatReleaseName(version.id)
     log.warn(
       { release, generation },
       "replaced a release with its origin's current files, because an operator accepted the change",
     )
-    await this.#retire(id, next, at)
+    await this.#retire(version, next, at)
   }
 
   /** Finishes replacements that a crash interrupted. Call it once, before serving. @throws MirrorError `STORAGE_FAILED` */
@@ -60,21 +60,23 @@ export class ReleaseReplacement {
       const intent = Intent.safeParse(await records.get(key)).data
       if (version === undefined || intent === undefined) continue
       const id = { address: parseProviderAddress({ hostname, namespace, type }), version }
-      const { release } = await cachedProviders.find(id)
-      if (release?.generation === intent.generation) await this.#retire(id, release, intent.at)
+      using locked = await cachedProviders.lock(id)
+      const { release } = locked.cached
+      if (release?.generation === intent.generation) await this.#retire(locked, release, intent.at)
       else await records.delete(key)
       log.info({ release: formatReleaseName(id) }, 'finished an interrupted replacement')
     }
   }
 
-  async #retire(id: ReleaseId, release: Release, at: string): Promise<void> {
+  async #retire(version: LockedVersion, release: Release, at: string): Promise<void> {
     const { cachedProviders, records, removal, log } = this.#parts
+    const { id } = version
     try {
-      await cachedProviders.saveFreeze(id, { format: 1, generation: release.generation, pinnedAt: at })
+      await version.freeze(release.generation, at)
       for (const [name, archive] of await cachedProviders.records.readRetired(id)) {
-        await removal.remove(packageItem(formatPackageName({ ...id, platform: parsePlatform(name) }), archive))
+        await removal.removeFrom(version, packageItem(`${formatReleaseName(id)} ${name}`, archive), 'invalid')
       }
-      await this.#updateArchives(id, release)
+      await this.#updateArchives(version, release)
       await records.delete(intentKey(id))
     } catch (error) {
       if (!isMirrorError(error)) throw error
@@ -84,16 +86,13 @@ export class ReleaseReplacement {
   }
 
   /** Archives whose bytes did not change now belong to the new generation. */
-  async #updateArchives(id: ReleaseId, { platforms, generation }: Release): Promise<void> {
-    const { cachedProviders } = this.#parts
-    const { archives } = await cachedProviders.find(id)
-    for (const [name, archive] of archives) {
+  async #updateArchives(version: LockedVersion, { platforms, generation }: Release): Promise<void> {
+    for (const [name, archive] of version.cached.archives) {
       const published = platforms[name]
       if (published?.digest !== archive.digest || archive.generation >= generation) continue
       const { filename, authentication } = published
       const archiveUrl = redactUrl(published.archiveUrl)
-      const updated = { ...archive, filename, authentication, archiveUrl, generation }
-      await cachedProviders.saveArchive({ ...id, platform: parsePlatform(name) }, updated)
+      await version.saveArchive({ ...archive, filename, authentication, archiveUrl, generation })
     }
   }
 }

@@ -15,11 +15,12 @@ import type { Flight } from '../single-flight.ts'
 import { notCached } from '../upstreams.ts'
 import { isEmpty, type KnownRelease, knownRelease, platformNotFound } from './known-release.ts'
 import { lockedRelease } from './locked-release.ts'
+import type { LockedVersion } from './locked-version.ts'
 import type { FleetReleases } from './provider-fleet.ts'
 import { awaited, type ReleaseCheck, ReleaseChecks, type RememberedCheck } from './release-checks.ts'
 import { authenticateClaim, type ReleaseFetchParts } from './release-fetch.ts'
 import { namesEvidence, type Release, type ReleasePackage } from './release-record.ts'
-import { type AcceptedRelease, ReleaseRecorder, type ReleaseRecorderParts } from './release-recorder.ts'
+import { type AcceptedRelease, type Adoption, ReleaseRecorder, type ReleaseRecorderParts } from './release-recorder.ts'
 
 export interface ReleasesParts extends ReleaseFetchParts, ReleaseRecorderParts {
   readonly freshness: FreshnessFor
@@ -148,8 +149,9 @@ export class Releases {
   }
 
   /** Takes a release from another replica. @throws MirrorError as `ReleaseRecorder.adopt` */
-  async adopt(...[id, plan]: Parameters<ReleaseRecorder['adopt']>): Promise<void> {
-    if (await this.#recorder.adopt(id, plan)) this.#checks.forget(id)
+  async adopt(version: LockedVersion, next: Adoption): Promise<void> {
+    await this.#recorder.adopt(version, next)
+    if (next.replaces) this.#checks.forget(version.id)
   }
 
   /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
@@ -168,32 +170,6 @@ export class Releases {
     if (unsaved !== undefined) return unsaved
     if (release === undefined || !namesEvidence(release, digest)) return 'unknown'
     return (await blobs.read(digest)) ?? 'lost'
-  }
-
-  /**
-   * Runs `work` while no other release of this version can be recorded, if the recorded one still has this digest for the
-   * package. Otherwise returns undefined without running it.
-   * @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` if the release could not be recorded; what `work` throws
-   */
-  whileCurrent<T>(id: PackageId, digest: Sha256, work: (release: Release) => Promise<T>): Promise<T | undefined> {
-    return this.#recorder.exclusively(id, async () => {
-      const { release } = await this.#parts.cachedProviders.find(id)
-      if (release?.platforms[formatPlatform(id.platform)]?.digest === digest) return work(release)
-      const unsaved = this.#checks.find(id)?.unsaved
-      if (unsaved !== undefined) throw unsaved.error
-      return undefined
-    })
-  }
-
-  /**
-   * Runs `deleteRecords` while nothing of this version can be recorded, then forgets what is kept in memory of it.
-   * @throws what `deleteRecords` throws
-   */
-  forget(id: ReleaseId, deleteRecords: () => Promise<void>): Promise<void> {
-    return this.#recorder.exclusively(id, async () => {
-      await deleteRecords()
-      this.#checks.forget(id)
-    })
   }
 
   /** What is kept in memory of the last check, without querying the origin. */

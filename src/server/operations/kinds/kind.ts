@@ -1,7 +1,7 @@
 import type { RefreshResult } from '../../../admin-api/changes.ts'
 import type { Fact } from '../../../admin-api/explain.ts'
 import type { CachedModule, CachedPackage } from '../../../admin-api/stock.ts'
-import type { Addresses, ItemKind, ItemScope, ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import type { Addresses, ItemKind, ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
@@ -16,13 +16,6 @@ import type { OutgoingItem, RecordReader } from '../transfer/exported-item.ts'
 /** One version of an address, or one platform of that version. */
 export type Part = Pick<ItemVersion, 'version' | 'platform'>
 
-/** A purge in progress. */
-export interface Purging {
-  readonly forget: boolean
-  /** Removes the items that are not pinned. Returns true if some stay. */
-  remove(items: readonly CachedItem[]): Promise<boolean>
-}
-
 /** Everything that differs by kind when operators and jobs work on one address. Policies do not apply here. */
 export interface AddressOperations extends KnownVersions {
   /** As `OriginLists.fetch`. */
@@ -36,8 +29,10 @@ export interface AddressOperations extends KnownVersions {
   forgetRefusals?(version: Version | undefined): void
   /** Compares a version with its origin. Errors are those of `Refresh.refresh`. */
   refresh(version: Version, options: { accept: boolean }): Promise<Omit<RefreshResult, 'address' | 'version'>>
-  /** Passes the items in the scope to `purging.remove`. Returns true if there was anything to forget. */
-  purge(scope: Pick<ItemScope, 'version' | 'platform'>, purging: Purging): Promise<boolean>
+  /** The versions that have any record. */
+  recordedVersions(): Promise<Version[]>
+  /** Forgets what is recorded about the address itself. True if there was anything. */
+  forgetAddress?(): Promise<boolean>
   /** Each spelling under which a version is recorded, with the digests of its archives, cached or not. */
   findRecorded(version: Version): Promise<{ id: ItemVersion; digests: Sha256[] }[]>
   /** Fetches lost files again: the archive of an item, or without a platform the signed checksums of a release. */

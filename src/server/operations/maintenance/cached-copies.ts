@@ -5,13 +5,15 @@ import type { Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
 import { ownCall } from '../../mirror/call.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { Kinds, Purging } from '../kinds/kind.ts'
+import type { Kinds } from '../kinds/kind.ts'
 
 export interface CachedCopiesParts {
   readonly kinds: Kinds
   readonly inventory: Inventory
   readonly removal: ItemRemoval
+  readonly holds: BlobHolds
   readonly blobs: Pick<BlobStore, 'stat'>
   /** True if the quarantine had this blob. */
   readonly deleteQuarantined: (digest: Sha256) => Promise<boolean>
@@ -40,25 +42,20 @@ export class CachedCopies {
   /** Deletes its records, after which it is no longer served. Returns the names of the items that were cached. */
   async forget(item: ItemVersion): Promise<string[]> {
     const { kinds, removal } = this.#parts
-    const names: string[] = []
-    const remove: Purging['remove'] = async (items) => {
-      for (const each of items) await removal.remove(each)
-      names.push(...items.map(({ name }) => name))
-      return false
-    }
-    for (const { id } of await forAddress(kinds, item).findRecorded(item.version)) {
-      await forAddress(kinds, id).purge({ version: item.version }, { forget: true, remove })
-    }
+    const forget = async (id: ItemVersion) => (await removal.removeVersion(id, 'invalid', { forget: true })).removed
+    // Even without a record, because a running fetch may be about to write one.
+    const names = await forget(item)
+    for (const { id } of await forAddress(kinds, item).findRecorded(item.version)) names.push(...(await forget(id)))
     return names
   }
 
   /** Deletes archives whose records are gone. Waits until the inventory is complete. */
   async deleteArchives(digests: readonly Sha256[]): Promise<Removal> {
-    const { inventory, removal, blobs, deleteQuarantined, shutdown } = this.#parts
+    const { inventory, holds, blobs, deleteQuarantined, shutdown } = this.#parts
     const result: Removal = { removed: [], remaining: [] }
     await inventory.whenComplete(shutdown)
     for (const digest of digests) {
-      await removal.removeBlob(digest)
+      await holds.deleteIfUnused(digest, { despiteReaders: true })
       if (await deleteQuarantined(digest)) result.removed.push(`quarantine/${digest} in the cache`)
       if ((await blobs.stat(digest)) === undefined) continue
       const owners = inventory.ownersOf(digest).map(({ name }) => name)

@@ -2,13 +2,11 @@ import type { PurgeResult } from '../../../admin-api/changes.ts'
 import { MirrorError } from '../../../base/errors.ts'
 import { forAddress, formatItemName, type ItemScope } from '../../../terraform/protocol/item-address.ts'
 import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
-import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
-import type { Kinds, Purging } from '../kinds/kind.ts'
+import type { Kinds } from '../kinds/kind.ts'
 
 export interface PurgeParts {
   readonly kinds: Kinds
-  readonly pins: Pick<PinnedSets, 'isPinned'>
-  readonly removal: Pick<ItemRemoval, 'remove'>
+  readonly removal: Pick<ItemRemoval, 'removeVersion'>
 }
 
 /** Removes cached items when an operator says so. Pinned items stay. */
@@ -27,19 +25,20 @@ export class Purge {
    *   `forget` with a platform; `STORAGE_*`: what was removed until then stays removed
    */
   async purge(scope: ItemScope, { forget }: { forget: boolean }): Promise<PurgeResult> {
-    const { kinds, pins, removal } = this.#parts
+    const { kinds, removal } = this.#parts
     if (forget && scope.platform !== undefined) throw forgetsVersions()
     const result: PurgeResult = { removed: [], pinned: [], bytes: 0 }
-    const remove: Purging['remove'] = async (items) => {
-      const pinnedBefore = result.pinned.length
-      for (const item of items) {
-        const isPinned = pins.isPinned(item.name)
-        if (!isPinned) result.bytes += await removal.remove(item)
-        result[isPinned ? 'pinned' : 'removed'].push(item.name)
-      }
-      return result.pinned.length > pinnedBefore
+    const address = forAddress(kinds, scope)
+    let hasForgotten = false
+    for (const version of scope.version === undefined ? await address.recordedVersions() : [scope.version]) {
+      const part = await removal.removeVersion({ ...scope, version }, 'purged', { forget })
+      result.removed.push(...part.removed)
+      result.pinned.push(...part.pinned)
+      result.bytes += part.bytes
+      hasForgotten ||= part.hasForgotten
     }
-    const hasForgotten = await forAddress(kinds, scope).purge(scope, { forget, remove })
+    const isWhole = forget && scope.version === undefined && result.pinned.length === 0
+    if (isWhole && (await address.forgetAddress?.())) return result
     if (hasForgotten || result.removed.length + result.pinned.length > 0) return result
     const item = formatItemName(scope)
     throw new MirrorError('ITEM_NOT_FOUND', `nothing is cached for ${item}`, { item })

@@ -43,7 +43,7 @@ export class Restoration {
       signal.throwIfAborted()
       if (!isMirrorError(error)) throw error
       const isGone = isWithdrawn(error) && use.kind === 'item'
-      if (isGone) await removal.remove(use.item)
+      if (isGone) await removal.remove(use.item, 'invalid')
       return { restored: false, isGone, reason: error.message, code: error.code }
     }
     if ((await blobs.stat(digest)) !== undefined) return { restored: true }

@@ -9,9 +9,8 @@ import type { ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { assertSha256, type Sha256 } from '../../../terraform/protocol/package-hash.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import type { CachedFile, FileGroup, ItemRecords, RecordSchemas } from '../../cache/inventory/item-records.ts'
-import type { ItemRemoval } from '../../cache/inventory/item-removal.ts'
 import type { ScrubObserver } from '../../cache/observer.ts'
-import type { BlobLeases } from '../../store/blob-leases.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
 import type { CheckedBlobStore } from '../../store/checked-blob-store.ts'
 import type { RecordStore } from '../../store/record-store.ts'
@@ -54,11 +53,10 @@ export interface VerifyParts {
   /** One for each kind of item. */
   readonly itemRecords: readonly (ItemRecords & RecordSchemas)[]
   readonly inventory: Inventory
-  readonly removal: Pick<ItemRemoval, 'removeBlob'>
   readonly records: RecordStore
   readonly blobs: Pick<BlobStore, 'list'>
   readonly checked: Pick<CheckedBlobStore, 'recheck'>
-  readonly leases: Pick<BlobLeases, 'isLeased'>
+  readonly holds: BlobHolds
   readonly restoration: Restoration
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all' | 'verify'> | undefined
@@ -236,9 +234,9 @@ export class Verify implements JobKind<VerifyRequest> {
   }
 
   async #records({ repair, job }: Run): Promise<void> {
-    const { inventory } = this.#parts
+    const { inventory, holds } = this.#parts
     const troubles: Trouble[] = []
-    const isCached = (digest: Sha256): boolean => inventory.needs(digest) || inventory.pending.has(digest)
+    const isCached = (digest: Sha256): boolean => inventory.needs(digest) || holds.isHeld(digest)
     let checks = 0
     for await (const trouble of checkRecords(this.#parts, isCached)) {
       if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
@@ -272,7 +270,7 @@ export class Verify implements JobKind<VerifyRequest> {
 
   /** Finds files without a record, and deletes them with `repair`. Returns how many there were. */
   async #orphans({ repair, job }: Run): Promise<number> {
-    const { inventory, leases, blobs, removal, now } = this.#parts
+    const { inventory, holds, blobs, now } = this.#parts
     // Only the comparison shows which evidence is outdated.
     await inventory.reconcile(job.signal)
     let [files, bytes, checks] = [0, 0, 0]
@@ -280,9 +278,9 @@ export class Verify implements JobKind<VerifyRequest> {
       if (++checks % CHECKS_AT_ONCE === 0) await delay(REST_MS, undefined, { signal: job.signal })
       job.signal.throwIfAborted()
       const digest = assertSha256(name)
-      if (inventory.needs(digest) || inventory.pending.has(digest) || leases.isLeased(digest)) continue
+      if (inventory.needs(digest) || holds.isHeld(digest)) continue
       if (now() - modifiedAt < ORPHAN_AGE_MS) continue
-      if (repair) await removal.removeBlob(digest)
+      if (repair) await holds.deleteIfUnused(digest)
       files += 1
       bytes += size
     }

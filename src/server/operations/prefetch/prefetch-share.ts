@@ -65,6 +65,6 @@ export class PrefetchShare {
   async #evict(item: CachedItem): Promise<void> {
     const { pins, usage, removal, log } = this.#parts
     if (pins.isPinned(item.name) || usage.of(item.name).hits > 0) return
-    log.info({ item: item.name, bytes: await removal.remove(item) }, 'evicted an unused prefetched item')
+    log.info({ item: item.name, bytes: await removal.remove(item, 'purged') }, 'evicted an unused prefetched item')
   }
 }

@@ -6,13 +6,13 @@ import type { LockedProvider, readLockFile } from '../../../terraform/hcl/lock-f
 import { mirrorFileName, parseMirrorFolderPath } from '../../../terraform/protocol/mirror-folder.ts'
 import { assertSha256, type PackageHash, type Sha256, zipHash } from '../../../terraform/protocol/package-hash.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import type { PendingBlobs } from '../../cache/inventory/pending-blobs.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
 import { originCall } from '../../mirror/call.ts'
 import type { Archives } from '../../mirror/providers/archives.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { Releases } from '../../mirror/providers/releases.ts'
 import { assertOriginAllowed, type View } from '../../mirror/view.ts'
+import type { BlobHolds } from '../../store/blob-holds.ts'
 import { type BlobStore, isIntact } from '../../store/blob-store.ts'
 import { describeRejection, findRejection } from '../warm/lock-comparison.ts'
 import { refusalOf } from '../warm/outcomes.ts'
@@ -26,7 +26,7 @@ export interface MirrorDirectoryImportParts {
   readonly archives: Archives
   readonly hashes: Pick<PackageHashes, 'get'>
   readonly blobs: BlobStore
-  readonly pending: PendingBlobs
+  readonly holds: BlobHolds
   readonly readLockFile: typeof readLockFile
   /** Larger archives are rejected. */
   readonly assertImportable?: ImportParts['assertImportable']
@@ -75,7 +75,7 @@ export class MirrorDirectoryImport {
     id: PackageId,
     { file, locked, signal }: { file: TarEntry; locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<'done' | 'held'> {
-    const { archives, blobs, pending, maxArchiveBytes } = this.#parts
+    const { archives, blobs, holds, maxArchiveBytes } = this.#parts
     const cached = await archives.findShared(id)
     if (cached !== undefined && (await isIntact(blobs, cached.digest))) return 'held'
     if (file.size > maxArchiveBytes) throw tooLarge(id, maxArchiveBytes)
@@ -85,18 +85,12 @@ export class MirrorDirectoryImport {
       await incoming.append(next.value)
     }
     const digest = assertSha256(incoming.digest())
-    using _kept = await pending.keep([digest])
-    const before = await blobs.stat(digest)
+    await using _hold = await holds.hold(digest, 'recording')
     await incoming.commit()
-    try {
-      await this.#authenticate(id, digest, { locked, signal })
-      // The bytes are stored already, and the digest is right: nothing is opened.
-      await archives.accept(id, () => Promise.reject(changed(id, digest, 'another one')))
-      return 'done'
-    } catch (error) {
-      if (before === undefined) await blobs.delete(digest)
-      throw error
-    }
+    await this.#authenticate(id, digest, { locked, signal })
+    // The bytes are stored already, and the digest is right: nothing is opened.
+    await archives.accept(id, () => Promise.reject(changed(id, digest, 'another one')))
+    return 'done'
   }
 
   /** @throws MirrorError `CHECKSUM_MISMATCH`, `CHECKSUM_MISSING`; why the origin's release was rejected */

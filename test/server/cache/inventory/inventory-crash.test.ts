@@ -35,7 +35,7 @@ it.each(cases)(
       (records): ItemRecords => ({
         kind: records.kind,
         readItem: (name) => records.readItem(name),
-        deleteItem: (id) => records.deleteItem(id),
+        lock: (id) => records.lock(id),
         files: (prefix) => records.files(prefix),
         async *recorded() {
           await go.promise

@@ -5,6 +5,7 @@ import { Inventory } from '../../../../src/server/cache/inventory/inventory.ts'
 import type { FileGroup, ItemRecords, Recorded } from '../../../../src/server/cache/inventory/item-records.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { ItemVersion } from '../../../../src/terraform/protocol/item-address.ts'
+import { writeTo } from '../../mirror/locked-writes.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
 import { digestOf, itemOf, never, openStock, packageId, recordedItems, releaseRecord } from './stock-fixture.ts'
@@ -20,7 +21,7 @@ function recordsOf(parts: Partial<ItemRecords>): ItemRecords {
   return {
     kind: 'provider',
     readItem: async () => undefined,
-    deleteItem: async () => undefined,
+    lock: () => Promise.reject(new Error('these records are only read')),
     async *recorded() {},
     async *files() {},
     ...parts,
@@ -47,8 +48,8 @@ class HeldBackRecords implements ItemRecords {
     return this.#inner.readItem(name)
   }
 
-  deleteItem(id: ItemVersion): Promise<void> {
-    return this.#inner.deleteItem(id)
+  lock(id: ItemVersion) {
+    return this.#inner.lock(id)
   }
 
   files(prefix: string): AsyncIterable<FileGroup> {
@@ -62,7 +63,7 @@ it('without a snapshot it is built from the records, and the next start does not
   const before = openStock({ journal })
   await before.save(A)
   await before.saveModule('acme/vpc/aws 1.0.0', 'new', ['old'])
-  await before.cachedProviders.saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
+  await writeTo(before.cachedProviders).saveRelease(packageId(C), releaseRecord(C, 'sums of c'))
   const fresh = openStock({ records: before.records, journal: await new MemoryStateStore().journal('other') })
   expect(fresh.inventory.isComplete).toBe(false)
   await fresh.inventory.start(fresh.itemRecords, never)

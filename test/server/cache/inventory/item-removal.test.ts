@@ -1,9 +1,8 @@
 import { beforeEach, expect, it } from 'vitest'
 import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
-import { PendingBlobs } from '../../../../src/server/cache/inventory/pending-blobs.ts'
-import { settle } from '../../mirror/parts-fixture.ts'
-import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
-import { digestOf, moduleId, never, openStock, packageId, releaseRecord } from './stock-fixture.ts'
+import { writeTo } from '../../mirror/locked-writes.ts'
+import type { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
+import { digestOf, itemOf, moduleId, NO_PINS, never, openStock, packageId, releaseRecord } from './stock-fixture.ts'
 
 const A = 'acme/a 1.0.0 linux_amd64'
 const B = 'acme/b 1.0.0 linux_amd64'
@@ -14,9 +13,9 @@ let stock: ReturnType<typeof openStock>
 let removal: ItemRemoval
 
 beforeEach(async () => {
-  blobs = new MemoryBlobStore()
   stock = openStock()
-  removal = new ItemRemoval({ ...stock, blobs })
+  blobs = stock.blobs
+  removal = new ItemRemoval({ ...stock, pins: NO_PINS })
   await stock.inventory.start(stock.itemRecords, never)
 })
 
@@ -32,7 +31,7 @@ async function hold(text: string, content = text): Promise<void> {
 function remove(name: string): Promise<number> {
   const item = stock.inventory.get(full(name))
   if (item === undefined) throw new Error(`${name} is not held`)
-  return removal.remove(item)
+  return removal.remove(item, 'purged')
 }
 
 it('removes the record and the blob, and returns their size', async () => {
@@ -53,7 +52,7 @@ it('a blob that two items share is deleted with the second one', async () => {
 })
 
 it('a blob that is evidence of a release stays, even if it is an archive too', async () => {
-  await stock.cachedProviders.saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
+  await writeTo(stock.cachedProviders).saveRelease(packageId(B), releaseRecord(B, 'sums of b'))
   await hold(A, 'sums of b')
   expect(await remove(A)).toBe(0)
   expect(await holds('sums of b')).toBe(true)
@@ -68,57 +67,18 @@ it('a module is removed with the blobs of its earlier states', async () => {
   expect(await stock.modules.find({ address, version })).toBeUndefined()
 })
 
-it('a blob that a record is about to refer to stays', async () => {
-  await hold(A, 'same')
-  {
-    using _claim = await stock.inventory.pending.keep([digestOf('same')])
-    expect(await remove(A)).toBe(0)
-    await stock.save(B, 'same')
-  }
-  expect(await holds('same')).toBe(true)
+it('an item that was stored again since it was chosen stays', async () => {
+  await hold(A, 'new')
+  await removal.remove(itemOf(full(A), 'old'), 'invalid')
+  expect(stock.inventory.has(full(A))).toBe(true)
 })
 
-it('keeping a blob that is being removed waits, and then finds it gone', async () => {
-  await hold(A, 'same')
-  const go = Promise.withResolvers<void>()
-  const drop = blobs.delete.bind(blobs)
-  blobs.delete = async (digest) => {
-    await go.promise
-    await drop(digest)
-  }
-  const removing = remove(A)
-  await settle()
-  let claimed: boolean | undefined
-  const claiming = stock.inventory.pending.keep([digestOf('same')]).then(async (claim) => {
-    claimed = await holds('same')
-    return claim
-  })
-  await settle()
-  expect(claimed).toBeUndefined()
-  go.resolve()
-  expect(await removing).toBe(4)
-  ;(await claiming)[Symbol.dispose]()
-  expect(claimed).toBe(false)
-})
-
-it('blobs stay until the inventory is complete', async () => {
-  await hold(A, 'same')
-  const early = openStock({ records: stock.records })
-  const item = stock.inventory.get(full(A))
-  if (item === undefined) throw new Error('not held')
-  expect(await new ItemRemoval({ ...early, blobs }).remove(item)).toBe(0)
-  expect(await holds('same')).toBe(true)
-})
-
-it('a blob is kept until the last one that keeps it lets go', async () => {
-  const pending = new PendingBlobs()
-  const [one, two] = [await pending.keep(['a', 'b']), await pending.keep(['a'])]
-  one[Symbol.dispose]()
-  one[Symbol.dispose]()
-  expect([pending.has('a'), pending.has('b')]).toEqual([true, false])
-  expect(await pending.unlessPending('a', async () => 'removed')).toBeUndefined()
-  two[Symbol.dispose]()
-  expect(await pending.unlessPending('a', async () => 'removed')).toBe('removed')
-  await expect(pending.unlessPending('a', () => Promise.reject(new Error('disk')))).rejects.toThrow('disk')
-  expect(await pending.unlessPending('a', async () => 'again')).toBe('again')
+it.each([
+  ['evicted', true],
+  ['purged', false],
+] as const)('an item that is being read and is to be %s stays: %s', async (reason, stays) => {
+  await hold(A)
+  await using _reading = await stock.holds.hold(digestOf(A), 'reading')
+  await removal.remove(itemOf(full(A), A), reason)
+  expect([stock.inventory.has(full(A)), await holds(A)]).toEqual([stays, stays])
 })

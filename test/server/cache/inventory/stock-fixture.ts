@@ -12,6 +12,8 @@ import type { ArchiveRecord, Release } from '../../../../src/server/mirror/provi
 import { describeModules } from '../../../../src/server/operations/kinds/module/module-rows.ts'
 import { describePackages } from '../../../../src/server/operations/kinds/provider/package-rows.ts'
 import type { StockParts } from '../../../../src/server/operations/stock.ts'
+import { BlobHolds } from '../../../../src/server/store/blob-holds.ts'
+import type { BlobStore } from '../../../../src/server/store/blob-store.ts'
 import { sha256 } from '../../../../src/server/store/digest.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import type { RecordStore } from '../../../../src/server/store/record-store.ts'
@@ -21,6 +23,8 @@ import { assertSha256, type Sha256 } from '../../../../src/terraform/protocol/pa
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress, parseProviderAddressText } from '../../../../src/terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { withLock, writeTo } from '../../mirror/locked-writes.ts'
+import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 export const AT = '2026-11-30T12:00:00.000Z'
@@ -104,6 +108,18 @@ export function moduleRecord(text: string, content = text, earlier: readonly str
   return { format: 1, address, version, spelling: version, state: state(content), earlier: earlier.map(state) }
 }
 
+/** Holds that keep the blobs which `inventory` needs. */
+export function createHolds(
+  inventory: Inventory,
+  blobs: BlobStore,
+  onDeleted = async (_digest: string) => {},
+): BlobHolds {
+  const isReferenced = (digest: string): boolean => inventory.needs(assertSha256(digest))
+  return new BlobHolds({ blobs, isReferenced, onDeleted, log: silentLog() })
+}
+
+export const NO_PINS = { unlessPinned: <T>(_item: string, remove: () => Promise<T>) => remove() }
+
 /** An inventory with its providers and modules, over these records. */
 export function openStock({
   records = new MemoryRecordStore(),
@@ -117,17 +133,19 @@ export function openStock({
   const onRemoved = (name: string): void => void removed.push(name)
   const inventory = new Inventory({ log, onRemoved, ...(journal === undefined ? {} : { journal }) })
   const cachedProviders = new CachedProviders(records, inventory, log)
-  const modules = new CachedModules(records, inventory, log)
+  const blobs = new MemoryBlobStore()
+  const holds = createHolds(inventory, blobs)
+  const modules = new CachedModules({ records, inventory, holds, log })
   const itemRecords: ItemRecords[] = [new PackageItems(cachedProviders), new ModuleItems(modules)]
   const save = (text: string, content?: string): Promise<void> => {
-    return cachedProviders.saveArchive(packageId(text), archiveRecord(text, content))
+    return writeTo(cachedProviders).saveArchive(packageId(text), archiveRecord(text, content))
   }
   const remove = (text: string): Promise<void> => {
-    return cachedProviders.deleteArchive(packageId(text))
+    return writeTo(cachedProviders).deleteArchive(packageId(text))
   }
   const saveModule = (text: string, content?: string, earlier?: readonly string[]): Promise<void> =>
-    modules.save(moduleId(text), moduleRecord(text, content, earlier))
-  return { records, inventory, cachedProviders, modules, itemRecords, removed, save, remove, saveModule }
+    withLock(modules, moduleId(text), (version) => version.save(moduleRecord(text, content, earlier)))
+  return { records, blobs, holds, inventory, cachedProviders, modules, itemRecords, removed, save, remove, saveModule }
 }
 
 /** What the records say, read anew. */

@@ -3,6 +3,7 @@ import { CachedModule, CachedPackage } from '../../../../src/admin-api/stock.ts'
 import type { ModuleRecord } from '../../../../src/server/mirror/modules/module-record.ts'
 import { Stock, type StockQuery } from '../../../../src/server/operations/stock.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
+import { writeTo } from '../../mirror/locked-writes.ts'
 import {
   AT,
   archiveRecord,
@@ -51,7 +52,7 @@ describe('a row', () => {
   it('of a package is exactly what the admin API promises', async () => {
     await parts.save(A)
     const release = { ...releaseRecord(A, 'sums'), firstSeenAt: '2026-01-01T00:00:00.000Z' }
-    await parts.cachedProviders.saveRelease(packageId(A), release)
+    await writeTo(parts.cachedProviders).saveRelease(packageId(A), release)
     const page = await packages()
     expect(page).toEqual({
       items: [
@@ -74,7 +75,7 @@ describe('a row', () => {
     const signer = { keyId: 'A', fingerprint: 'a', userId: 'Acme', signedAt: AT, keyExpired: false, weak: false }
     const digest = digestOf(A)
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
-    await parts.cachedProviders.saveArchive(packageId(A), { ...archiveRecord(A), authentication })
+    await writeTo(parts.cachedProviders).saveArchive(packageId(A), { ...archiveRecord(A), authentication })
     const [row] = (await packages()).items
     expect(row?.authentication).toEqual({ rule: 'signed-checksums', signer })
     expect(row).toMatchObject({ firstSeenAt: AT })

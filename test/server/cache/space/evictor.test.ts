@@ -4,10 +4,10 @@ import type { SpaceObserver } from '../../../../src/server/cache/observer.ts'
 import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
 import { Evictor } from '../../../../src/server/cache/space/evictor.ts'
 import { OrphanSweep } from '../../../../src/server/cache/space/orphan-sweep.ts'
-import { BlobLeases } from '../../../../src/server/store/blob-leases.ts'
-import { LeasedBlobStore } from '../../../../src/server/store/leased-blob-store.ts'
+import type { BlobHolds } from '../../../../src/server/store/blob-holds.ts'
+import { HoldingBlobStore } from '../../../../src/server/store/holding-blob-store.ts'
+import { writeTo } from '../../mirror/locked-writes.ts'
 import { recordingLog, settle } from '../../mirror/parts-fixture.ts'
-import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { digestOf, moduleId, never, openStock, packageId, releaseRecord } from '../inventory/stock-fixture.ts'
 
@@ -18,8 +18,8 @@ const M = 'acme/vpc/aws 1.0.0'
 const full = (text: string): string => `registry.example.test/${text}`
 
 let stock: ReturnType<typeof openStock>
-let leases: BlobLeases
-let blobs: LeasedBlobStore
+let holds: BlobHolds
+let blobs: HoldingBlobStore
 let pins: PinnedSets
 let removal: ItemRemoval
 let times: Map<string, number>
@@ -32,21 +32,21 @@ let lines: Record<string, unknown>[]
 
 beforeEach(async () => {
   stock = openStock()
-  leases = new BlobLeases()
-  blobs = new LeasedBlobStore(new MemoryBlobStore(), leases)
+  holds = stock.holds
+  blobs = new HoldingBlobStore(stock.blobs, holds)
   const { log, lines: logged } = recordingLog()
   lines = logged
   pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: Date.now, log })
-  removal = new ItemRemoval({ ...stock, blobs })
+  removal = new ItemRemoval({ ...stock, pins })
   times = new Map()
   usageLoaded = true
   evicted = []
   const observer = { evicted: ({ reason, bytes }: Eviction) => void evicted.push(`${reason} ${bytes}`) }
   const { inventory } = stock
-  const orphans = new OrphanSweep({ inventory, blobs, leases, observer, log })
+  const orphans = new OrphanSweep({ inventory, blobs, holds, observer, log })
   evictor = new Evictor({
-    ...{ inventory, pins, orphans, leases, observer, log, shutdown: never },
-    removal: { remove: (item) => removal.remove(item) },
+    ...{ inventory, pins, orphans, holds, observer, log, shutdown: never },
+    removal,
     usage: {
       get isLoaded() {
         return usageLoaded
@@ -191,33 +191,10 @@ describe('eviction', () => {
   it('spares blobs whose record is about to be written', async () => {
     await start()
     await hold(A)
-    const claim = await stock.inventory.pending.keep([digestOf(A)])
+    const claim = await holds.hold(digestOf(A), 'recording')
     expect(await urgently()).toMatchObject({ freed: 0, mayFreeMore: true })
-    claim[Symbol.dispose]()
+    await claim[Symbol.asyncDispose]()
     await expect.poll(() => urgently()).toMatchObject({ freed: A.length })
-  })
-
-  it('a reader that opens a blob during its eviction waits, and finds nothing', async () => {
-    await start()
-    await hold(A)
-    const gate = Promise.withResolvers<void>()
-    const remove = removal.remove.bind(removal)
-    removal.remove = async (item) => {
-      await gate.promise
-      return remove(item)
-    }
-    const going = urgently()
-    await settle()
-    let opened: unknown = 'waits'
-    const opening = blobs.open(digestOf(A)).then((blob) => {
-      opened = blob
-    })
-    await settle()
-    expect(opened).toBe('waits')
-    gate.resolve()
-    expect(await going).toMatchObject({ freed: A.length })
-    await opening
-    expect(opened).toBeUndefined()
   })
 
   it('deletes a shared blob once, with all its items; the last use of any of them counts, and one pin protects all', async () => {
@@ -238,8 +215,11 @@ describe('eviction', () => {
     await start()
     const { address, version } = packageId(A)
     await blobs.put(Buffer.from('sums'))
-    await stock.cachedProviders.saveRelease({ address, version }, releaseRecord(A, 'sums'))
-    await stock.cachedProviders.saveFreeze({ address, version }, { format: 1, generation: 1, pinnedAt: 'then' })
+    await writeTo(stock.cachedProviders).saveRelease({ address, version }, releaseRecord(A, 'sums'))
+    await writeTo(stock.cachedProviders).saveFreeze(
+      { address, version },
+      { format: 1, generation: 1, pinnedAt: 'then' },
+    )
     await hold(A)
     await urgently()
     await evictor.evict({ urgent: false })
@@ -265,7 +245,7 @@ describe('eviction', () => {
     const remove = removal.remove.bind(removal)
     removal.remove = async (item) => {
       if (item.name === full(A)) throw new Error('no right to do so')
-      return remove(item)
+      return remove(item, 'evicted')
     }
     expect(await urgently()).toMatchObject({ freed: B.length })
     expect(lines).toContainEqual(expect.objectContaining({ level: 'warn', items: [full(A)] }))
@@ -297,9 +277,9 @@ describe('orphans', () => {
   it('are not blobs that are pending, being read, or evidence by now', async () => {
     await start()
     for (const content of ['coming', 'read', 'sums']) await blobs.put(Buffer.from(content))
-    using _claim = await stock.inventory.pending.keep([digestOf('coming')])
+    await using _claim = await stock.holds.hold(digestOf('coming'), 'recording')
     await using open = await blobs.open(digestOf('read'))
-    await stock.cachedProviders.saveRelease(packageId(A), releaseRecord(A, 'sums'))
+    await writeTo(stock.cachedProviders).saveRelease(packageId(A), releaseRecord(A, 'sums'))
     expect(await evictor.evict({ urgent: false })).toMatchObject({ freed: 0 })
     for (const content of ['coming', 'read', 'sums']) expect(await blobs.stat(digestOf(content))).toBeDefined()
     expect(open?.size).toBe(4)

@@ -1,6 +1,7 @@
 import { expect, it } from 'vitest'
 import { moduleId, moduleRecord, openStock } from '../../cache/inventory/stock-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { withLock } from '../locked-writes.ts'
 
 const VPC = 'acme/vpc/aws 1.0.0'
 const { address, version } = moduleId(VPC)
@@ -10,8 +11,8 @@ it('a deleted version is not cached any more, in this process and the next', asy
   const before = openStock({ records })
   await before.saveModule(VPC)
   await before.saveModule('acme/vpc/aws 2.0.0')
-  await before.modules.delete({ address, version })
-  await before.modules.delete({ address, version })
+  await withLock(before.modules, { address, version }, (locked) => locked.deleteItem(''))
+  await withLock(before.modules, { address, version }, (locked) => locked.deleteItem(''))
   for (const { modules } of [before, openStock({ records })]) {
     expect(await modules.find({ address, version })).toBeUndefined()
     expect(await modules.cachedVersions(address)).toEqual(['2.0.0'])
@@ -23,7 +24,10 @@ it('a read that runs during a deletion does not bring the record back', async ()
   const records = new MemoryRecordStore()
   await openStock({ records }).saveModule(VPC)
   const { modules } = openStock({ records })
-  await Promise.all([modules.find({ address, version }), modules.delete({ address, version })])
+  await Promise.all([
+    modules.find({ address, version }),
+    withLock(modules, { address, version }, (locked) => locked.deleteItem('')),
+  ])
   expect(await modules.find({ address, version })).toBeUndefined()
 })
 
@@ -32,9 +36,9 @@ it('simultaneous saves and deletions take effect in the order of the calls', asy
   const { modules, inventory } = openStock({ records })
   const record = moduleRecord(VPC)
   await Promise.all([
-    modules.save({ address, version }, record),
-    modules.delete({ address, version }),
-    modules.save({ address, version }, record),
+    withLock(modules, { address, version }, (locked) => locked.save(record)),
+    withLock(modules, { address, version }, (locked) => locked.deleteItem('')),
+    withLock(modules, { address, version }, (locked) => locked.save(record)),
   ])
   expect(await modules.find({ address, version })).toEqual(record)
   expect(inventory.count('module')).toBe(1)

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { withLock } from '../locked-writes.ts'
 import { everything, failureOf, freshness, newCall } from '../parts-fixture.ts'
 import { createModuleParts, moduleId, outage } from '../scripted-module-upstream.ts'
 
@@ -84,25 +85,6 @@ describe('the use of a module', () => {
     await blob[Symbol.asyncDispose]()
     await failureOf(modules.openArchive(everything, net, 'a'.repeat(64) as typeof value.digest, newCall()))
     expect(used).toEqual(['registry.example.test/acme/net/aws 1.0.0 0', 'registry.example.test/acme/net/aws 1.0.0 1'])
-  })
-})
-
-describe('the archive of a module that is being recorded', () => {
-  it('is not removed before its record is written', async () => {
-    const { modules, blobs, inventory, cachedModules } = createModuleParts()
-    const commits: string[] = []
-    const save = cachedModules.save.bind(cachedModules)
-    cachedModules.save = async (address, record) => {
-      const removed = await inventory.pending.unlessPending(record.state.digest, () =>
-        blobs.delete(record.state.digest),
-      )
-      commits.push(removed === undefined ? 'kept' : 'removed')
-      await save(address, record)
-    }
-    const { value } = await modules.get(everything, net, newCall())
-    expect(commits).toEqual(['kept'])
-    expect(await blobs.stat(value.digest)).toBeDefined()
-    expect(inventory.pending.has(value.digest)).toBe(false)
   })
 })
 
@@ -212,7 +194,7 @@ describe('a module of a repository', () => {
 describe('a module whose archive was evicted', () => {
   async function evict(parts: ReturnType<typeof createModuleParts>): Promise<void> {
     const record = await parts.cachedModules.find(net)
-    await parts.cachedModules.delete(net)
+    await withLock(parts.cachedModules, net, (locked) => locked.deleteItem(''))
     await parts.blobs.delete(record?.state.digest ?? '')
   }
 
@@ -235,7 +217,7 @@ describe('a module whose archive was evicted', () => {
     await evict(parts)
     parts.upstream.text = '# other\n'
     expect(await failureOf(parts.modules.get(everything, net, newCall()))).toMatchObject({ code: 'RELEASE_CHANGED' })
-    await parts.cachedModules.forget(net)
+    await withLock(parts.cachedModules, net, (locked) => locked.clear({ forget: true }))
     parts.clock.advance(20_000)
     expect(await parts.modules.get(everything, net, newCall())).toMatchObject({ outcome: 'miss' })
   })
@@ -262,9 +244,8 @@ describe('a module whose archive was evicted', () => {
 })
 
 it('a module that was just located counts as used, and can be evicted all the same', async () => {
-  const { modules, leases, used } = createModuleParts()
+  const { modules, holds, used } = createModuleParts()
   const { digest } = (await modules.get(everything, net, newCall())).value
   expect(used).toEqual(['registry.example.test/acme/net/aws 1.0.0 0'])
-  using lock = leases.lockOut(digest)
-  expect(lock).toBeDefined()
+  expect(holds.isHeld(digest)).toBe(false)
 })

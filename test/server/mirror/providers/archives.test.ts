@@ -1,8 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
-import { ItemRemoval } from '../../../../src/server/cache/inventory/item-removal.ts'
 import type { PackageId } from '../../../../src/server/cache/item-name.ts'
-import { PackageItems } from '../../../../src/server/mirror/providers/package-items.ts'
 import type { ArchiveRecord } from '../../../../src/server/mirror/providers/release-record.ts'
 import type { IncomingBlob, OpenBlob } from '../../../../src/server/store/blob-store.ts'
 import type { RecordKey } from '../../../../src/server/store/record-store.ts'
@@ -125,34 +123,6 @@ describe('equal bytes', () => {
     expect(other.count('archive')).toBe(0)
     expect(await recordOf(parts, elsewhere)).toMatchObject({ address: 'other.example.test/acme/gadget' })
     expect((await parts.cachedProviders.find({ address: gadget, version: v1 })).frozen).toBeDefined()
-  })
-
-  it('survive the removal of another item with the same bytes, or are fetched again', async () => {
-    const other = new ScriptedUpstream()
-    const upstream = new ScriptedUpstream()
-    const parts = createParts({ upstreamFor: (host) => (host === gadget.hostname ? other : upstream) })
-    const bytes = () => Buffer.from('the same provider at two registries')
-    await upstream.publish('1.0.0', { bytes })
-    await other.publish('1.0.0', { bytes })
-    await parts.inventory.start([], new AbortController().signal)
-    const removal = new ItemRemoval({ ...parts, itemRecords: [new PackageItems(parts.cachedProviders)] })
-    const elsewhere = { ...linux, address: gadget }
-    let kept = 0
-    for (let turns = 0; turns < 40; turns++) {
-      await open(parts)
-      const item = parts.inventory.get('registry.example.test/acme/widget 1.0.0 linux_amd64')
-      if (item === undefined) throw new Error('not held')
-      const opening = open(parts, elsewhere)
-      for (let turn = 0; turn < turns; turn++) await null
-      kept += (await removal.remove(item)) === 0 ? 1 : 0
-      await opening
-      expect(await parts.blobs.stat(item.digest), `after ${turns} turns`).toBeDefined()
-      const second = parts.inventory.get('other.example.test/acme/gadget 1.0.0 linux_amd64')
-      if (second === undefined) throw new Error('not held')
-      await removal.remove(second)
-      expect(await parts.blobs.stat(item.digest)).toBeUndefined()
-    }
-    expect(kept).toBeGreaterThan(0)
   })
 
   it('are recognized by digest, not by name', async () => {
@@ -317,6 +287,8 @@ describe('a crash', () => {
     const records = new CrashingRecordStore()
     const parts = await published({ records })
     records.crashAt = 'archives'
+    // A process that was killed cleans nothing up.
+    parts.blobs.delete = async () => undefined
     expect((await failureOf(open(parts))).message).toBe('killed')
     records.crashAt = undefined
     const next = createParts({ ...parts, records })

@@ -14,8 +14,10 @@ import type { RecordKey, RecordStore } from '../../../../src/server/store/record
 import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { assertVersion, type Version } from '../../../../src/terraform/protocol/versions/version.ts'
+import { openStock } from '../../cache/inventory/stock-fixture.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 import { makeTempFolder } from '../../store/temp-folder.ts'
+import { writeTo } from '../locked-writes.ts'
 import { failureOf, gadget, recordingLog, v1, widget, widgetV1 } from '../parts-fixture.ts'
 
 const at = '2026-11-30T12:00:00.000Z'
@@ -112,12 +114,12 @@ describe.each(stores)('over records in $name', ({ open }) => {
   }
 
   it('replaces a lost trust record by a signed release: unsigned ones stay refused', async () => {
-    await openCached().saveRelease(widgetV1, release)
+    await writeTo(openCached()).saveRelease(widgetV1, release)
     expect(await openCached().findTrust(widget)).toBeUndefined()
     const signer = { keyId: 'ABCD', fingerprint: 'abcd', userId: '', signedAt: at, keyExpired: false, weak: false }
     const authentication = { rule: 'signed-checksums', digest, sums: digest, signature: digest, signer } as const
     const platforms = Object.entries(release.platforms).map(([name, entry]) => [name, { ...entry, authentication }])
-    await openCached().saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
+    await writeTo(openCached()).saveRelease(widgetV1, { ...release, platforms: Object.fromEntries(platforms) })
     expect(await openCached().findTrust(widget)).toEqual(trust)
     expect(await openCached().findTrust(gadget)).toBeUndefined()
   })
@@ -127,9 +129,9 @@ describe.each(stores)('over records in $name', ({ open }) => {
     expect(await before.find(widgetV1)).toEqual({ release: undefined, frozen: undefined, archives: new Map() })
     expect(await before.findTrust(widget)).toBeUndefined()
     await before.saveTrust(widget, trust)
-    await before.saveRelease(widgetV1, release)
-    await before.saveFreeze(widgetV1, frozen)
-    await before.saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(before).saveRelease(widgetV1, release)
+    await writeTo(before).saveFreeze(widgetV1, frozen)
+    await writeTo(before).saveArchive({ ...widgetV1, platform: linux }, archive())
     for (const cachedProviders of [before, openCached()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({
         release,
@@ -144,7 +146,7 @@ describe.each(stores)('over records in $name', ({ open }) => {
 
   it('keeps versions and origins apart', async () => {
     const cachedProviders = openCached()
-    await cachedProviders.saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(cachedProviders).saveArchive({ ...widgetV1, platform: linux }, archive())
     expect(await cachedProviders.find({ address: gadget, version: v1 })).toEqual({
       release: undefined,
       frozen: undefined,
@@ -158,10 +160,10 @@ describe.each(stores)('over records in $name', ({ open }) => {
     const cachedProviders = openCached()
     const versions = ['1.10.0', '1.9.0', '1.9.0-beta.1', '1.9.0+build'].map(assertVersion)
     for (const version of versions) {
-      await cachedProviders.saveRelease({ address: widget, version }, { ...release, version })
-      await cachedProviders.saveFreeze({ address: widget, version }, frozen)
+      await writeTo(cachedProviders).saveRelease({ address: widget, version }, { ...release, version })
+      await writeTo(cachedProviders).saveFreeze({ address: widget, version }, frozen)
       expect(await cachedProviders.installableVersions(widget)).not.toContain(version)
-      await cachedProviders.saveArchive({ address: widget, version, platform: linux }, archive(version))
+      await writeTo(cachedProviders).saveArchive({ address: widget, version, platform: linux }, archive(version))
     }
     const expected = ['1.9.0-beta.1', '1.9.0', '1.9.0+build', '1.10.0']
     expect(await cachedProviders.installableVersions(widget)).toEqual(expected)
@@ -174,10 +176,10 @@ describe.each(stores)('over records in $name', ({ open }) => {
     const platforms = ['linux_amd64', 'linux_arm64', 'darwin_arm64', 'windows_amd64'].map(parsePlatform)
     await Promise.all([
       ...platforms.map((platform) =>
-        cachedProviders.saveArchive({ ...widgetV1, platform: platform }, archive(v1, platform)),
+        writeTo(cachedProviders).saveArchive({ ...widgetV1, platform: platform }, archive(v1, platform)),
       ),
-      cachedProviders.saveFreeze(widgetV1, frozen),
-      cachedProviders.saveRelease(widgetV1, release),
+      writeTo(cachedProviders).saveFreeze(widgetV1, frozen),
+      writeTo(cachedProviders).saveRelease(widgetV1, release),
     ])
     for (const each of [cachedProviders, openCached()]) {
       const held = await each.find(widgetV1)
@@ -187,17 +189,20 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('a read that runs during a change does not hide the change', async () => {
-    await openCached().saveRelease(widgetV1, release)
+    await writeTo(openCached()).saveRelease(widgetV1, release)
     const cachedProviders = openCached()
-    const [, held] = await Promise.all([cachedProviders.saveFreeze(widgetV1, frozen), cachedProviders.find(widgetV1)])
+    const [, held] = await Promise.all([
+      writeTo(cachedProviders).saveFreeze(widgetV1, frozen),
+      cachedProviders.find(widgetV1),
+    ])
     expect(held.release).toEqual(release)
     expect((await cachedProviders.find(widgetV1)).frozen).toEqual(frozen)
   })
 
   it('an unreadable record is ignored and logged', async () => {
     const good = openCached()
-    await good.saveArchive({ ...widgetV1, platform: linux }, archive())
-    await good.saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
+    await writeTo(good).saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(good).saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
     await records.put([...VERSION_KEY, 'release'], { ...release, format: 2 })
     await records.put([...VERSION_KEY, 'archives', 'linux_amd64'], { ...archive(), digest: 'not a digest' })
     await records.put(['providers', 'registry.example.test', 'acme', 'widget', 'trust'], [])
@@ -217,27 +222,27 @@ describe.each(stores)('over records in $name', ({ open }) => {
 
   it('an archive replaces its lost freeze record', async () => {
     const good = openCached()
-    await good.saveFreeze(widgetV1, frozen)
-    await good.saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(good).saveFreeze(widgetV1, frozen)
+    await writeTo(good).saveArchive({ ...widgetV1, platform: linux }, archive())
     await records.put([...VERSION_KEY, 'pin'], { format: 'damaged' })
     expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
   it('a deleted archive is gone, at once and in the next process; evidence and freeze stay', async () => {
     const before = openCached()
-    await before.saveRelease(widgetV1, release)
-    await before.saveFreeze(widgetV1, frozen)
-    await before.saveArchive({ ...widgetV1, platform: linux }, archive())
-    await before.saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
+    await writeTo(before).saveRelease(widgetV1, release)
+    await writeTo(before).saveFreeze(widgetV1, frozen)
+    await writeTo(before).saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(before).saveArchive({ ...widgetV1, platform: darwin }, archive(v1, darwin))
     const epoch = before.epochs.of('registry.example.test/acme/widget')
-    await before.deleteArchive({ ...widgetV1, platform: linux })
-    await before.deleteArchive({ ...widgetV1, platform: linux })
+    await writeTo(before).deleteArchive({ ...widgetV1, platform: linux })
+    await writeTo(before).deleteArchive({ ...widgetV1, platform: linux })
     expect(epoch.isCurrent).toBe(false)
     for (const cachedProviders of [before, openCached()]) {
       expect([...(await cachedProviders.find(widgetV1)).archives.keys()]).toEqual(['darwin_arm64'])
       expect(await cachedProviders.installableVersions(widget)).toEqual(['1.0.0'])
     }
-    await before.deleteArchive({ ...widgetV1, platform: darwin })
+    await writeTo(before).deleteArchive({ ...widgetV1, platform: darwin })
     for (const cachedProviders of [before, openCached()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
       expect(await cachedProviders.installableVersions(widget)).toEqual([])
@@ -245,8 +250,8 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('a version stays frozen if its freeze record was lost and its archive is deleted', async () => {
-    await openCached().saveArchive({ ...widgetV1, platform: linux }, archive())
-    await openCached().deleteArchive({ ...widgetV1, platform: linux })
+    await writeTo(openCached()).saveArchive({ ...widgetV1, platform: linux }, archive())
+    await writeTo(openCached()).deleteArchive({ ...widgetV1, platform: linux })
     expect((await openCached().find(widgetV1)).frozen).toEqual({ format: 1, generation: 1, pinnedAt: at })
   })
 
@@ -254,18 +259,18 @@ describe.each(stores)('over records in $name', ({ open }) => {
     const before = openCached()
     const other = assertVersion('2.0.0')
     for (const version of [v1, other]) {
-      await before.saveRelease({ address: widget, version }, { ...release, version })
-      await before.saveFreeze({ address: widget, version }, frozen)
-      await before.saveArchive({ address: widget, version, platform: linux }, archive(version))
+      await writeTo(before).saveRelease({ address: widget, version }, { ...release, version })
+      await writeTo(before).saveFreeze({ address: widget, version }, frozen)
+      await writeTo(before).saveArchive({ address: widget, version, platform: linux }, archive(version))
     }
     await records.put([...VERSION_KEY, 'archives', 'plan9_mips'], 'unreadable')
-    await before.deleteVersion(widgetV1, { forget: false })
+    await writeTo(before).deleteVersion(widgetV1, { forget: false })
     for (const cachedProviders of [before, openCached()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({ release, frozen, archives: new Map() })
       expect(await cachedProviders.installableVersions(widget)).toEqual([other])
     }
     expect(await records.children([...VERSION_KEY, 'archives'])).toEqual([])
-    await before.deleteVersion(widgetV1, { forget: true })
+    await writeTo(before).deleteVersion(widgetV1, { forget: true })
     for (const cachedProviders of [before, openCached()]) {
       expect(await cachedProviders.find(widgetV1)).toEqual({
         release: undefined,
@@ -281,11 +286,14 @@ describe.each(stores)('over records in $name', ({ open }) => {
     const cachedProviders = openCached()
     const [saved, deleted] = [assertVersion('1.1.0'), assertVersion('1.2.0')]
     await Promise.all([
-      cachedProviders.deleteArchive({ address: widget, version: saved, platform: linux }),
-      cachedProviders.saveArchive({ address: widget, version: saved, platform: linux }, archive(saved)),
-      cachedProviders.saveArchive({ address: widget, version: deleted, platform: linux }, archive(deleted)),
-      cachedProviders.saveArchive({ address: widget, version: deleted, platform: darwin }, archive(deleted, darwin)),
-      cachedProviders.deleteVersion({ address: widget, version: deleted }, { forget: true }),
+      writeTo(cachedProviders).deleteArchive({ address: widget, version: saved, platform: linux }),
+      writeTo(cachedProviders).saveArchive({ address: widget, version: saved, platform: linux }, archive(saved)),
+      writeTo(cachedProviders).saveArchive({ address: widget, version: deleted, platform: linux }, archive(deleted)),
+      writeTo(cachedProviders).saveArchive(
+        { address: widget, version: deleted, platform: darwin },
+        archive(deleted, darwin),
+      ),
+      writeTo(cachedProviders).deleteVersion({ address: widget, version: deleted }, { forget: true }),
       cachedProviders.find({ address: widget, version: deleted }),
     ])
     for (const each of [cachedProviders, openCached()]) {
@@ -296,12 +304,12 @@ describe.each(stores)('over records in $name', ({ open }) => {
   })
 
   it('reading a version keeps no copy in memory', async () => {
-    await openCached().saveRelease(widgetV1, release)
+    await writeTo(openCached()).saveRelease(widgetV1, release)
     const cachedProviders = openCached()
     expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
     await records.delete([...VERSION_KEY, 'release'])
     expect((await cachedProviders.read(widgetV1)).release).toBeUndefined()
-    await cachedProviders.saveRelease(widgetV1, release)
+    await writeTo(cachedProviders).saveRelease(widgetV1, release)
     await records.delete([...VERSION_KEY, 'release'])
     expect((await cachedProviders.read(widgetV1)).release).toEqual(release)
   })
@@ -342,13 +350,13 @@ describe('when the store fails', () => {
   it('what could not be written does not count as cached', async () => {
     const records = new FailingRecordStore()
     const cachedProviders = new CachedProviders(records, new Inventory(recordingLog()), recordingLog().log)
-    await cachedProviders.find(widgetV1)
     for (const save of [
-      () => cachedProviders.saveArchive({ ...widgetV1, platform: linux }, archive()),
-      () => cachedProviders.saveFreeze(widgetV1, frozen),
-      () => cachedProviders.saveRelease(widgetV1, release),
+      () => writeTo(cachedProviders).saveArchive({ ...widgetV1, platform: linux }, archive()),
+      () => writeTo(cachedProviders).saveFreeze(widgetV1, frozen),
+      () => writeTo(cachedProviders).saveRelease(widgetV1, release),
       () => cachedProviders.saveTrust(widget, trust),
     ]) {
+      await cachedProviders.find(widgetV1)
       records.failures = 1
       expect(await failureOf(save())).toMatchObject({ code: 'STORAGE_FULL' })
     }
@@ -356,4 +364,15 @@ describe('when the store fails', () => {
     expect(await cachedProviders.installableVersions(widget)).toEqual([])
     expect(await cachedProviders.findTrust(widget)).toBeUndefined()
   })
+})
+
+it('a version can be written only through its lock, and only while that is held', async () => {
+  const { cachedProviders } = openStock()
+  // @ts-expect-error The store has no writes of its own.
+  expect(cachedProviders.saveRelease).toBeUndefined()
+  // @ts-expect-error Nor has its reader.
+  expect(cachedProviders.records.saveRelease).toBeUndefined()
+  const version = await cachedProviders.lock(widgetV1)
+  version[Symbol.dispose]()
+  await expect(version.saveRelease(release)).rejects.toThrow('no longer locked')
 })

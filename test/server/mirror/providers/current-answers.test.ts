@@ -1,11 +1,12 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
 import type { CacheResult } from '../../../../src/server/mirror/call.ts'
-import { Epochs } from '../../../../src/server/mirror/providers/epochs.ts'
+import { Epochs } from '../../../../src/server/mirror/epochs.ts'
 import { parsePackageHash } from '../../../../src/terraform/protocol/package-hash.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { formatProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
+import { writeTo } from '../locked-writes.ts'
 import {
   createParts,
   everything,
@@ -132,7 +133,7 @@ describe.each(both)('an answer with %s that says that it is current', (question)
     const { release } = await parts.cachedProviders.find(widgetV1)
     if (release === undefined) throw new Error('nothing is held')
     const answering = keep(parts, question)
-    await parts.cachedProviders.saveRelease(widgetV1, release)
+    await writeTo(parts.cachedProviders).saveRelease(widgetV1, release)
     expect(kept.isCurrent()).toBe(false)
     expect((await answering).isCurrent()).toBe(false)
   })
@@ -243,7 +244,11 @@ describe('epochs', () => {
       if (prefix.at(-1) === 'versions') await gate.promise
       return children(prefix)
     }
-    const saving = cachedProviders.saveArchive({ ...widgetV1, platform: parsePlatform('linux_amd64') }, archive)
+    void cachedProviders.installableVersions(widget)
+    const saving = writeTo(cachedProviders).saveArchive(
+      { ...widgetV1, platform: parsePlatform('linux_amd64') },
+      archive,
+    )
     await settle()
     // The record is written, but the list of what can be installed is still to be changed.
     const last = cachedProviders.epochs.of(formatProviderAddress(widget))

@@ -1,12 +1,13 @@
 import { expect, it } from 'vitest'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
+import { writeTo } from '../locked-writes.ts'
 import { createParts, failureOf, freshness, newCall, widgetV1 } from '../parts-fixture.ts'
 
 it('a platform that exists only in a refused generation is refused, not reported as absent', async () => {
   const { upstream, releases, cachedProviders, clock } = createParts()
   await upstream.publish('1.0.0', { platforms: ['linux_amd64'] })
   await releases.get(widgetV1, newCall())
-  await cachedProviders.saveFreeze(widgetV1, {
+  await writeTo(cachedProviders).saveFreeze(widgetV1, {
     format: 1,
     generation: 1,
     pinnedAt: new Date(clock.now()).toISOString(),

@@ -4,6 +4,7 @@ import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
 import { createOriginKey, type OriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
+import { writeTo } from '../locked-writes.ts'
 import { createParts, failureOf, freshness, newCall, type TestParts, widget, widgetV1 } from '../parts-fixture.ts'
 import { hang, KEY_MADE_AT, outage, PLATFORMS } from '../scripted-upstream.ts'
 
@@ -27,7 +28,7 @@ async function getPublished({ releases }: TestParts, platform = linux) {
 /** As the first archive of a version does. */
 async function pin({ cachedProviders, clock }: TestParts): Promise<void> {
   const pinnedAt = new Date(clock.now()).toISOString()
-  await cachedProviders.saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
+  await writeTo(cachedProviders).saveFreeze(widgetV1, { format: 1, generation: 1, pinnedAt })
 }
 
 /** A version that has been asked for once. */
@@ -448,11 +449,11 @@ describe('on a full disk', () => {
     expect((await get(parts)).value.release.complete).toBe(true)
     expect((await parts.cachedProviders.find(widgetV1)).release).toBeUndefined()
     const digest = parts.upstream.digest('1.0.0', 'linux_amd64')
-    const enter = () => parts.releases.whileCurrent({ ...widgetV1, platform: linux }, digest, async () => 'in')
+    const enter = () => parts.archives.open({ ...widgetV1, platform: linux }, newCall())
     expect(await failureOf(enter())).toMatchObject({ code: 'STORAGE_FULL' })
     blobs.full = false
     await get(parts)
-    expect(await enter()).toBe('in')
+    expect((await enter()).value.digest).toBe(digest)
     expect((await parts.cachedProviders.find(widgetV1)).release?.complete).toBe(true)
   })
 
@@ -464,9 +465,7 @@ describe('on a full disk', () => {
     await parts.upstream.publish('1.0.0')
     blobs.full = true
     parts.clock.advance(freshness.freshForMs)
-    const { digest } = await getPublished(parts, darwin)
-    const work = async () => 'in'
-    const entering = parts.releases.whileCurrent({ ...widgetV1, platform: darwin }, digest, work)
+    const entering = parts.archives.open({ ...widgetV1, platform: darwin }, newCall())
     expect(await failureOf(entering)).toMatchObject({ code: 'STORAGE_FULL' })
   })
 })

@@ -9,7 +9,6 @@ import { createProviderKind } from '../../../../src/server/operations/kinds/prov
 import { Purge } from '../../../../src/server/operations/maintenance/purge.ts'
 import { Refresh } from '../../../../src/server/operations/maintenance/refresh.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
-import { assertSha256 } from '../../../../src/terraform/protocol/package-hash.ts'
 import { createParts, everything, type PartsOptions, type TestParts } from '../../mirror/parts-fixture.ts'
 import { createModuleParts } from '../../mirror/scripted-module-upstream.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
@@ -19,13 +18,13 @@ export const defaultHost = parseHostname('registry.example.test')
 /** The use cases of operators, over the use cases of providers and modules, which share their stores. */
 export async function createMaintenance(options: PartsOptions = {}, { isSealed = false } = {}) {
   const parts = createParts({ ...options, ...(isSealed ? { upstreamFor: () => undefined } : {}) })
-  const { records, blobs, inventory, cachedProviders, hashes, shutdown, log, clock } = parts
-  const module = createModuleParts({ records, blobs, inventory, isSealed })
+  const { records, blobs, inventory, cachedProviders, holds, shutdown, log, clock } = parts
+  const module = createModuleParts({ records, blobs, inventory, holds, isSealed })
   const { cachedModules, lists: moduleLists, archives: moduleArchives } = module
   const itemRecords = [new PackageItems(cachedProviders), new ModuleItems(cachedModules)]
   await inventory.start(itemRecords, shutdown.signal)
-  const forget = (digest: string): Promise<void> => hashes.forget(assertSha256(digest))
-  const removal = new ItemRemoval({ itemRecords, inventory, blobs, forget })
+  const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
+  const removal = new ItemRemoval({ itemRecords, holds, pins })
   const sources = { isSealed: () => isSealed, canFetch: () => !isSealed }
   const checked = { checkedAt: () => clock.nowMs - 60_000 }
   const common = { sources, blobs, checked, removal, upstreamFor: () => undefined, now: clock.now }
@@ -38,8 +37,7 @@ export async function createMaintenance(options: PartsOptions = {}, { isSealed =
     }),
   }
   const refresh = new Refresh({ kinds, sources, view: everything, defaultHost })
-  const pins = await PinnedSets.open({ records: new MemoryRecordStore(), now: clock.now, log })
-  const purge = new Purge({ kinds, pins, removal })
+  const purge = new Purge({ kinds, removal })
   return { ...parts, module, cachedModules, itemRecords, removal, refresh, pins, purge, kinds, sources }
 }
 

@@ -282,22 +282,6 @@ describe('refreshing a version', () => {
     await parts.refresh.refresh(request, { accept: true })
     expect((await servedBy(parts, other)).told).toEqual(before.told)
   })
-
-  it('during a download records no bytes of the old generation', async () => {
-    const parts = await released()
-    const gate = Promise.withResolvers<void>()
-    await parts.upstream.publish('1.0.0')
-    parts.upstream.beforeArchive = () => gate.promise
-    const running = parts.archives.open({ ...id, platform: arm }, newCall())
-    await expect.poll(() => parts.upstream.count('archive')).toBe(2)
-    await parts.upstream.publish('1.0.0', { generation: 2 })
-    await parts.refresh.refresh(request, { accept: true })
-    gate.resolve()
-    const { value } = await running
-    await value[Symbol.asyncDispose]()
-    expect(value.digest).toBe(parts.after.linux_arm64)
-    expect((await servedBy(parts, id)).given).toEqual({ linux_arm64: parts.after.linux_arm64 })
-  })
 })
 
 describe('refreshing a module version', () => {

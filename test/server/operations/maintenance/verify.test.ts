@@ -8,7 +8,6 @@ import { ClientWork } from '../../../../src/server/mirror/client-work.ts'
 import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
 import { Restoration } from '../../../../src/server/operations/maintenance/restoration.ts'
 import { Verify, type VerifyRequest } from '../../../../src/server/operations/maintenance/verify.ts'
-import { BlobLeases } from '../../../../src/server/store/blob-leases.ts'
 import { CheckedBlobStore } from '../../../../src/server/store/checked-blob-store.ts'
 import { type DataDirectory, openDataDirectory } from '../../../../src/server/store/disk/data-directory.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
@@ -58,10 +57,10 @@ async function filled({ isSealed = false } = {}) {
     scrubbed: ({ result }) => void observed.push(result),
     scrubEnded: ({ orphans, dangling }) => void observed.push(`ended ${orphans} ${dangling}`),
   }
-  const leases = new BlobLeases()
+  const { holds } = maintenance
   const restoration = new Restoration({ ...maintenance, blobs })
   const verify = new Verify({
-    ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, leases, restoration, log },
+    ...{ itemRecords: maintenance.itemRecords, inventory, removal, records, blobs, checked, holds, restoration, log },
     ...{ rate: () => 1e12, observer, now: Date.now },
   })
   const jobs = new Jobs({ store: new MemoryStateStore(), clientWork: new ClientWork(), now: Date.now, log })
@@ -78,7 +77,7 @@ async function filled({ isSealed = false } = {}) {
     ...maintenance,
     jobs,
     verify,
-    leases,
+    holds,
     run,
     first,
     second,
@@ -207,14 +206,14 @@ describe('verifying', () => {
   })
 
   it('removes files without a record, unless they are young or in use', async () => {
-    const { run, leases, inventory } = await filled()
+    const { run, holds } = await filled()
     const [old, young, read, claimed] = await Promise.all(
       ['old', 'young', 'read', 'claimed'].map(async (text) => (await folder.blobs.put(Buffer.from(text))).digest),
     )
     if (!old || !young || !read || !claimed) throw new Error('not stored')
     for (const digest of [old, read, claimed]) await utimes(pathOf(digest), 1_000, 1_000)
-    using _lease = await leases.lease(read)
-    using _claim = await inventory.pending.keep([claimed])
+    await using _reading = await holds.hold(read, 'reading')
+    await using _claim = await holds.hold(claimed, 'recording')
     const result = await run(everythingAtAll)
     expect(result['files that no record names']).toEqual({
       ...{ outcome: 'done', reason: '1 files (3 bytes) had no record and were removed' },

@@ -155,9 +155,9 @@ export function createWarm(options: WarmOptions = {}) {
   const modulesUpstream = new ManyModules()
   const { sealed = false, view = { id: 'test', allowsOrigin: (host) => host === HOST } } = options
   const parts = createParts({ ...options, upstreamFor: () => (sealed ? undefined : providersUpstream) })
-  const { records, blobs, inventory, providers, log, lines, clock, shutdown } = parts
+  const { records, blobs, providers, log, lines, clock, shutdown } = parts
   const { now } = clock
-  const cachedModules = new CachedModules(records, inventory, log)
+  const cachedModules = new CachedModules(parts)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
   const lists = new ModuleLists({
@@ -171,7 +171,7 @@ export function createWarm(options: WarmOptions = {}) {
   })
   const observer = { judged: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
   const common = { cachedModules, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
-  const recorder = new ModuleRecorder({ ...common, pending: inventory.pending })
+  const recorder = new ModuleRecorder({ ...common, holds: parts.holds })
   const fetches = new ModuleFetches({ ...common, recorder })
   const archives = new ModuleArchives({ ...common, fetches, freshness: () => freshness })
   const modules = new Modules({ lists, archives, usage: { touch: () => undefined } })

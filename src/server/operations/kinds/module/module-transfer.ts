@@ -67,10 +67,10 @@ async function takeModule(
   }
   const { source, subfolder, revision } = exported
   const open = (): Promise<ModuleTree> => openPackedModule({ bytes, revision }, signal)
-  using kept = new DisposableStack()
-  const packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, kept, signal })
-  const state = { ...packed, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
-  const recorded = await moduleRecorder.keep(id, { spelling, tieOrder, state, before, earlier: statesOf(before) })
+  await using packed = await moduleRecorder.pack(id, { open, source, subfolder }, { judge, signal })
+  const state = { ...packed.state, fetchedAt: exported.fetchedAt ?? exported.cachedAt }
+  const change = { spelling, tieOrder, before, earlier: statesOf(before) }
+  const recorded = await moduleRecorder.keep(id, { ...packed, state }, change)
   // Another replica may have been first.
   assertUnchanged(id, recorded.state, state)
   return 'done'

@@ -1,19 +1,16 @@
-import type { ItemScope } from '../../../../terraform/protocol/item-address.ts'
-import { formatPlatform } from '../../../../terraform/protocol/platform.ts'
 import type { ProviderAddress } from '../../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../../terraform/protocol/versions/version.ts'
-import { formatReleaseName, type PackageId } from '../../../cache/item-name.ts'
+import type { PackageId } from '../../../cache/item-name.ts'
 import { originCall, ownCall } from '../../../mirror/call.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
-import type { CachedProviders } from '../../../mirror/providers/cached-providers.ts'
 import type { PackageHashes } from '../../../mirror/providers/package-hashes.ts'
 import type { ProviderLists } from '../../../mirror/providers/provider-lists.ts'
-import { packageItem, type Release } from '../../../mirror/providers/release-record.ts'
+import type { Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
 import type { UpstreamFor } from '../../../mirror/upstreams.ts'
 import type { BlobStore } from '../../../store/blob-store.ts'
 import type { Fetched } from '../../prefetch/prefetch.ts'
-import type { AddressOperations, Kind, Part, Purging } from '../kind.ts'
+import type { AddressOperations, Kind, Part } from '../kind.ts'
 import { type ExplainReleaseParts, explainRelease, explainTrust } from './explain-release.ts'
 import { describePackages } from './package-rows.ts'
 import { exportPackage, type PackageTransferParts, startPackageImport } from './package-transfer.ts'
@@ -64,7 +61,12 @@ function providerOperations(address: ProviderAddress, parts: ProviderKindParts):
     explainVersion: (version) => explainRelease({ address, version }, parts),
     forgetRefusals: (version) => archives.forgetRefusals({ address, ...(version && { version }) }),
     refresh: (version, options) => refreshRelease({ address, version }, options, parts),
-    purge: (scope, purging) => purgeProvider({ ...scope, address }, purging, parts),
+    recordedVersions: () => cachedProviders.records.versions(address),
+    async forgetAddress() {
+      const isTrusted = (await cachedProviders.findTrust(address)) !== undefined
+      if (isTrusted) await cachedProviders.deleteTrust(address)
+      return isTrusted
+    },
     async findRecorded(version) {
       const id = { kind: 'provider', address, version } as const
       const { release, frozen, archives } = await cachedProviders.read(id)
@@ -104,30 +106,4 @@ async function prefetchPackage(
     if (!tooLarge.signal.aborted) throw error
     return { outcome: 'too large', bytes }
   }
-}
-
-/** As `AddressOperations.purge`. Also deletes unreadable records of archives. */
-async function purgeProvider(
-  { address, version, platform }: Omit<ItemScope, 'kind' | 'address'> & { address: ProviderAddress },
-  { forget, remove }: Purging,
-  { cachedProviders, releases }: { cachedProviders: CachedProviders; releases: Releases },
-): Promise<boolean> {
-  let hasEvidence = false
-  let keepsAny = false
-  for (const each of version === undefined ? await cachedProviders.records.versions(address) : [version]) {
-    const id = { address, version: each }
-    const { release, frozen, archives } = await cachedProviders.read(id)
-    const items = [...archives]
-      .filter(([name]) => platform === undefined || name === formatPlatform(platform))
-      .map(([name, archive]) => packageItem(`${formatReleaseName(id)} ${name}`, archive))
-    const keepsSome = await remove(items)
-    keepsAny ||= keepsSome
-    hasEvidence ||= release !== undefined || frozen !== undefined
-    if (platform !== undefined || keepsSome) continue
-    const deleteVersion = () => cachedProviders.deleteVersion(id, { forget })
-    await (forget ? releases.forget(id, deleteVersion) : deleteVersion())
-  }
-  const isTrusted = forget && version === undefined && (await cachedProviders.findTrust(address)) !== undefined
-  if (isTrusted && !keepsAny) await cachedProviders.deleteTrust(address)
-  return forget && (hasEvidence || isTrusted)
 }

@@ -1,28 +1,27 @@
 import { LRUCache } from 'lru-cache'
 
-/** The time between two changes of what is known of a provider. */
+/** The time between two changes of a provider or a module version. */
 export interface Epoch {
   /** False after the next change, whatever it is. */
   readonly isCurrent: boolean
 }
 
-const MAX_PROVIDERS = 5_000
+const MAX_NAMES = 5_000
 
 /**
- * Shows when something that was made from the data of a provider is out of date, such as a rendered document. To make it, take
- * the epoch first, then read the data. To change the data, end the epoch as soon as readers can see the change. Then nothing
- * that was read before a change passes for current after it.
+ * Shows when something that was made from shared data is out of date, such as a rendered document. To make it, take
+ * the epoch first, then read the data. To change the data, end the epoch as soon as readers can see the change. Then
+ * nothing that was read before a change passes for current after it.
  */
 export class Epochs {
   readonly #current = new LRUCache<string, { isCurrent: boolean }>({
-    max: MAX_PROVIDERS,
+    max: MAX_NAMES,
     // No one could end an epoch that is no longer in this map.
     dispose: (epoch) => {
       epoch.isCurrent = false
     },
   })
 
-  /** The current epoch of a provider. `name` is its address as text. */
   of(name: string): Epoch {
     const current = this.#current.get(name)
     if (current !== undefined) return current
@@ -31,7 +30,6 @@ export class Epochs {
     return epoch
   }
 
-  /** Call it when a version list, a check with the origin or a record of the provider has changed. */
   end(name: string): void {
     this.#current.delete(name)
   }

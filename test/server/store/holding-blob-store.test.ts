@@ -1,0 +1,65 @@
+import { randomBytes } from 'node:crypto'
+import { beforeEach, expect, test } from 'vitest'
+import { silentLog } from '../../../src/base/log.ts'
+import { BlobHolds } from '../../../src/server/store/blob-holds.ts'
+import { sha256 } from '../../../src/server/store/digest.ts'
+import { HoldingBlobStore } from '../../../src/server/store/holding-blob-store.ts'
+import { MemoryBlobStore } from './memory/memory-blob-store.ts'
+
+let holds: BlobHolds
+let store: HoldingBlobStore
+const bytes = randomBytes(1_000)
+const digest = sha256(bytes)
+
+beforeEach(() => {
+  const blobs = new MemoryBlobStore()
+  holds = new BlobHolds({ blobs, isReferenced: () => false, log: silentLog() })
+  store = new HoldingBlobStore(blobs, holds)
+})
+
+test('a blob is held until its last reader closes it', async () => {
+  await store.put(bytes)
+  expect(holds.isHeld(digest)).toBe(false)
+  const first = await store.open(digest)
+  const second = await store.open(digest)
+  await first?.[Symbol.asyncDispose]()
+  await first?.[Symbol.asyncDispose]()
+  expect(holds.isHeld(digest)).toBe(true)
+  await second?.[Symbol.asyncDispose]()
+  expect(holds.isHeld(digest)).toBe(false)
+})
+
+test('a local file holds its blob until it is disposed of', async () => {
+  await store.put(bytes)
+  await using file = await store.localFile(digest)
+  expect([file === undefined, holds.isHeld(digest)]).toEqual([false, true])
+  await file?.[Symbol.asyncDispose]()
+  expect(holds.isHeld(digest)).toBe(false)
+})
+
+test('missing blobs, and those that cannot be opened, are not held', async () => {
+  await store.open(digest)
+  await store.localFile(digest)
+  await store.read(digest)
+  expect(holds.isHeld(digest)).toBe(false)
+  const inner = new MemoryBlobStore()
+  inner.open = async () => {
+    throw new Error('broken')
+  }
+  await new HoldingBlobStore(inner, holds).open(digest).catch(() => undefined)
+  expect(holds.isHeld(digest)).toBe(false)
+})
+
+test('a new blob is held until it and all its followers are disposed of', async () => {
+  const incoming = await store.create()
+  await incoming.append(bytes)
+  const follower = incoming.follow()
+  await incoming.commit()
+  expect(holds.isHeld(digest)).toBe(true)
+  await incoming[Symbol.asyncDispose]()
+  await incoming[Symbol.asyncDispose]()
+  expect(holds.isHeld(digest)).toBe(true)
+  await follower[Symbol.asyncDispose]()
+  await follower[Symbol.asyncDispose]()
+  expect(holds.isHeld(digest)).toBe(false)
+})
