@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import {
   formatRepositoryAddress,
@@ -7,7 +8,6 @@ import {
 } from '../../terraform/protocol/repository-address.ts'
 import type { FetchRequest, RepositorySource } from '../mirror/repositories/repository-source.ts'
 import type { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
-import { SingleFlight } from '../mirror/single-flight.ts'
 import { notCached } from '../mirror/upstreams.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { IncomingBundle, ReleaseTags, UpdatedCopy, UpdateOptions } from '../upstream/repository-copies.ts'

@@ -1,6 +1,6 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
-import { SingleFlight } from '../mirror/single-flight.ts'
+import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { BucketIndex, type IndexedKinds } from './bucket-index.ts'
 import type { FleetParts } from './fleet-parts.ts'

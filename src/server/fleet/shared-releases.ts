@@ -1,10 +1,10 @@
 import { LRUCache } from 'lru-cache'
+import { SingleFlight } from '../../base/concurrency/single-flight.ts'
 import { isMirrorError } from '../../base/errors.ts'
 import { formatReleaseName, type ReleaseId } from '../cache/item-name.ts'
 import { type CacheResult, type Call, currentUntil } from '../mirror/call.ts'
 import { chooseFailure } from '../mirror/fleet-failure.ts'
 import type { FleetReleases } from '../mirror/providers/provider-fleet.ts'
-import { SingleFlight } from '../mirror/single-flight.ts'
 import { isBucketFailure } from '../store/bucket/bucket.ts'
 import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
 

@@ -1,16 +1,11 @@
+import type { RevalidationTimes } from '../../base/concurrency/revalidator.ts'
 import { isYoung } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 
 /** How long cached documents may be used, and how long the origin may take. Times in milliseconds. */
-export interface Freshness {
-  /** A cached document is used without querying the origin. */
-  readonly freshForMs: number
+export interface Freshness extends RevalidationTimes {
   /** A 404 of the origin is remembered. */
   readonly notFoundForMs: number
-  /** How long a request waits for the origin before it gets the cached document, stale. */
-  readonly graceMs: number
-  /** After a failed refresh, the cached document is served stale without querying the origin. */
-  readonly backOffMs: number
   /** The longest that one refresh may take. Clients do not wait as long; the next ones find its response. */
   readonly refreshForMs: number
 }

@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
-import { createDeadline, settledWithin } from '../../base/concurrency/deadline.ts'
+import { createDeadline } from '../../base/concurrency/deadline.ts'
+import { type Refresh, Revalidator } from '../../base/concurrency/revalidator.ts'
 import { type ErrorCode, type ErrorFields, isMirrorError, isNotFound, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { isYoung } from '../../base/runtime/age.ts'
@@ -11,8 +12,7 @@ import type { UpstreamRequest } from '../upstream/provider-upstream.ts'
 import type { CacheResult, Call } from './call.ts'
 import type { ClientWork } from './client-work.ts'
 import { type FreshnessFor, whileYoung } from './freshness.ts'
-import { type OriginWork, slowOrigin, waitFor } from './patience.ts'
-import { type Flight, SingleFlight } from './single-flight.ts'
+import { refreshFor } from './patience.ts'
 
 /** A list of versions as an origin gives it. */
 export interface OriginList {
@@ -82,17 +82,16 @@ const MISSING_VERSION_MS = 5_000
 export class OriginLists<Address extends { readonly hostname: Hostname }, List extends OriginList> {
   readonly #parts: OriginListsParts
   readonly #kind: ListKind<Address, List>
-  readonly #refreshes: SingleFlight<Entry<List>>
+  readonly #revalidator: Revalidator<Entry<List>>
   /** A list may have thousands of entries: each stored object is parsed only once. */
   readonly #parsed = new WeakMap<object, List>()
-  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({ max: 5_000 })
   /** When each list was last refreshed because a version was missing. */
   readonly #forcedAt = new LRUCache<string, number>({ max: 5_000 })
 
   constructor(parts: OriginListsParts, kind: ListKind<Address, List>) {
     this.#parts = parts
     this.#kind = kind
-    this.#refreshes = new SingleFlight({ clientWork: parts.clientWork })
+    this.#revalidator = new Revalidator(parts)
   }
 
   /**
@@ -132,22 +131,19 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
    * @throws MirrorError what the response of the origin means; `UPSTREAM_TIMEOUT`
    */
   async fetch(address: Address, call: Call): Promise<List> {
-    const { done } = this.#refresh(address, call)
-    const { found } = await waitFor(done, call.deadline.signal, this.#awaited(address))
-    if ('absent' in found) throw found.absent
-    return found.list
+    return listOf((await this.#revalidator.refresh(this.#key(address), this.#refresh(address, call))).value)
   }
 
   /** What is remembered about a list, without querying the origin. */
   async remembered(address: Address): Promise<RememberedList<List>> {
     const key = this.#key(address)
     const entry = await this.#find(key)
-    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#failures.get(key) }
+    return { found: entry && { at: entry.at, ...entry.found }, failure: this.#revalidator.failureOf(key) }
   }
 
   /** Waits until no refresh is running. */
   idle(): Promise<void> {
-    return this.#refreshes.idle()
+    return this.#revalidator.idle()
   }
 
   /**
@@ -160,45 +156,22 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     { fromMs, isEnough }: { fromMs: number; isEnough: (old: List) => boolean },
   ): Promise<CacheResult<List>> {
     const { now } = this.#parts
-    const freshness = () => this.#parts.freshness(address.hostname)
     const key = this.#key(address)
-    const cached = await this.#find(key)
-    const age = cached === undefined ? Number.POSITIVE_INFINITY : now() - cached.at
-    if (cached !== undefined && cached.at >= fromMs) {
-      if ('absent' in cached.found) {
-        if (age < freshness().notFoundForMs) throw cached.found.absent
-      } else if (age < freshness().freshForMs) {
-        const isCurrent = whileYoung(cached.at, freshness().freshForMs, now)
-        return { value: cached.found.list, outcome: 'hit', isCurrent }
-      }
-    }
-    const old = cached !== undefined && 'list' in cached.found ? cached.found.list : undefined
-    const stale = (value: List, reason: MirrorError): CacheResult<List> => {
-      return { value, outcome: 'stale', reason, ...(cached?.at ? { staleForMs: Math.max(0, now() - cached.at) } : {}) }
-    }
-    const failure = this.#failures.get(key)
-    if (old !== undefined && failure !== undefined && isYoung(now() - failure.at, freshness().backOffMs)) {
-      return stale(old, failure.error)
-    }
-
-    const { done, joined, ageMs } = this.#refresh(address, call)
-    if (old !== undefined) {
-      const graceMs = isEnough(old) ? freshness().graceMs : MISSING_VERSION_MS
-      if (!(await settledWithin(done, graceMs - ageMs))) return stale(old, slowOrigin(this.#awaited(address)))
-    }
-    try {
-      const { found } = await waitFor(done, call.deadline.signal, this.#awaited(address))
-      if ('absent' in found) throw found.absent
-      return { value: found.list, outcome: joined ? 'coalesced' : 'miss' }
-    } catch (error) {
-      if (old === undefined || !isMirrorError(error) || isNotFound(error)) throw error
-      return stale(old, error)
-    }
+    const entry = await this.#find(key)
+    const times = { ...this.#parts.freshness(address.hostname) }
+    const { at = 0, found } = entry ?? {}
+    if (found && 'absent' in found && at >= fromMs && isYoung(now() - at, times.notFoundForMs)) throw found.absent
+    const cached = entry && 'list' in entry.found ? { value: entry, at } : undefined
+    if (at < fromMs) times.freshForMs = 0
+    if (cached && !isEnough(listOf(cached.value))) times.graceMs = MISSING_VERSION_MS
+    const { value, ...result } = await this.#revalidator.get(key, cached, times, this.#refresh(address, call))
+    const current = result.outcome === 'hit' && { isCurrent: whileYoung(at, times.freshForMs, now) }
+    return { ...result, ...current, value: listOf(value) }
   }
 
-  /** Starts the one refresh of a list, or joins it. */
-  #refresh(address: Address, { hops, leaving }: Call): Flight<Entry<List>> {
-    return this.#refreshes.run(this.#key(address), (_, abandoned) => this.#ask(address, { hops, abandoned }), leaving)
+  #refresh(address: Address, call: Call): Refresh<Entry<List>> {
+    const what = { name: this.#key(address), hostname: address.hostname }
+    return refreshFor(call, what, (abandoned) => this.#ask(address, { hops: call.hops, abandoned }))
   }
 
   async #ask(
@@ -221,18 +194,11 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
         const found = (await this.#find(key))?.found
         return found && 'list' in found ? found.list : undefined
       })
-      const entry = await this.#remember(address, { at, found: { list } })
-      this.#failures.delete(key)
-      return entry
+      return await this.#remember(address, { at, found: { list } })
     } catch (error) {
       if (isNotFound(error)) return await this.#remember(address, { at: now(), found: { absent: error } })
-      // An abandoned refresh says nothing about the origin.
       if (abandoned.aborted) throw error
-      if (isMirrorError(error)) {
-        const at = now()
-        this.#failures.set(key, { at, error })
-        onBackOff?.(address.hostname, at + freshness().backOffMs)
-      }
+      if (isMirrorError(error)) onBackOff?.(address.hostname, now() + freshness().backOffMs)
       log.warn({ document: key, err: error }, 'could not refresh the version list of an origin')
       throw error
     }
@@ -278,16 +244,17 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
     const { name, formatAddress } = this.#kind
     return `${PREFIXES[name]} ${formatAddress(address)}`
   }
-
-  #awaited(address: Address): OriginWork {
-    return { name: this.#key(address), hostname: address.hostname }
-  }
 }
 
 interface Entry<List> {
   /** Milliseconds since 1970. */
   readonly at: number
   readonly found: { readonly list: List } | { readonly absent: MirrorError }
+}
+
+function listOf<List>({ found }: Entry<List>): List {
+  if ('absent' in found) throw found.absent
+  return found.list
 }
 
 function reviveError(stored: unknown): MirrorError | undefined {

@@ -1,7 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { Refresh } from '../../base/concurrency/revalidator.ts'
 import { untilAborted } from '../../base/concurrency/until-aborted.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import type { Call } from './call.ts'
 
 /** How long work may wait for an origin that requests a pause, in ms. */
 export interface Patience {
@@ -59,4 +61,9 @@ export function slowOrigin({ name, hostname }: OriginWork): MirrorError<'UPSTREA
  */
 export function waitFor<T>(work: Promise<T>, signal: AbortSignal, what: OriginWork): Promise<T> {
   return untilAborted(work, signal, () => slowOrigin(what))
+}
+
+/** A refresh on behalf of `call`. */
+export function refreshFor<T>({ deadline, leaving }: Call, what: OriginWork, fetch: Refresh<T>['fetch']): Refresh<T> {
+  return { fetch, leaving, deadline: deadline.signal, timeoutError: () => slowOrigin(what) }
 }

@@ -62,13 +62,6 @@ export class DiscoveryMemory {
     return this.#remembered && findUsable(this.#remembered.document, service)
   }
 
-  /** Whether the document was fetched less than `forMs` ago. After a clock was set back, it counts as old. */
-  isYoung(now: number, forMs: number): boolean {
-    if (this.#remembered === undefined) return false
-    const ageMs = now - this.#remembered.fetchedAt
-    return ageMs >= 0 && ageMs < forMs
-  }
-
   get #key(): string {
     return `discovery/${this.#hostname}`
   }

@@ -1,4 +1,4 @@
-import { untilAborted } from '../../base/concurrency/until-aborted.ts'
+import { Revalidator } from '../../base/concurrency/revalidator.ts'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
@@ -21,15 +21,6 @@ export interface DiscoveryOptions {
   /** Milliseconds since 1970. */
   readonly now: () => number
   readonly log: Log
-}
-
-/** A running refresh; `slow` resolves if it takes longer than the grace period. */
-interface Refresh {
-  readonly done: Promise<RememberedDiscovery>
-  readonly slow: Promise<undefined>
-  readonly abandoned: AbortController
-  /** Number of callers that have no expired document to fall back on. */
-  waiting: number
 }
 
 /** Callers wait as long as they can; a slow document is still kept for the next ones. */
@@ -57,11 +48,12 @@ export class Discovery {
   readonly #options: DiscoveryOptions
   readonly #wellKnown: string
   readonly #memory: DiscoveryMemory
-  #refresh: Refresh | undefined
-  #failedAt = Number.NEGATIVE_INFINITY
+  readonly #revalidator: Revalidator<RememberedDiscovery>
+  #running = 0
 
   constructor(options: DiscoveryOptions) {
     this.#options = options
+    this.#revalidator = new Revalidator(options)
     this.#wellKnown = `https://${options.hostname}/.well-known/terraform.json`
     const { hostname, memory: store, log } = options
     this.#memory = new DiscoveryMemory({ hostname, store, log })
@@ -78,27 +70,32 @@ export class Discovery {
     if (override !== undefined) return { url: this.#parseOverride(service, override) }
 
     await this.#memory.load()
-    const url = this.#memory.findService(service)
-    if (url !== undefined && (this.#isFresh() || this.#hasJustFailed())) return { url }
-
-    const refresh = this.#ensureRefresh(request.hops)
-    if (url === undefined) return this.#getFrom(await this.#wait(refresh, request.signal, service), service)
-    const renewed = await Promise.race([refresh.done.catch(() => undefined), refresh.slow])
-    return renewed === undefined ? { url } : this.#getFrom(renewed, service)
+    const { hostname, freshForMs, graceMs } = this.#options
+    const { signal, hops } = request
+    const known = this.#memory.findService(service) && this.#memory.current
+    const cancelled = new AbortController()
+    const cached = known && { value: known, at: known.fetchedAt }
+    const times = { freshForMs, graceMs, backOffMs: RETRY_AFTER_MS }
+    try {
+      const { value } = await this.#revalidator.get(hostname, cached, times, {
+        fetch: (abandoned) => this.#refresh(hops, abandoned),
+        leaving: cancelled.signal,
+        deadline: signal,
+        timeoutError: () => (isMirrorError(signal.reason) ? signal.reason : this.#timeoutError()),
+      })
+      return this.#getFrom(value, service)
+    } catch (error) {
+      // A caller that ran out of time retries and wants the result; one that was cancelled does not.
+      if (isMirrorError(signal.reason)) cancelled.abort(signal.reason)
+      if (!(error instanceof NoDocument)) throw error
+      const { upstreamUrl, message } = error
+      throw new MirrorError(ABSENCE[service], message, { hostname, upstreamUrl, upstreamStatus: 404 })
+    }
   }
 
   /** True while the first document of this origin is on its way. */
   get isAwaitingFirst(): boolean {
-    return this.#refresh !== undefined && this.#memory.current === undefined
-  }
-
-  #isFresh(): boolean {
-    return this.#memory.isYoung(this.#options.now(), this.#options.freshForMs)
-  }
-
-  #hasJustFailed(): boolean {
-    const ageMs = this.#options.now() - this.#failedAt
-    return ageMs >= 0 && ageMs < RETRY_AFTER_MS
+    return this.#running > 0 && this.#memory.current === undefined
   }
 
   #getFrom({ document }: RememberedDiscovery, service: ServiceName): { url: URL } {
@@ -121,57 +118,24 @@ export class Discovery {
     throw new MirrorError('CONFIGURATION', `${key} is not the URL of a service`, { key })
   }
 
-  async #wait(refresh: Refresh, signal: AbortSignal, service: ServiceName): Promise<RememberedDiscovery> {
+  #timeoutError(): MirrorError {
     const { hostname } = this.#options
-    refresh.waiting += 1
-    const giveUp = () => {
-      if (isMirrorError(signal.reason)) return signal.reason
-      const message = `${hostname} did not respond to service discovery at ${this.#wellKnown} in time`
-      return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: this.#wellKnown })
-    }
+    const message = `${hostname} did not respond to service discovery at ${this.#wellKnown} in time`
+    return new MirrorError('UPSTREAM_TIMEOUT', message, { host: hostname, upstreamUrl: this.#wellKnown })
+  }
+
+  async #refresh(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {
+    const { hostname, log } = this.#options
+    this.#running += 1
     try {
-      return await untilAborted(refresh.done, signal, giveUp)
+      return await this.#fetch(hops, abandoned)
     } catch (error) {
-      if (!(error instanceof NoDocument)) throw error
-      const { upstreamUrl, message } = error
-      throw new MirrorError(ABSENCE[service], message, { hostname, upstreamUrl, upstreamStatus: 404 })
+      if (this.#memory.current !== undefined && !abandoned.aborted)
+        log.warn({ hostname, ...describe(error) }, 'service discovery failed; the cached result stays in use')
+      throw error
     } finally {
-      refresh.waiting -= 1
-      // A caller that ran out of time retries and wants the result; one that was cancelled does not.
-      if (refresh.waiting === 0 && isMirrorError(signal.reason)) this.#giveUp(refresh, signal.reason)
+      this.#running -= 1
     }
-  }
-
-  #ensureRefresh(hops: readonly string[]): Refresh {
-    if (this.#refresh !== undefined) return this.#refresh
-    const { promise: slow, resolve } = Promise.withResolvers<undefined>()
-    const timer = setTimeout(resolve, this.#options.graceMs, undefined)
-    const abandoned = new AbortController()
-    const done = this.#fetch(hops, abandoned.signal).finally(() => {
-      clearTimeout(timer)
-      if (this.#refresh === refresh) this.#refresh = undefined
-    })
-    const refresh: Refresh = { done, slow, abandoned, waiting: 0 }
-    // Waiting callers see the failure. There may be none left, so it is handled here too.
-    done.catch((error: unknown) => abandoned.signal.aborted || this.#noteFailure(error))
-    this.#refresh = refresh
-    return refresh
-  }
-
-  /** Ends a refresh that no one needs. The next caller starts a new one. */
-  #giveUp(refresh: Refresh, reason: MirrorError): void {
-    if (this.#refresh !== refresh) return
-    this.#refresh = undefined
-    refresh.abandoned.abort(reason)
-  }
-
-  #noteFailure(error: unknown): void {
-    if (this.#memory.current === undefined) return
-    this.#failedAt = this.#options.now()
-    this.#options.log.warn(
-      { hostname: this.#options.hostname, ...describe(error) },
-      'service discovery failed; the cached result stays in use',
-    )
   }
 
   async #fetch(hops: readonly string[], abandoned: AbortSignal): Promise<RememberedDiscovery> {

@@ -1,12 +1,11 @@
 import { createDeadline } from '../../../base/concurrency/deadline.ts'
-import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import { Revalidator } from '../../../base/concurrency/revalidator.ts'
+import { isNotFound } from '../../../base/errors.ts'
 import { isJsonObject, type JsonObject } from '../../../base/json.ts'
-import { isYoung } from '../../../base/runtime/age.ts'
 import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { CacheResult, Call } from '../call.ts'
 import type { OriginListsParts } from '../origin-lists.ts'
-import { waitFor } from '../patience.ts'
-import { SingleFlight } from '../single-flight.ts'
+import { refreshFor } from '../patience.ts'
 import { notCached, type UpstreamFor } from '../upstreams.ts'
 import type { ProviderLists } from './provider-lists.ts'
 
@@ -27,42 +26,29 @@ interface Cached {
  */
 export class VersionDetails {
   readonly #parts: VersionDetailsParts
-  readonly #flights: SingleFlight<JsonObject>
+  readonly #revalidator: Revalidator<JsonObject>
 
   constructor(parts: VersionDetailsParts) {
     this.#parts = parts
-    this.#flights = new SingleFlight({ clientWork: parts.clientWork })
+    this.#revalidator = new Revalidator(parts)
   }
 
   /** @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*` */
   async get(id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
-    const { upstreamFor, freshness, now } = this.#parts
+    const { upstreamFor, freshness } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseName(id)
     const cached = await this.#find(id)
-    const isSealed = upstreamFor(hostname) === undefined
-    if (cached !== undefined && (isSealed || isYoung(now() - cached.at, freshness().freshForMs))) {
-      return { value: cached.details, outcome: 'hit' }
-    }
-    const { done, joined } = this.#flights.run(
-      name,
-      (_, abandoned) => this.#fetch(id, call.hops, abandoned),
-      call.leaving,
-    )
-    try {
-      return {
-        value: await waitFor(done, call.deadline.signal, { name, hostname }),
-        outcome: joined ? 'coalesced' : 'miss',
-      }
-    } catch (error) {
-      if (cached === undefined || !isMirrorError(error) || isNotFound(error)) throw error
-      return { value: cached.details, outcome: 'stale', reason: error, staleForMs: Math.max(0, now() - cached.at) }
-    }
+    if (cached !== undefined && upstreamFor(hostname) === undefined) return { value: cached.value, outcome: 'hit' }
+    const refresh = refreshFor(call, { name, hostname }, (abandoned) => this.#fetch(id, call.hops, abandoned))
+    const result = await this.#revalidator.get(name, cached, freshness(), refresh)
+    if (isNotFound(result.reason)) throw result.reason
+    return result
   }
 
   /** Waits until no origin is being queried. */
   idle(): Promise<void> {
-    return this.#flights.idle()
+    return this.#revalidator.idle()
   }
 
   async #fetch(id: ReleaseId, hops: readonly string[], abandoned: AbortSignal): Promise<JsonObject> {
@@ -78,10 +64,10 @@ export class VersionDetails {
     return details
   }
 
-  async #find(id: ReleaseId): Promise<Cached | undefined> {
+  async #find(id: ReleaseId): Promise<{ at: number; value: JsonObject } | undefined> {
     const stored = (await this.#parts.cache.get(keyOf(id))) as Partial<Cached> | undefined
     const { at, details } = stored ?? {}
-    return typeof at === 'number' && isJsonObject(details) ? { at, details } : undefined
+    return typeof at === 'number' && isJsonObject(details) ? { at, value: details } : undefined
   }
 }
 

@@ -1,12 +1,12 @@
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { type Flight, SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
 import type { IncomingBundle, MovedTag, UpdatedCopy } from '../../upstream/repository-copies.ts'
-import { type Flight, SingleFlight } from '../single-flight.ts'
 import { repositoryNotServed } from '../view.ts'
 import type { FetchRequest, RepositorySource, RepositorySourceParts } from './repository-source.ts'
 

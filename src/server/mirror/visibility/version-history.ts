@@ -2,13 +2,13 @@ import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
+import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
 import { findKind } from '../../../terraform/protocol/item-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { readStoredRecord } from '../../cache/stored-record.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
 import type { OriginList } from '../origin-lists.ts'
-import { SingleFlight } from '../single-flight.ts'
 
 /** The dates of the versions of one provider or module, in milliseconds since 1970. */
 export const History = z.object({

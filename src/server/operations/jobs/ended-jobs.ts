@@ -1,6 +1,6 @@
 import { LRUCache } from 'lru-cache'
+import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
 import type { Log } from '../../../base/log.ts'
-import { SingleFlight } from '../../mirror/single-flight.ts'
 import type { Job } from './job.ts'
 import { JobItems, MAX_ITEMS } from './job-items.ts'
 import type { JobJournals } from './job-journal.ts'

@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { SingleFlight } from '../../../src/base/concurrency/single-flight.ts'
 import { ClientWork } from '../../../src/server/mirror/client-work.ts'
-import { SingleFlight } from '../../../src/server/mirror/single-flight.ts'
-import { settle } from './parts-fixture.ts'
+import { settle } from '../../server/mirror/parts-fixture.ts'
 
 it('all callers that come while the work runs share its result', async () => {
   await fc.assert(

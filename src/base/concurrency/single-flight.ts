@@ -1,4 +1,6 @@
-import type { ClientWork } from './client-work.ts'
+interface WorkCounter {
+  count(change: 1 | -1): void
+}
 
 /** A piece of work that several callers may wait for. `Progress` is what they can see of it while it runs. */
 export interface Flight<T, Progress = undefined> {
@@ -16,7 +18,7 @@ export interface FlightOptions<Progress> {
   /** Creates the progress of one piece of work. Default: there is none. */
   readonly createProgress?: () => Progress
   /** Counts the work that clients wait for: that of callers without `leaving`. */
-  readonly clientWork?: ClientWork | undefined
+  readonly clientWork?: WorkCounter | undefined
 }
 
 /**
@@ -87,7 +89,7 @@ class Running<T, Progress> {
   readonly progress: Progress
   readonly #startedAt = performance.now()
   readonly #abandoned: AbortController
-  readonly #clientWork: ClientWork | undefined
+  readonly #clientWork: WorkCounter | undefined
   /** At least one caller cannot leave, so the work runs to its end. */
   #stays = false
   readonly #mayLeave = new Map<AbortSignal, () => void>()
@@ -95,7 +97,7 @@ class Running<T, Progress> {
   constructor(
     done: Promise<T>,
     progress: Progress,
-    { abandoned, clientWork }: { abandoned: AbortController; clientWork: ClientWork | undefined },
+    { abandoned, clientWork }: { abandoned: AbortController; clientWork: WorkCounter | undefined },
   ) {
     this.done = done
     this.progress = progress

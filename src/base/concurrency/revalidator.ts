@@ -1,0 +1,116 @@
+import { LRUCache } from 'lru-cache'
+import { isMirrorError, type MirrorError } from '../errors.ts'
+import { isYoung } from '../runtime/age.ts'
+import { settledWithin } from './deadline.ts'
+import { type Flight, type FlightOptions, SingleFlight } from './single-flight.ts'
+import { untilAborted } from './until-aborted.ts'
+
+export interface RevalidationTimes {
+  /** A cached value is used without querying its origin. */
+  readonly freshForMs: number
+  /** How long after the start of a refresh callers get the cached value, stale. */
+  readonly graceMs: number
+  /** After a failed refresh, the cached value is served stale without querying its origin. */
+  readonly backOffMs: number
+}
+
+export interface Refresh<T> {
+  /** Fetches and stores a new value. Any MirrorError counts as an outage. */
+  readonly fetch: (abandoned: AbortSignal) => Promise<T>
+  /** As in `SingleFlight.run`. */
+  readonly leaving: AbortSignal | undefined
+  /** Ends the caller's wait with `timeoutError`. The refresh continues. */
+  readonly deadline: AbortSignal
+  readonly timeoutError: () => MirrorError
+}
+
+export interface Revalidated<T> {
+  readonly value: T
+  readonly outcome: 'hit' | 'miss' | 'coalesced' | 'stale'
+  readonly reason?: MirrorError
+  readonly staleForMs?: number
+}
+
+/** Whether a refresh has ended in time, by the length of the period. All its callers share these timers. */
+type GracePeriods = Map<number, Promise<boolean>>
+
+/** Stale-while-revalidate, with one refresh for each key at a time. Callers store the values. */
+export class Revalidator<T> {
+  readonly #now: () => number
+  readonly #flights: SingleFlight<T, GracePeriods>
+  // Unlike `max`, `maxSize` allocates nothing in advance.
+  readonly #failures = new LRUCache<string, { at: number; error: MirrorError }>({
+    maxSize: 5_000,
+    sizeCalculation: () => 1,
+  })
+
+  constructor({ now, clientWork }: Pick<FlightOptions<undefined>, 'clientWork'> & { now: () => number }) {
+    this.#now = now
+    this.#flights = new SingleFlight({ clientWork, createProgress: () => new Map() })
+  }
+
+  /**
+   * The cached value while it is fresh, then a new one, or the cached one again if the origin is slow or down.
+   * `cached.at` is when the origin last confirmed it, or 0 if that is unknown.
+   * @throws what `fetch` throws, or the timeout error, if nothing is cached
+   */
+  async get(
+    key: string,
+    cached: { readonly value: T; readonly at: number } | undefined,
+    { freshForMs, graceMs, backOffMs }: RevalidationTimes,
+    refresh: Refresh<T>,
+  ): Promise<Revalidated<T>> {
+    if (cached === undefined) return await this.refresh(key, refresh)
+    const { value, at } = cached
+    if (isYoung(this.#now() - at, freshForMs)) return { value, outcome: 'hit' }
+    const stale = (reason: unknown): Revalidated<T> => {
+      if (!isMirrorError(reason)) throw reason
+      return { value, outcome: 'stale', reason, ...(at > 0 && { staleForMs: Math.max(0, this.#now() - at) }) }
+    }
+    const failure = this.#failures.get(key)
+    if (failure !== undefined && isYoung(this.#now() - failure.at, backOffMs)) return stale(failure.error)
+    const flight = this.#join(key, refresh)
+    const isInTime = flight.progress().get(graceMs) ?? settledWithin(flight.done, graceMs - flight.ageMs)
+    flight.progress().set(graceMs, isInTime)
+    const done = isInTime.then((hasEnded) => (hasEnded ? flight.done : Promise.reject(refresh.timeoutError())))
+    return await waitForResult({ ...flight, done }, refresh).catch(stale)
+  }
+
+  /** A new value, whatever is cached. Joins a running refresh. */
+  refresh(key: string, refresh: Refresh<T>): Promise<Revalidated<T>> {
+    return waitForResult(this.#join(key, refresh), refresh)
+  }
+
+  /** Why the last refresh failed, if none has succeeded since. */
+  failureOf(key: string): { readonly at: number; readonly error: MirrorError } | undefined {
+    return this.#failures.peek(key)
+  }
+
+  /** Waits until no refresh is running. */
+  idle(): Promise<void> {
+    return this.#flights.idle()
+  }
+
+  #join(key: string, { fetch, leaving }: Refresh<T>): Flight<T, GracePeriods> {
+    const work = async (_: unknown, abandoned: AbortSignal): Promise<T> => {
+      try {
+        const value = await fetch(abandoned)
+        this.#failures.delete(key)
+        return value
+      } catch (error) {
+        // An abandoned refresh says nothing about the origin.
+        if (isMirrorError(error) && !abandoned.aborted) this.#failures.set(key, { at: this.#now(), error })
+        throw error
+      }
+    }
+    return this.#flights.run(key, work, leaving)
+  }
+}
+
+async function waitForResult<T>(
+  { done, joined }: Flight<T, GracePeriods>,
+  refresh: Refresh<T>,
+): Promise<Revalidated<T>> {
+  const value = await untilAborted(done, refresh.deadline, refresh.timeoutError)
+  return { value, outcome: joined ? 'coalesced' : 'miss' }
+}

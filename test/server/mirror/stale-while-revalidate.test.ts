@@ -1,0 +1,169 @@
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest'
+import { MirrorError } from '../../../src/base/errors.ts'
+import { silentLog } from '../../../src/base/log.ts'
+import { Repositories } from '../../../src/server/mirror/repositories/repositories.ts'
+import { RepositoryUpdates } from '../../../src/server/mirror/repositories/repository-updates.ts'
+import { Discovery } from '../../../src/server/upstream/discovery.ts'
+import { parseRepositoryAddress } from '../../../src/terraform/protocol/repository-address.ts'
+import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
+import { MemoryOriginClient } from '../upstream/memory-origin-client.ts'
+import { createParts, everything, freshness, newCall, StillClock, settle, widget, widgetV1 } from './parts-fixture.ts'
+import { createModuleParts, moduleId } from './scripted-module-upstream.ts'
+import { outage } from './scripted-upstream.ts'
+
+interface Subject {
+  /** `get` returns the outcome that a client sees. `query` stands for the request to the origin. */
+  open(query: () => Promise<void>): Promise<{ clock: StillClock; get(): Promise<string> }>
+  /** The outcomes that differ from those of a version list. */
+  readonly outcomes?: Partial<typeof OUTCOMES>
+  readonly graceMs?: number
+  /** What a second request waits while the origin is still slow. */
+  readonly laterGraceMs?: number
+}
+
+const OUTCOMES = { fresh: 'hit', refreshed: 'miss', stale: 'stale', paused: 'stale', gone: 'VERSION_NOT_FOUND' }
+/** No deadline ends a wait in these tests. */
+const call = () => newCall(600_000)
+
+async function providerParts() {
+  const parts = createParts()
+  await parts.upstream.publish('1.0.0')
+  return parts
+}
+
+const SUBJECTS: Record<string, Subject> = {
+  'a version list': {
+    async open(query) {
+      const { upstream, providerLists, clock } = await providerParts()
+      upstream.beforeVersions = query
+      return { clock, get: async () => (await providerLists.list(widget, call())).outcome }
+    },
+  },
+  'a release': {
+    async open(query) {
+      const { upstream, releases, clock } = await providerParts()
+      upstream.beforeRelease = query
+      return { clock, get: async () => (await releases.get(widgetV1, call())).outcome }
+    },
+  },
+  'the description of a version': {
+    async open(query) {
+      const { upstream, providers, clock } = await providerParts()
+      upstream.details = () => query().then(() => ({}))
+      return { clock, get: async () => (await providers.describeVersion(everything, widgetV1, call())).outcome }
+    },
+  },
+  'service discovery': {
+    outcomes: { fresh: '/v1/', refreshed: '/v1/', stale: '/v1/', paused: '/v1/', gone: '/v1/' },
+    async open(query) {
+      const [clock, { hostname }] = [new StillClock(), widget]
+      const client = new MemoryOriginClient().on(`https://${hostname}/.well-known/terraform.json`, () =>
+        query().then(
+          () => ({ body: { 'providers.v1': '/v1/' } }),
+          (error: MirrorError) => (error.is('VERSION_NOT_FOUND') ? { status: 404, body: '' } : Promise.reject(error)),
+        ),
+      )
+      const parts = { hostname, client, overrides: {}, memory: new MemoryMetadataCache(), log: silentLog() }
+      const discovery = new Discovery({ ...parts, ...freshness, now: clock.now })
+      const request = { signal: call().deadline.signal, hops: [] }
+      return { clock, get: async () => (await discovery.serviceBase('providers.v1', request)).url.pathname }
+    },
+  },
+  'a module on a branch': {
+    outcomes: { refreshed: 'hit', paused: 'hit', gone: 'stale' },
+    async open(query) {
+      const { upstream, archives, clock } = createModuleParts()
+      Object.assign(upstream, { commit: 'a'.repeat(40), moving: true })
+      upstream.currentCommit = () => query().then(() => upstream.commit)
+      return { clock, get: async () => (await archives.get(moduleId('net'), call())).outcome }
+    },
+  },
+  'a git repository': {
+    outcomes: { refreshed: 'hit', paused: 'hit', gone: 'stale' },
+    graceMs: 15_000,
+    laterGraceMs: 1_500,
+    async open(query) {
+      const clock = new StillClock()
+      const parts = {
+        copies: { has: async () => true, tidy() {} },
+        space: { use: (_: unknown, work: () => unknown) => work(), touch() {}, measure() {} },
+        source: { fetch: () => query().then(() => ({ moved: [], overruled: [], followed: [] })) },
+        sources: { canFetch: () => true },
+        usage: { touch() {} },
+        isAllowed: () => true,
+        shutdown: new AbortController().signal,
+        now: clock.now,
+        log: silentLog(),
+      }
+      const repositories = new Repositories({ ...parts, updates: new RepositoryUpdates(parts as never) } as never)
+      return { clock, get: () => repositories.refresh(parseRepositoryAddress('git.example.test', 'acme/net')) }
+    },
+  },
+}
+
+describe.each(Object.entries(SUBJECTS))('%s', (_, subject) => {
+  const { graceMs = freshness.graceMs, laterGraceMs = 0 } = subject
+  const outcomes = { ...OUTCOMES, ...subject.outcomes }
+  const query = vi.fn(async (): Promise<void> => undefined)
+  let clock: StillClock
+  let get: () => Promise<string>
+
+  beforeEach(async () => {
+    query.mockReset()
+    ;({ clock, get } = await subject.open(query))
+    await get()
+    query.mockClear()
+    vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
+  })
+  afterEach(() => void vi.useRealTimers())
+
+  async function getWithin(ms: number): Promise<string> {
+    const outcome = get()
+    await settle()
+    await vi.advanceTimersByTimeAsync(ms)
+    return await Promise.race([outcome, settle().then(() => 'still waiting')])
+  }
+
+  test('is served without a query while it is fresh', async () => {
+    expect(await get()).toBe(outcomes.fresh)
+    expect(query).not.toHaveBeenCalled()
+  })
+
+  test.each([
+    ['it has expired', freshness.freshForMs],
+    ['the clock was set back', -3_600_000],
+  ])('is refreshed once for all clients after %s', async (_, ms) => {
+    clock.advance(ms)
+    query.mockImplementation(settle)
+    const [first] = await Promise.all([get(), get()])
+    expect([first, await get()]).toEqual([outcomes.refreshed, outcomes.fresh])
+    expect(query).toHaveBeenCalledOnce()
+  })
+
+  test('is served stale after one grace period while the origin is slow, and the refresh continues', async () => {
+    const response = Promise.withResolvers<void>()
+    clock.advance(freshness.freshForMs)
+    query.mockReturnValue(response.promise)
+    expect([await getWithin(graceMs), await getWithin(laterGraceMs)]).toEqual([outcomes.stale, outcomes.stale])
+    response.resolve()
+    await settle()
+    expect(await get()).toBe(outcomes.fresh)
+    expect(query).toHaveBeenCalledOnce()
+  })
+
+  test('is served stale while the origin is down, which is queried again only after a pause', async () => {
+    clock.advance(freshness.freshForMs)
+    query.mockRejectedValueOnce(outage())
+    expect([await get(), await get()]).toEqual([outcomes.stale, outcomes.paused])
+    expect(query).toHaveBeenCalledOnce()
+    clock.advance(freshness.backOffMs)
+    expect(await get()).toBe(outcomes.refreshed)
+    expect(query).toHaveBeenCalledTimes(2)
+  })
+
+  test(`${outcomes.gone === OUTCOMES.gone ? 'is not found' : 'is still served'} after a 404`, async () => {
+    clock.advance(freshness.freshForMs)
+    query.mockRejectedValue(new MirrorError('VERSION_NOT_FOUND', 'gone', { address: '', version: '' }))
+    expect(await get().catch(({ code }) => code)).toBe(outcomes.gone)
+  })
+})
