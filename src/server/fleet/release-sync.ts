@@ -84,7 +84,7 @@ export class ReleaseSync implements ChangeFollower {
     }
   }
 
-  /** As `FleetArchives.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED` too */
+  /** As `Replication.freeze`. @throws MirrorError `SIGNATURE_REQUIRED` and `ITEM_PURGED` too */
   async freeze(id: PackageId, digest: Sha256, requestedAt: number): Promise<void> {
     const { trust, blobs, store } = this.#parts
     const platform = formatPlatform(id.platform)

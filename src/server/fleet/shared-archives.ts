@@ -3,9 +3,8 @@ import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
 import type { Sha256 } from '../../terraform/protocol/package-hash.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
 import { formatPackageName, type PackageId } from '../cache/item-name.ts'
-import type { FleetArchives } from '../mirror/providers/provider-fleet.ts'
+import type { FleetArchives, Replication } from '../mirror/providers/provider-fleet.ts'
 import { notCached } from '../mirror/upstreams.ts'
-import type { IncomingBlob } from '../store/blob-store.ts'
 import type { ReleaseSync, ReleaseSyncParts } from './release-sync.ts'
 
 /** Provider archives on their way into the bucket and out of it. */
@@ -30,32 +29,26 @@ export class SharedArchives implements FleetArchives {
       throw notCached(formatPackageName(id))
   }
 
-  async obtain(
-    digest: Sha256,
-    fetch: { progress: () => number; signal: AbortSignal },
-  ): Promise<Disposable | undefined> {
+  async replicate(...[id, digest, { progress, signal }]: Parameters<FleetArchives['replicate']>): Promise<Replication> {
     const { waits, blobs, leases } = this.#parts.store
-    const { signal } = fetch
     const isDone = () => blobs.download(digest, signal)
-    const progress = () => fetch.progress() + (this.#uploaded.get(digest) ?? 0)
-    return await waits.patiently(() => leases.acquire(digest, { isDone, progress, signal }), signal)
-  }
-
-  uploadEarly(digest: Sha256, incoming: IncomingBlob, size: number | undefined): Disposable | undefined {
-    return this.#parts.store.blobs.uploadEarly(digest, incoming, size)
-  }
-
-  freeze(id: PackageId, digest: Sha256, requestedAt: () => number): Promise<void> {
-    return this.#parts.store.waits.patiently(() => this.#sync.freeze(id, digest, requestedAt()))
+    const countBytes = () => progress.arrived.bytes + (this.#uploaded.get(digest) ?? 0)
+    const turn = new DisposableStack()
+    turn.use(await waits.patiently(() => leases.acquire(digest, { isDone, progress: countBytes, signal }), signal))
+    return {
+      uploadEarly: (incoming, size) => turn.use(blobs.uploadEarly(digest, incoming, size)),
+      freeze: () => waits.patiently(() => this.#sync.freeze(id, digest, progress.requestedAt)),
+      publishInBackground: () => {
+        const kept = turn.move()
+        const uploading = this.publish(id).finally(() => kept.dispose())
+        waits.later(`upload ${formatPackageName(id)} to the bucket`, uploading)
+      },
+      [Symbol.dispose]: () => turn.dispose(),
+    }
   }
 
   publish(id: PackageId): Promise<void> {
     return this.#parts.store.waits.patiently(() => this.#uploads.run(formatPackageName(id), () => this.#upload(id)))
-  }
-
-  publishLater(id: PackageId, lease: Disposable): void {
-    const uploading = this.publish(id).finally(() => lease[Symbol.dispose]())
-    this.#parts.store.waits.later(`upload ${formatPackageName(id)} to the bucket`, uploading)
   }
 
   /** As `publish`, in the background, a few at a time. */

@@ -60,8 +60,9 @@ export class SharedReleases implements FleetReleases {
     return { value: first.value, outcome: 'stale', reason: late }
   }
 
-  doubt(id: ReleaseId): void {
+  doubt(id: ReleaseId): true {
     this.#doubted.set(formatReleaseName(id), true)
+    return true
   }
 
   checked(id: ReleaseId): void {

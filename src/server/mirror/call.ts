@@ -61,6 +61,5 @@ function both(a: () => boolean, b: () => boolean): () => boolean {
 
 /** A result that another replica can outdate at any time. `until` is a time of `performance.now()`. */
 export function currentUntil<T>(until: number, result: CacheResult<T>): CacheResult<T> {
-  const { isCurrent } = result
-  return isCurrent === undefined ? result : { ...result, isCurrent: () => performance.now() < until && isCurrent() }
+  return until === Infinity ? result : alsoWhile(result, () => performance.now() < until)
 }

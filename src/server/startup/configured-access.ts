@@ -12,6 +12,7 @@ import { openLinkKey, SignedLinks } from '../access/signed-links.ts'
 import { Sessions } from '../http/sessions.ts'
 import { TrustedProxies } from '../http/trusted-proxies.ts'
 import type { OriginList } from '../mirror/origin-lists.ts'
+import { SINGLE_MIRROR } from '../mirror/single-mirror.ts'
 import type { View } from '../mirror/view.ts'
 import { ObjectionReport } from '../mirror/visibility/objection-report.ts'
 import { PolicyFilter } from '../mirror/visibility/policy-filter.ts'
@@ -62,7 +63,7 @@ export class ConfiguredAccess {
   constructor(foundation: Foundation, { kinds, fleet }: { kinds: Kinds; fleet: Fleet | undefined }) {
     const { dataDirectory, sources, metrics, shutdown, log } = foundation
     const now = fleet?.now ?? foundation.now
-    const sharedHistory = () => (this.#countsAge ? fleet?.history : undefined)
+    const sharedHistory = () => (this.#countsAge && fleet ? fleet : SINGLE_MIRROR).history
     this.#foundation = foundation
     this.#fleet = fleet
     this.#commonNow = now

@@ -13,6 +13,7 @@ import { Providers } from '../mirror/providers/providers.ts'
 import { ReleaseReplacement } from '../mirror/providers/release-replacement.ts'
 import { Releases } from '../mirror/providers/releases.ts'
 import { VersionDetails } from '../mirror/providers/version-details.ts'
+import { SINGLE_MIRROR } from '../mirror/single-mirror.ts'
 import type { Kinds } from '../operations/kinds/kind.ts'
 import { createModuleKind } from '../operations/kinds/module/module-kind.ts'
 import { createProviderKind } from '../operations/kinds/provider/provider-kind.ts'
@@ -43,8 +44,8 @@ export async function createUseCases(foundation: Foundation, onList: OnList) {
   const fleet: Fleet | undefined =
     sharedStore && (await import('./fleet.ts')).createFleet(sharedStore, foundation, () => providers.releases)
   const lists = listsParts(foundation, onList)
-  const providers = createProviders(foundation, lists, fleet)
-  const modules = createModules(foundation, lists, fleet)
+  const providers = createProviders(foundation, lists, fleet ?? SINGLE_MIRROR)
+  const modules = createModules(foundation, lists, fleet ?? SINGLE_MIRROR)
   const kinds: Kinds = {
     provider: createProviderKind({
       ...foundation,
@@ -63,20 +64,12 @@ export async function createUseCases(foundation: Foundation, onList: OnList) {
   return { ...providers, ...modules, kinds, fleet }
 }
 
-function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
+function createProviders(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
   const { config, dataDirectory, blobs, holds, cachedProviders, hashes, removal, usage } = foundation
   const { sources, clientWork, metrics, shutdown, now, log } = foundation
-  const common = { cachedProviders, upstreamFor: sources.providers, hashes, log }
-  const fetching = {
-    ...common,
-    holds,
-    blobs,
-    observer: metrics.verification,
-    clientWork,
-    shutdown,
-    now,
-  }
-  const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet?.providerVersions })
+  const common = { cachedProviders, sources, upstreamFor: sources.providers, hashes, log }
+  const fetching = { ...common, holds, blobs, observer: metrics.verification, clientWork, shutdown, now }
+  const providerLists = new ProviderLists({ ...lists, ...common, fleet: fleet.providerVersions })
   const replacement = new ReleaseReplacement({ cachedProviders, records: dataDirectory.records, removal, log })
   const releases = new Releases({
     ...fetching,
@@ -84,26 +77,26 @@ function createProviders(foundation: Foundation, lists: OriginListsParts, fleet:
     rulesFor: (hostname) => findOriginConfig(config.origins, hostname)?.verification ?? config.verification,
     programKeys: foundation.programKeys,
     replacement,
-    fleet: fleet?.releases,
+    fleet: fleet.releases,
     freshness: lists.freshness,
   })
   const archives = new Archives({
     ...fetching,
     releases,
-    fleet: fleet?.archives,
+    fleet: fleet.archives,
     findUnsafety,
     delivery: config.archives.delivery,
   })
-  const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet?.releases })
+  const downloads = new DownloadDocuments({ ...common, releases, signer: sources.signer, fleet: fleet.releases })
   const details = new VersionDetails({ ...lists, ...common, lists: providerLists })
   const providers = new Providers({ ...common, lists: providerLists, releases, archives, downloads, details, usage })
   return { providers, providerLists, releases, replacement, archives }
 }
 
-function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | undefined) {
+function createModules(foundation: Foundation, lists: OriginListsParts, fleet: Fleet | typeof SINGLE_MIRROR) {
   const { blobs, holds, cachedModules, usage, sources, clientWork, metrics, shutdown, now, log } = foundation
-  const common = { cachedModules, upstreamFor: sources.modules, blobs, fleet: fleet?.modules, now, log }
-  const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet?.moduleVersions })
+  const common = { cachedModules, sources, upstreamFor: sources.modules, blobs, fleet: fleet.modules, now, log }
+  const moduleLists = new ModuleLists({ ...lists, ...common, fleet: fleet.moduleVersions })
   const moduleRecorder = new ModuleRecorder({ ...common, holds })
   const observer = metrics.verification
   const fetches = new ModuleFetches({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })

@@ -17,6 +17,8 @@ import { Providers } from '../../../src/server/mirror/providers/providers.ts'
 import { ReleaseReplacement } from '../../../src/server/mirror/providers/release-replacement.ts'
 import { Releases } from '../../../src/server/mirror/providers/releases.ts'
 import { VersionDetails } from '../../../src/server/mirror/providers/version-details.ts'
+import { SINGLE_MIRROR } from '../../../src/server/mirror/single-mirror.ts'
+import type { Sources } from '../../../src/server/mirror/upstreams.ts'
 import type { View } from '../../../src/server/mirror/view.ts'
 import type { BlobHolds } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
@@ -118,6 +120,10 @@ export function fakeHasher(): Hasher {
   }
 }
 
+export function sourcesOf(upstreamFor: (host: string) => unknown): Sources {
+  return { isSealed: (host) => !upstreamFor(host), canFetch: (host) => Boolean(upstreamFor(host)) }
+}
+
 export function createParts(options: PartsOptions = {}): TestParts {
   const { signatures = 'whenListed', clock = new StillClock(), upstream = new ScriptedUpstream() } = options
   const { records = new MemoryRecordStore(), blobs = new MemoryBlobStore() } = options
@@ -137,8 +143,24 @@ export function createParts(options: PartsOptions = {}): TestParts {
   const inventory = new Inventory({ log })
   const holds: BlobHolds = createHolds(inventory, blobs, (digest) => hashes.forget(assertSha256(digest)))
   const cachedProviders = new CachedProviders(records, inventory, log)
-  const common = { cachedProviders, upstreamFor, holds, blobs, observer, shutdown: controller.signal, now, log }
-  const providerLists = new ProviderLists({ ...common, cache, freshness: () => times })
+  const sources = sourcesOf(upstreamFor)
+  const common = {
+    cachedProviders,
+    sources,
+    upstreamFor,
+    holds,
+    blobs,
+    observer,
+    shutdown: controller.signal,
+    now,
+    log,
+  }
+  const providerLists = new ProviderLists({
+    ...common,
+    fleet: SINGLE_MIRROR.providerVersions,
+    cache,
+    freshness: () => times,
+  })
   const removal = new ItemRemoval({ itemRecords: [new PackageItems(cachedProviders)], holds, pins: NO_PINS })
   const replacement = new ReleaseReplacement({ cachedProviders, records, removal, log })
   const rulesFor = () => ({ signatures, expiredKeys: 'accept' as const })
@@ -148,11 +170,12 @@ export function createParts(options: PartsOptions = {}): TestParts {
     lists: providerLists,
     rulesFor,
     replacement,
+    fleet: SINGLE_MIRROR.releases,
     freshness: () => times,
   })
   const hashes = new PackageHashes({ records, blobs, hasher: options.hasher ?? fakeHasher(), log })
-  const archives = new Archives({ ...common, releases, hashes, delivery, findUnsafety })
-  const downloads = new DownloadDocuments({ cachedProviders, releases, hashes, upstreamFor, log })
+  const archives = new Archives({ ...common, fleet: SINGLE_MIRROR.archives, releases, hashes, delivery, findUnsafety })
+  const downloads = new DownloadDocuments({ ...common, releases, hashes, fleet: SINGLE_MIRROR.releases })
   const details = new VersionDetails({ ...common, cache, freshness: () => times, lists: providerLists })
   const usage = { touch: (name: string): void => void used.push(name) }
   const entry = {
@@ -164,7 +187,7 @@ export function createParts(options: PartsOptions = {}): TestParts {
     downloads,
     details,
     usage,
-    upstreamFor,
+    sources,
   }
   const providers = new Providers(entry)
   return {

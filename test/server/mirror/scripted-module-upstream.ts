@@ -8,6 +8,7 @@ import { ModuleFetches } from '../../../src/server/mirror/modules/module-fetch.t
 import { ModuleLists } from '../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../src/server/mirror/modules/module-recorder.ts'
 import { Modules } from '../../../src/server/mirror/modules/modules.ts'
+import { SINGLE_MIRROR } from '../../../src/server/mirror/single-mirror.ts'
 import type { BlobHolds } from '../../../src/server/store/blob-holds.ts'
 import type { BlobStore } from '../../../src/server/store/blob-store.ts'
 import type { RecordStore } from '../../../src/server/store/record-store.ts'
@@ -21,7 +22,7 @@ import { createHolds } from '../cache/inventory/stock-fixture.ts'
 import { MemoryBlobStore } from '../store/memory/memory-blob-store.ts'
 import { MemoryMetadataCache } from '../store/memory/memory-metadata-cache.ts'
 import { MemoryRecordStore } from '../store/memory/memory-record-store.ts'
-import { freshness, recordingLog, StillClock } from './parts-fixture.ts'
+import { freshness, recordingLog, StillClock, sourcesOf } from './parts-fixture.ts'
 
 /** An archive somewhere, whose one file says what a test wants. */
 export class ScriptedModuleUpstream implements ModuleUpstream {
@@ -115,25 +116,37 @@ export function createModuleParts(
   const cachedModules = new CachedModules({ records, inventory, holds, log })
   const cache = new MemoryMetadataCache()
   const upstreamFor = () => (isSealed ? undefined : upstream)
-  const lists = new ModuleLists({ cachedModules, upstreamFor, cache, freshness: () => freshness, shutdown, now, log })
+  const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
+  const lists = new ModuleLists({
+    ...single,
+    fleet: SINGLE_MIRROR.moduleVersions,
+    cachedModules,
+    upstreamFor,
+    cache,
+    freshness: () => freshness,
+    shutdown,
+    now,
+    log,
+  })
   const observed: string[] = []
   const observer = {
     judged: () => undefined,
     releaseChanged: () => void observed.push('changed'),
     downloading: () => undefined,
   }
-  const recorder = new ModuleRecorder({ cachedModules, holds, blobs, now, log })
+  const recorder = new ModuleRecorder({ ...single, cachedModules, holds, blobs, now, log })
   const fetches = new ModuleFetches({
+    ...single,
     ...{ cachedModules, lists, recorder, upstreamFor, shutdown, observer, now, log },
     ...(filesMs === undefined ? {} : { filesMs }),
   })
   const used: string[] = []
   const usage = { touch: (name: string, hits = 1): void => void used.push(`${name} ${hits}`) }
   const archives = new ModuleArchives({
+    ...single,
     cachedModules,
     fetches,
     blobs,
-    upstreamFor,
     now,
     log,
     freshness: () => freshness,

@@ -37,9 +37,9 @@ export async function readConfigurationFiles(
     for await (const { name, isFile, size, content } of unpackTar(tar, damaged)) {
       unpacked += size + HEADER_BYTES
       if (unpacked > MAX_UNPACKED_BYTES) throw new UnreadableArchive('it is too large when it is unpacked')
-      const isConfiguration = isFile && isWanted(name)
-      if (!isConfiguration || size > MAX_FILE_BYTES) {
-        if (isConfiguration) files.set(name, undefined)
+      if (!isFile || !isWanted(name)) continue
+      if (size > MAX_FILE_BYTES) {
+        files.set(name, undefined)
         continue
       }
       total += size
@@ -49,9 +49,7 @@ export async function readConfigurationFiles(
     return files
   } catch (error) {
     signal.throwIfAborted()
-    // Every error of a decoder means damage. A failing disk is something else.
-    if (error instanceof UnreadableArchive || isStorageError(error)) throw error
-    throw damaged(error)
+    throw explain(error)
   }
 }
 
@@ -59,6 +57,8 @@ function damaged(cause: unknown): UnreadableArchive {
   return new UnreadableArchive('its archive is damaged', { cause })
 }
 
-function isStorageError(error: unknown): boolean {
-  return error instanceof Error && 'code' in error && error.code === 'STORAGE_FAILED'
+/** Every error of a decoder means damage. A failing disk is something else. */
+function explain(error: unknown): unknown {
+  const isStorageError = error instanceof Error && 'code' in error && error.code === 'STORAGE_FAILED'
+  return error instanceof UnreadableArchive || isStorageError ? error : damaged(error)
 }

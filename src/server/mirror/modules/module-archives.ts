@@ -24,8 +24,7 @@ const MAX_OPENINGS = 3
 export interface ModuleArchivesParts extends SourceChecksParts {
   readonly cachedModules: CachedModules
   readonly blobs: BlobStore
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetModules | undefined
+  readonly fleet: FleetModules
 }
 
 /** Where clients get a module version. */
@@ -99,8 +98,7 @@ export class ModuleArchives {
 
   /** As `get`, for an operator: in a fleet, a cached version counts only if the bucket has it too. */
   async getShared(id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
-    const { fleet } = this.#parts
-    if (fleet !== undefined) await untilAborted(fleet.publish(id), call.leaving)
+    await untilAborted(this.#parts.fleet.publish(id), call.leaving)
     return await this.get(id, call)
   }
 
@@ -131,11 +129,14 @@ export class ModuleArchives {
    */
   async open(id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
     const { cachedModules, blobs, fleet } = this.#parts
-    if (fleet !== undefined && !(await this.#isCached(id, digest))) await fleet.obtain(id, digest)
+    const openCached = async () => {
+      const record = await cachedModules.find(id)
+      return record && hasArchive(record, digest) ? await blobs.open(digest) : undefined
+    }
+    const cached = (await openCached()) ?? (await fleet.obtain(id, digest).then(openCached))
+    if (cached !== undefined) return { value: cached, outcome: 'hit' }
     const record = await cachedModules.find(id)
     if (record !== undefined && !hasArchive(record, digest)) throw unknownArchive(id)
-    const cached = record && (await blobs.open(digest))
-    if (cached !== undefined) return { value: cached, outcome: 'hit' }
     return await this.#openLatest(id, call, digest)
   }
 
@@ -147,7 +148,7 @@ export class ModuleArchives {
   /** What `open` would give, without opening or fetching anything. @throws MirrorError `VERSION_NOT_FOUND`, `STORAGE_FAILED` */
   async describe(id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
     const own = await this.#parts.cachedModules.recall(id)
-    const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet?.find(id)
+    const record = own !== undefined && hasArchive(own, digest) ? own : await this.#parts.fleet.find(id)
     if (record === undefined || !hasArchive(record, digest)) throw unknownArchive(id)
     const stat = await this.#parts.blobs.stat(digest)
     return { value: { digest, size: stat?.size }, outcome: stat === undefined ? 'miss' : 'hit' }
@@ -189,11 +190,6 @@ export class ModuleArchives {
     await Promise.all([this.#fetches.idle(), this.#checks.idle()])
   }
 
-  async #isCached(id: ModuleId, digest: Sha256): Promise<boolean> {
-    const record = await this.#parts.cachedModules.find(id)
-    return record !== undefined && hasArchive(record, digest) && (await this.#parts.blobs.stat(digest)) !== undefined
-  }
-
   /** The current state, or its fetch if that takes longer than the caller can wait. */
   async #getOrJoin(
     id: ModuleId,
@@ -202,12 +198,12 @@ export class ModuleArchives {
   ): Promise<CacheResult<ModuleState> | PendingFetch> {
     const name = formatModuleName(id)
     const cached = await this.find(id)
-    const { fleet, upstreamFor } = this.#parts
+    const { fleet, sources } = this.#parts
     if (cached !== undefined) {
-      fleet?.used(id)
+      fleet.used(id)
       return await this.#checks.current(id, cached, call)
     }
-    if (upstreamFor(id.address.hostname) === undefined && fleet === undefined) throw notCached(name)
+    if (!sources.canFetch(id.address.hostname)) throw notCached(name)
     const failure = this.#untold.get(name)
     if (failure !== undefined && isYoung(this.#parts.now() - failure.at, FAILURE_MS)) throw failure.error
     const { done, joined, progress } = this.#fetches.run(

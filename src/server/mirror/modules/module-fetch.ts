@@ -12,7 +12,7 @@ import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { MirrorObserver } from '../../cache/observer.ts'
 import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
 import type { UpstreamRequest } from '../../upstream/provider-upstream.ts'
-import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
+import { type ModuleUpstreamFor, notCached, type Sources } from '../upstreams.ts'
 import type { CachedModules } from './cached-modules.ts'
 import { acceptAll, acceptRequired, assertUnchanged, isChanged, type Judge, type Offered } from './module-change.ts'
 import type { FleetModules, OriginFetch } from './module-fleet.ts'
@@ -40,9 +40,9 @@ export interface ModuleFetchesParts {
   readonly cachedModules: CachedModules
   readonly lists: ModuleLists
   readonly recorder: ModuleRecorder
+  readonly sources: Sources
   readonly upstreamFor: ModuleUpstreamFor
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetModules | undefined
+  readonly fleet: FleetModules
   readonly shutdown: AbortSignal
   readonly observer: MirrorObserver
   readonly now: () => number
@@ -69,7 +69,7 @@ export class ModuleFetches {
   async fetch(id: ModuleId, request: FetchRequest & Pick<OriginFetch, 'requestedAt'>): Promise<ModuleRecord> {
     const { fleet } = this.#parts
     const locate = () => this.#prepare(id, request)
-    const attempt = () => fleet?.fetch(id, { ...request, locate }) ?? locate().then((fetchFiles) => fetchFiles())
+    const attempt = () => fleet.fetch(id, { ...request, locate })
     // After `purge --forget` or `unpublish`, only what the origin has now counts.
     return await attempt().catch((error: unknown) =>
       isMirrorError(error) && error.is('ITEM_PURGED') ? attempt() : Promise.reject(error),
@@ -78,8 +78,8 @@ export class ModuleFetches {
 
   /** As `OriginFetch.locate`. */
   async #prepare(id: ModuleId, request: FetchRequest): ReturnType<OriginFetch['locate']> {
-    const { cachedModules, lists, upstreamFor } = this.#parts
-    if (upstreamFor(id.address.hostname) === undefined) throw notCached(formatModuleName(id))
+    const { cachedModules, lists, sources } = this.#parts
+    if (sources.isSealed(id.address.hostname)) throw notCached(formatModuleName(id))
     const { hops, abandoned: leaving } = request
     const call = { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving }
     const { spelling } = await lists.getVersion(id, call)

@@ -23,13 +23,13 @@ export interface ModuleOffer {
 }
 
 /**
- * What the use cases of modules need from the other replicas. A mirror without a bucket has none; `../fleet` implements it.
+ * What the use cases of modules need from the other replicas. `server/fleet` and `SINGLE_MIRROR` implement it.
  * Methods that return a promise throw MirrorError `BUCKET_*` and `STORAGE_*`.
  */
 export interface FleetModules {
   /** Caches a version from the bucket. If it is not there, one replica fetches it from the origin. Also throws what that throws. */
   fetch(id: ModuleId, origin: OriginFetch): Promise<ModuleRecord>
-  /** Records a version that was just packed, in the bucket and here. If another replica was first, returns its record instead. */
+  /** Records a version in the bucket and here, and returns the record that was first. Undefined without a bucket. */
   keep(id: ModuleId, offer: ModuleOffer): Promise<ModuleRecord | undefined>
   /** The record in the bucket. */
   find(id: ModuleId): Promise<ModuleRecord | undefined>

@@ -10,7 +10,7 @@ import type { CacheResult, Call } from '../call.ts'
 import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
-import { type ModuleUpstreamFor, notCached } from '../upstreams.ts'
+import { type ModuleUpstreamFor, notCached, type Sources } from '../upstreams.ts'
 import type { CachedModules } from './cached-modules.ts'
 import type { ModuleRecord } from './module-record.ts'
 
@@ -19,22 +19,22 @@ type CachedVersion = Pick<ModuleRecord, 'version' | 'tieOrder'>
 
 export interface ModuleListsParts extends OriginListsParts {
   readonly cachedModules: CachedModules
+  readonly sources: Sources
   readonly upstreamFor: ModuleUpstreamFor
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetVersions<ModuleAddress, CachedVersion> | undefined
+  readonly fleet: FleetVersions<ModuleAddress, CachedVersion>
 }
 
 /** Which versions of a module there are: the list of the origin, joined with what is cached. */
 export class ModuleLists {
   readonly #cachedModules: CachedModules
-  readonly #upstreamFor: ModuleUpstreamFor
+  readonly #sources: Sources
   readonly #fleet: ModuleListsParts['fleet']
   readonly #lists: OriginLists<ModuleAddress, ModuleVersions>
 
   constructor(parts: ModuleListsParts) {
     const { cachedModules, upstreamFor } = parts
     this.#cachedModules = cachedModules
-    this.#upstreamFor = upstreamFor
+    this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
       name: 'module',
@@ -62,10 +62,10 @@ export class ModuleLists {
   async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
     const cached = await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
-      const { entries = [], failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
       return { versions: await this.#restoreOrder(address, cached, entries), failure }
     }
-    if (this.#upstreamFor(address.hostname) === undefined) {
+    if (this.#sources.isSealed(address.hostname)) {
       const { versions, failure } = await withoutOrigin()
       if (versions.length === 0) throw failure ?? notCached(formatModuleAddress(address))
       const value = { versions, source: undefined }
@@ -74,7 +74,7 @@ export class ModuleLists {
     try {
       const result = await this.#lists.get(address, call)
       const { versions, source } = result.value
-      const unlisted = (await this.#fleet?.unlisted(address, versions, call)) ?? []
+      const unlisted = await this.#fleet.unlisted(address, versions, call)
       const all = sortKeepingTies([...versionsOf(versions), ...[...versionsOf(unlisted), ...cached].sort()])
       return { ...result, value: { versions: all, source } }
     } catch (error) {

@@ -22,8 +22,7 @@ export interface ModuleRecorderParts {
   readonly cachedModules: CachedModules
   readonly holds: BlobHolds
   readonly blobs: BlobStore
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetModules | undefined
+  readonly fleet: FleetModules
   readonly now: () => number
   readonly log: Log
 }
@@ -118,7 +117,7 @@ export class ModuleRecorder {
       state,
       earlier: earlier.filter(({ digest }) => digest !== state.digest).slice(0, MAX_EARLIER_STATES),
     }
-    const shared = await fleet?.keep(id, { record, before, assertWanted })
+    const shared = await fleet.keep(id, { record, before, assertWanted })
     if (shared !== undefined) return shared
     using version = await cachedModules.lock(id)
     assertWanted()

@@ -7,13 +7,13 @@ import type { CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
 import type { Freshness } from '../freshness.ts'
 import { refreshFor } from '../patience.ts'
-import type { ModuleUpstreamFor } from '../upstreams.ts'
+import type { Sources } from '../upstreams.ts'
 import type { FetchRequest, ModuleFetches } from './module-fetch.ts'
 import type { ModuleRecord, ModuleState } from './module-record.ts'
 
 export interface SourceChecksParts {
   readonly fetches: ModuleFetches
-  readonly upstreamFor: ModuleUpstreamFor
+  readonly sources: Sources
   /** Applies to a branch or tag and its repository as it does to a list and its origin. */
   readonly freshness: Reloadable<Freshness>
   /** Counts the fetches and checks that clients wait for. */
@@ -35,11 +35,11 @@ export class SourceChecks {
 
   /** The cached state. A branch is followed first, if its repository responds soon. A moved tag is only reported. */
   async current(id: ModuleId, cached: ModuleRecord, call: Call): Promise<CacheResult<ModuleState>> {
-    const { freshness, upstreamFor } = this.#parts
+    const { freshness, sources } = this.#parts
     const { hostname } = id.address
     const { revision } = cached.state
     const hit = { value: cached.state, outcome: 'hit' } as const
-    if (revision.kind === 'archive' || upstreamFor(hostname) === undefined) return hit
+    if (revision.kind === 'archive' || sources.isSealed(hostname)) return hit
     const name = formatModuleName(id)
     const earlier = this.#revalidator.failureOf(name)?.error
     const known = { value: cached, at: this.#confirmedAt.get(name) ?? 0 }

@@ -23,9 +23,9 @@ export interface ArchiveDownload {
   /** Shows how far the download is, and the bytes themselves if clients may already have them. */
   readonly progress: ArchiveProgress
   /** Ends the download with its reason. */
-  readonly signal?: AbortSignal
+  readonly signal: AbortSignal
   /** Called once before the first byte is written, with the size if it is known. */
-  readonly onOpen?: (incoming: IncomingBlob, size: number | undefined) => void
+  readonly onOpen: (incoming: IncomingBlob, size: number | undefined) => void
 }
 
 /** Says why the zip at `path` must not be unpacked; undefined if it is safe. Throws system errors of the disk. */
@@ -63,7 +63,7 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
     // Before the archive is opened: if the disk is full, no response of the origin is left unread.
     await using incoming = await blobs.create()
     const archive = await wanted.open()
-    wanted.onOpen?.(incoming, archive.size)
+    wanted.onOpen(incoming, archive.size)
     const { archiveUrl, digest } = published
     const shown = mayBeShown(published, parts) ? progress : undefined
     const begin = (): void => {
@@ -74,7 +74,7 @@ async function download(wanted: ArchiveDownload, parts: DownloadParts): Promise<
     let expected: number | undefined
     for await (const piece of archive) {
       for (const listener of progress.sizeListeners) listener(archive.size ?? incoming.size)
-      wanted.signal?.throwIfAborted()
+      wanted.signal.throwIfAborted()
       // Inside the loop, so that a rejection closes the response of the origin.
       if (archive.size !== undefined && archive.size !== expected) await incoming.expect(archive.size)
       expected = archive.size

@@ -1,17 +1,15 @@
-import { createDeadline } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, isRefusal, MirrorError } from '../../../base/errors.ts'
 import type { Log } from '../../../base/log.ts'
 import { redactUrl } from '../../../base/redaction.ts'
-import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
 import type { BlobHolds } from '../../store/blob-holds.ts'
-import type { ArchiveStream } from '../../upstream/provider-upstream.ts'
 import type { Call } from '../call.ts'
+import { ownCall } from '../call.ts'
 import { waitForOrigin } from '../patience.ts'
-import { notCached, type UpstreamFor } from '../upstreams.ts'
+import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
 import { type ArchiveDownload, type DownloadParts, downloadAndVerify } from './archive-download.ts'
 import type { ArchiveProgress } from './archive-progress.ts'
 import type { ArchiveRefusals } from './archive-refusals.ts'
@@ -23,17 +21,15 @@ import type { Releases } from './releases.ts'
 
 /** Clients that were told of an archive wait for it without a time limit. No one should wait for hours. */
 const RATE_LIMIT_MS = 180_000
-/** The second attempt uses new documents: a signed URL may have expired, or the origin may have replaced the release. */
-const MAX_ATTEMPTS = 2
 
 export interface ArchiveFetchParts extends DownloadParts {
   readonly cachedProviders: CachedProviders
   readonly holds: BlobHolds
   readonly releases: Releases
   readonly hashes: PackageHashes
+  readonly sources: Sources
   readonly upstreamFor: UpstreamFor
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetArchives | undefined
+  readonly fleet: FleetArchives
   readonly shutdown: AbortSignal
   readonly now: () => number
   readonly log: Log
@@ -43,88 +39,94 @@ export interface ArchiveFetch {
   /** Mirrors that the request has already passed through. */
   readonly hops: readonly string[]
   readonly progress: ArchiveProgress
-  /** Fires when no one wants the archive any more. */
-  readonly abandoned: AbortSignal
+  /** Fires when no one wants the archive any more, or the mirror stops. */
+  readonly signal: AbortSignal
   readonly refusals: ArchiveRefusals
 }
 
 /**
- * Fetches an archive that is not cached: finds out what its origin published, downloads and verifies the bytes, and records
- * the archive. The caller ends `progress`.
+ * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
+ * The caller serves it, and ends `progress`.
  * @throws MirrorError as `Archives.open`
  */
 export async function fetchArchive(
   id: PackageId,
-  { hops, progress, abandoned, refusals }: ArchiveFetch,
+  fetch: ArchiveFetch,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
-  const { cachedProviders, upstreamFor, releases, fleet, observer, shutdown, log } = parts
-  const upstream = upstreamFor(id.address.hostname)
-  if (upstream === undefined && fleet === undefined) throw notCached(formatPackageName(id))
-  const signal = AbortSignal.any([shutdown, abandoned])
-  await fleet?.prepare(id, signal)
-  const isAnnounced = (await cachedProviders.find(id)).release !== undefined
-  const patience = { rateLimitMs: isAnnounced ? RATE_LIMIT_MS : 0, slowMs: 0, signal }
-  const documentsCall = (): Call => ({ deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, leaving: abandoned })
+  const { sources, releases, fleet, log } = parts
+  if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
+  await fleet.prepare(id, fetch.signal)
+  const published = await resolve(id, fetch, parts)
+  fetch.refusals.assertNone(id, published.digest)
+  const first = await attempt(id, published, fetch, parts)
+  if (first.record !== undefined) return first.record
 
-  let previous: unknown
-  for (let attempt = 1; ; attempt++) {
-    // Without an error, a newer release was recorded during the download, for example by another replica.
-    if (previous !== undefined) await releases.refresh(id, documentsCall())
-    const getPackage = () => releases.getPackage(id, documentsCall())
-    const { published } = (await waitForOrigin(getPackage, patience)).value
-    if (attempt === 1) refusals.assertNone(id, published.digest)
-    try {
-      const open = () =>
-        upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCached(formatPackageName(id)))
-      const archive = await storeArchive(id, published, { open, progress, signal }, parts)
-      if (archive !== undefined) return archive
-    } catch (error) {
-      progress.abandon(error)
-      if (isMirrorError(error) && isFinal(error, previous)) refusals.add(id, published.digest, error)
-      previous = error
-      if (attempt === MAX_ATTEMPTS || signal.aborted || !mayBeOutdated(error)) {
-        if (isRefusal(error)) observer.judged(error.code)
-        throw error
-      }
-      const archive = formatPackageName(id)
-      log.warn({ archive, err: error }, 'an archive does not match its metadata; fetching both again')
-    }
-    if (attempt === MAX_ATTEMPTS) throw releaseKeepsChanging(id)
+  // A signed URL may have expired, or the release was replaced. Without an error, the new one is already recorded.
+  if (first.error !== undefined) {
+    log.warn(
+      { archive: formatPackageName(id), err: first.error },
+      'an archive does not match its metadata; fetching both again',
+    )
+    await releases.refresh(id, metadataCall(fetch))
   }
+  const second = await attempt(id, await resolve(id, fetch, parts), { ...fetch, previous: first }, parts)
+  return second.record ?? Promise.reject(releaseKeepsChanging(id))
 }
 
 /**
- * Puts one archive into the cache, wherever its bytes come from: they must be the published ones. Stores the blob first and
- * writes the record last. Returns undefined if the release changed meanwhile and has another digest for the package.
+ * Puts one archive into the cache, wherever its bytes come from: they must be the published ones. The blob is stored
+ * first, and the record last. Returns undefined if the release was replaced or forgotten meanwhile.
  * @throws MirrorError what `open` throws; `CHECKSUM_MISMATCH`, `ARCHIVE_UNSAFE`, `STORAGE_*`
  */
 export async function storeArchive(
   id: PackageId,
   published: ReleasePackage,
-  source: {
-    readonly open: () => Promise<ArchiveStream>
-    readonly progress: ArchiveProgress
-    readonly signal?: AbortSignal
-  },
+  source: Pick<ArchiveDownload, 'open' | 'progress' | 'signal'>,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord | undefined> {
-  const { hashes, holds, fleet, shutdown } = parts
-  const { progress, signal = shutdown } = source
-  const { digest, statedHashes } = published
+  const { holds, fleet, hashes } = parts
   const name = formatPackageName(id)
-  await using _hold = await holds.hold(digest, 'recording')
-  using turn = new DisposableStack()
-  // If the archive comes from the bucket, the download finds it stored.
-  turn.use(await fleet?.obtain(digest, { progress: () => progress.arrived.bytes, signal }))
-  const onOpen: ArchiveDownload['onOpen'] = (...arriving) => turn.use(fleet?.uploadEarly(digest, ...arriving))
-  const size = await downloadAndVerify({ name, published, onOpen, ...source }, parts)
-  await fleet?.freeze(id, digest, () => progress.requestedAt)
+  await using _hold = await holds.hold(published.digest, 'recording')
+  using replication = await fleet.replicate(id, published.digest, source)
+  const size = await downloadAndVerify({ ...source, name, published, onOpen: replication.uploadEarly }, parts)
+  await replication.freeze()
   const record = await recordArchive(id, { published, size }, parts)
   if (record === undefined) return undefined
-  if (!findProgramAt(id.address.hostname)) hashes.ensure(digest, statedHashes, name)
-  fleet?.publishLater(id, turn.move())
+  if (!findProgramAt(id.address.hostname)) hashes.ensure(published.digest, published.statedHashes, name)
+  replication.publishInBackground()
   return record
+}
+
+async function resolve(id: PackageId, fetch: ArchiveFetch, parts: ArchiveFetchParts): Promise<ReleasePackage> {
+  const isAnnounced = (await parts.cachedProviders.find(id)).release !== undefined
+  const patience = { rateLimitMs: isAnnounced ? RATE_LIMIT_MS : 0, slowMs: 0, signal: fetch.signal }
+  return (await waitForOrigin(() => parts.releases.getPackage(id, metadataCall(fetch)), patience)).value.published
+}
+
+function metadataCall({ hops, signal }: ArchiveFetch): Call {
+  return { ...ownCall(), hops, leaving: signal }
+}
+
+/** Returns an error instead of throwing it if a second attempt may help. */
+async function attempt(
+  id: PackageId,
+  published: ReleasePackage,
+  { hops, progress, signal, refusals, previous }: ArchiveFetch & { previous?: { error?: unknown } },
+  parts: ArchiveFetchParts,
+): Promise<{ record?: ArchiveRecord | undefined; error?: unknown }> {
+  const upstream = parts.upstreamFor(id.address.hostname)
+  const open = () =>
+    upstream?.openArchive(published, { signal, hops }) ?? Promise.reject(notCached(formatPackageName(id)))
+  try {
+    return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
+  } catch (error) {
+    progress.abandon(error)
+    if (previous === undefined && !signal.aborted && mayBeOutdated(error)) return { error }
+    if (isMirrorError(error) && isFinal(error, previous?.error)) refusals.add(id, published.digest, error)
+    if (isRefusal(error)) parts.observer.judged(error.code)
+    throw error
+  }
 }
 
 /** Freezes the version, and then records the archive. Undefined if the recorded release no longer has its digest. */

@@ -133,7 +133,7 @@ export class Archives {
       return { value: cached, outcome: 'hit' }
     const { release } = await this.#parts.cachedProviders.find(id)
     const published = release?.platforms[formatPlatform(id.platform)]
-    const source = { open, progress: new ArchiveProgress() }
+    const source = { open, progress: new ArchiveProgress(), signal: this.#parts.shutdown }
     const record = published && (await storeArchive(id, published, source, this.#parts))
     const name = formatPackageName(id)
     if (record === undefined) {
@@ -163,9 +163,9 @@ export class Archives {
    * @throws MirrorError `NOT_CACHED` if sealed; as `Releases.getPackage`
    */
   async getDigest(id: PackageId, call: Call): Promise<Sha256> {
-    const { upstreamFor, releases, fleet } = this.#parts
-    const isSealed = upstreamFor(id.address.hostname) === undefined
-    if (isSealed && fleet === undefined) throw notCached(formatPackageName(id))
+    const { sources, releases } = this.#parts
+    const isSealed = sources.isSealed(id.address.hostname)
+    if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
     const { published } = (await releases.getPackage(id, call)).value
     if (isSealed && !releases.isInBucket(id, formatPlatform(id.platform))) throw notCached(formatPackageName(id))
     return published.digest
@@ -188,8 +188,7 @@ export class Archives {
 
   /** In a fleet, what operators warm or import counts only once it is in the bucket. Clients do not wait for that. */
   async #publish(id: PackageId, call?: Call): Promise<void> {
-    const { fleet } = this.#parts
-    if (fleet !== undefined) await untilAborted(fleet.publish(id), call?.leaving)
+    await untilAborted(this.#parts.fleet.publish(id), call?.leaving)
   }
 
   async #findRecord(id: PackageId): Promise<ArchiveRecord | undefined> {
@@ -215,8 +214,8 @@ export class Archives {
     const name = formatPackageName(id)
     const work = async (progress: ArchiveProgress, abandoned: AbortSignal): Promise<ArchiveRecord> => {
       try {
-        const fetch = { hops, progress, abandoned, refusals: this.#refusals }
-        const record = await fetchArchive(id, fetch, this.#parts)
+        const signal = AbortSignal.any([this.#parts.shutdown, abandoned])
+        const record = await fetchArchive(id, { hops, progress, signal, refusals: this.#refusals }, this.#parts)
         this.#failures.delete(name)
         progress.release(record.digest)
         return record

@@ -10,7 +10,7 @@ import { findFault, type KnownPackage } from '../../../terraform/verify/stated-p
 import { formatReleaseName, type PackageId, type ReleaseId } from '../../cache/item-name.ts'
 import { sha256 } from '../../store/digest.ts'
 import type { CacheResult, Call } from '../call.ts'
-import type { Signer, UpstreamFor } from '../upstreams.ts'
+import type { Signer, Sources } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 import type { PackageHashes } from './package-hashes.ts'
 import type { FleetReleases } from './provider-fleet.ts'
@@ -33,10 +33,9 @@ export interface DownloadDocumentsParts {
   readonly cachedProviders: CachedProviders
   readonly releases: Releases
   readonly hashes: PackageHashes
-  readonly upstreamFor: UpstreamFor
+  readonly sources: Sources
   readonly signer?: Signer | undefined
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetReleases | undefined
+  readonly fleet: FleetReleases
   readonly log: Log
 }
 
@@ -56,14 +55,14 @@ export class DownloadDocuments {
    * @throws MirrorError as `Releases.getPackage`; `STORAGE_FAILED` if a part is lost and the origin does not give it again
    */
   async get(id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
-    const { releases, upstreamFor } = this.#parts
+    const { releases, sources } = this.#parts
     const result = await releases.getPackage(id, call)
     const { release, published } = result.value
     const signed = published.authentication.rule === 'stated-checksum' ? await this.#sign(id, release) : undefined
     if (signed !== undefined) return { ...result, value: withChecksums(published.document, signed) }
     const facts = await this.#read(id, result.value)
     if (facts !== undefined && this.#isComplete(id, facts)) return { ...result, value: facts }
-    if (upstreamFor(id.address.hostname) === undefined) {
+    if (sources.isSealed(id.address.hostname)) {
       if (facts === undefined) throw lostEvidence(id)
       return { ...result, value: facts }
     }
@@ -85,7 +84,7 @@ export class DownloadDocuments {
    *   again, or `STORAGE_FAILED`
    */
   async readChecksums(id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
-    const { releases, cachedProviders, upstreamFor, signer, fleet } = this.#parts
+    const { releases, cachedProviders, sources, signer, fleet } = this.#parts
     let stored = await releases.readEvidence(id, digest)
     const findSigned = async (release: Release | undefined) => {
       const signed = release && (await this.#sign(id, release))
@@ -97,9 +96,8 @@ export class DownloadDocuments {
         (mayAsk ? (await releases.get(id, call)).value : await cachedProviders.find(id)).release,
       )
     }
-    if (typeof stored !== 'object' && fleet !== undefined) {
-      // Another replica may have made the document.
-      fleet.doubt(id)
+    // Another replica may have made the document.
+    if (typeof stored !== 'object' && fleet.doubt(id)) {
       const { value, reason } = await releases.get(id, call)
       stored = await releases.readEvidence(id, digest)
       if (stored === 'unknown') stored = await findSigned(value.release)
@@ -107,7 +105,7 @@ export class DownloadDocuments {
     }
     if (typeof stored === 'object') return { value: stored, outcome: 'hit' }
     if (stored === 'unknown') throw unknownChecksums(id, digest)
-    const isSealed = upstreamFor(id.address.hostname) === undefined
+    const isSealed = sources.isSealed(id.address.hostname)
     const refreshed = isSealed ? undefined : await releases.refresh(id, call)
     const found = await releases.readEvidence(id, digest)
     if (typeof found === 'object') return { value: found, outcome: 'miss' }
@@ -161,7 +159,7 @@ export class DownloadDocuments {
       platform: formatPlatform(id.platform),
       known: await this.#knownPackages(id, release),
       files: new Set(release.files.map(({ digest }) => digest)),
-      unproven: this.#parts.upstreamFor(id.address.hostname) === undefined ? 'refuse' : 'pass',
+      unproven: this.#parts.sources.isSealed(id.address.hostname) ? 'refuse' : 'pass',
     })
     if (fault === undefined) return packages
     const name = formatReleaseName(id)

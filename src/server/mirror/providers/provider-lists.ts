@@ -11,7 +11,7 @@ import { type CacheResult, type Call, currentUntil } from '../call.ts'
 import { chooseFailure } from '../fleet-failure.ts'
 import type { FleetVersions } from '../fleet-versions.ts'
 import { OriginLists, type OriginListsParts, type RememberedList } from '../origin-lists.ts'
-import { notCached, type UpstreamFor } from '../upstreams.ts'
+import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
 import type { CachedProviders } from './cached-providers.ts'
 
 /** What the provider registry protocol says about the versions of a provider. */
@@ -23,22 +23,22 @@ export interface DescribedVersions {
 
 export interface ProviderListsParts extends OriginListsParts {
   readonly cachedProviders: CachedProviders
+  readonly sources: Sources
   readonly upstreamFor: UpstreamFor
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetVersions<ProviderAddress, VersionEntry> | undefined
+  readonly fleet: FleetVersions<ProviderAddress, VersionEntry>
 }
 
 /** Which versions of a provider there are: the list of the origin, joined with what is cached. */
 export class ProviderLists {
   readonly #cachedProviders: CachedProviders
-  readonly #upstreamFor: UpstreamFor
+  readonly #sources: Sources
   readonly #fleet: ProviderListsParts['fleet']
   readonly #lists: OriginLists<ProviderAddress, ProviderVersions>
 
   constructor(parts: ProviderListsParts) {
     const { cachedProviders, upstreamFor } = parts
     this.#cachedProviders = cachedProviders
-    this.#upstreamFor = upstreamFor
+    this.#sources = parts.sources
     this.#fleet = parts.fleet
     this.#lists = new OriginLists(parts, {
       name: 'provider',
@@ -106,27 +106,24 @@ export class ProviderLists {
 
   async #join(address: ProviderAddress, call: Call): Promise<CacheResult<JoinedVersions>> {
     const cached = await this.#cachedProviders.installableVersions(address)
-    const join = (shared: readonly VersionEntry[] = [], origin?: ProviderVersions): JoinedVersions => {
+    const join = (shared: readonly VersionEntry[], origin?: ProviderVersions): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }
     }
     const withoutOrigin = async () => {
-      const { entries, failure } = (await this.#fleet?.all(address, { call, hasOwn: cached.length > 0 })) ?? {}
+      const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
       return { value: join(entries), failure }
     }
-    if (this.#upstreamFor(address.hostname) === undefined) {
+    if (this.#sources.isSealed(address.hostname)) {
       const { value, failure } = await withoutOrigin()
       if (value.versions.length === 0) throw failure ?? notCached(formatProviderAddress(address))
       if (failure !== undefined) return { value, outcome: 'stale', reason: failure }
-      return { value, outcome: 'hit', ...(this.#fleet === undefined && { isCurrent: always }) }
+      return { value, outcome: 'hit', ...(!this.#sources.canFetch(address.hostname) && { isCurrent: always }) }
     }
     try {
       const result = await this.#lists.get(address, call)
-      const joined = {
-        ...result,
-        value: join(await this.#fleet?.unlisted(address, result.value.versions, call), result.value),
-      }
-      return this.#fleet === undefined ? joined : currentUntil(performance.now() + this.#fleet.freshForMs, joined)
+      const value = join(await this.#fleet.unlisted(address, result.value.versions, call), result.value)
+      return currentUntil(performance.now() + this.#fleet.freshForMs, { ...result, value })
     } catch (error) {
       if (!isMirrorError(error)) throw error
       const { value, failure } = await withoutOrigin()
@@ -138,7 +135,7 @@ export class ProviderLists {
   async #describeRecorded(id: ReleaseId): Promise<VersionEntry | undefined> {
     const { release, archives } = await this.#cachedProviders.find(id)
     if (release === undefined) return undefined
-    const isSealed = this.#upstreamFor(id.address.hostname) === undefined
+    const isSealed = this.#sources.isSealed(id.address.hostname)
     const names = Object.keys(release.platforms).filter((name) => !isSealed || archives.has(name))
     const protocols = Object.values(release.platforms)[0]?.protocols ?? []
     return { version: id.version, protocols, platforms: names.map(parsePlatform) }

@@ -12,7 +12,7 @@ import { formatPackageName, formatReleaseName, type PackageId, type ReleaseId } 
 import type { OpenBlob } from '../../store/blob-store.ts'
 import { alsoWhile, type CacheResult, type Call } from '../call.ts'
 import type { Epoch } from '../epochs.ts'
-import { notCached, type UpstreamFor } from '../upstreams.ts'
+import { notCached, type Sources } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
 import type { ArrivingArchive } from './archive-progress.ts'
 import type { ArchiveFacts, ArchiveRequest, Archives } from './archives.ts'
@@ -48,7 +48,7 @@ export interface ProvidersParts {
   readonly downloads: DownloadDocuments
   readonly details: VersionDetails
   readonly usage: UseObserver
-  readonly upstreamFor: UpstreamFor
+  readonly sources: Sources
 }
 
 /**
@@ -108,13 +108,13 @@ export class Providers {
   }
 
   async #listPackages(id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
-    const { cachedProviders, releases, hashes, upstreamFor } = this.#parts
+    const { cachedProviders, releases, hashes, sources } = this.#parts
     const epoch = cachedProviders.epochs.of(formatProviderAddress(id.address))
     const result = await releases.get(id, call)
     const { release, inferred, unanswered } = result.value
     if (unanswered !== undefined) throw unanswered
     const { archives } = await cachedProviders.find(id)
-    const isSealed = upstreamFor(id.address.hostname) === undefined
+    const isSealed = sources.isSealed(id.address.hostname)
     const packages: ListedPackage[] = []
     let hasAllHashes = true
     for (const [name, published] of Object.entries(release.platforms)) {

@@ -49,8 +49,7 @@ export interface ReleaseChecksParts extends ReleaseFetchParts {
   readonly freshness: Reloadable<Freshness>
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ClientWork
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetReleases | undefined
+  readonly fleet: FleetReleases
   readonly log: Log
 }
 
@@ -205,7 +204,7 @@ export class ReleaseChecks {
     this.#checks.set(formatReleaseName(id), check)
     if (check.failure === undefined) this.#failures.delete(formatReleaseName(id))
     this.#parts.cachedProviders.epochs.end(formatProviderAddress(id.address))
-    this.#parts.fleet?.checked(id)
+    this.#parts.fleet.checked(id)
     return check
   }
 }

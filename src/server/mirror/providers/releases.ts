@@ -12,7 +12,7 @@ import type { CacheResult, Call } from '../call.ts'
 import type { ClientWork } from '../client-work.ts'
 import { type FreshnessFor, whileYoung } from '../freshness.ts'
 import { slowOrigin, waitFor } from '../patience.ts'
-import { notCached } from '../upstreams.ts'
+import { notCached, type Sources } from '../upstreams.ts'
 import { isEmpty, type KnownRelease, knownRelease, platformNotFound } from './known-release.ts'
 import { lockedRelease } from './locked-release.ts'
 import type { LockedVersion } from './locked-version.ts'
@@ -23,11 +23,11 @@ import { namesEvidence, type Release, type ReleasePackage } from './release-reco
 import { type AcceptedRelease, type Adoption, ReleaseRecorder, type ReleaseRecorderParts } from './release-recorder.ts'
 
 export interface ReleasesParts extends ReleaseFetchParts, ReleaseRecorderParts {
+  readonly sources: Sources
   readonly freshness: FreshnessFor
   /** Counts the checks that clients wait for. */
   readonly clientWork?: ClientWork
-  /** Undefined without other replicas. */
-  readonly fleet?: FleetReleases | undefined
+  readonly fleet: FleetReleases
 }
 
 /** What is published for one package, and the release that it belongs to. */
@@ -57,15 +57,15 @@ export class Releases {
    *   verification code if no platform could be authenticated
    */
   get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
-    return this.#parts.fleet?.consult(id, call, () => this.#get(id, call)) ?? this.#get(id, call)
+    return this.#parts.fleet.consult(id, call, () => this.#get(id, call))
   }
 
   async #get(id: ReleaseId, call: Call): Promise<CacheResult<KnownRelease>> {
-    const { cachedProviders, upstreamFor, freshness, now } = this.#parts
+    const { cachedProviders, sources, now } = this.#parts
     const cached = await cachedProviders.find(id)
     const check = this.#checks.find(id)
     const known = cached.release === undefined ? check?.known : knownRelease(cached.release, check?.known)
-    if (upstreamFor(id.address.hostname) === undefined) {
+    if (sources.isSealed(id.address.hostname)) {
       if (known === undefined) throw notCached(formatReleaseName(id))
       return { value: known, outcome: 'hit', isCurrent: always }
     }
@@ -75,14 +75,24 @@ export class Releases {
       if (isCurrent()) return result.outcome === 'hit' ? { ...result, isCurrent } : result
     }
 
+    return await this.#revalidate(id, call, { known, isFrozen: cached.frozen !== undefined })
+  }
+
+  async #revalidate(
+    id: ReleaseId,
+    call: Call,
+    { known, isFrozen }: { known: KnownRelease | undefined; isFrozen: boolean },
+  ): Promise<CacheResult<KnownRelease>> {
+    const { graceMs } = this.#parts.freshness()
+    const check = this.#checks.find(id)
     const flight = this.#checks.ask(id, { call, documents: 'needed' })
     if (known === undefined || isEmpty(known)) return await this.#waitForResponse(id, flight, call)
     // A frozen and complete release can only grow: no client waits for that.
-    if (cached.frozen !== undefined && known.release.complete) {
+    if (isFrozen && known.release.complete) {
       return check === undefined ? { value: known, outcome: 'hit' } : this.#answer({ ...check, known }, 'hit')
     }
     // While platforms lack a response, there is no complete response to fall back to.
-    const patienceMs = known.unanswered === undefined ? freshness().graceMs - flight.ageMs : call.deadline.remainingMs()
+    const patienceMs = known.unanswered === undefined ? graceMs - flight.ageMs : call.deadline.remainingMs()
     if (await settledWithin(flight.done, patienceMs)) return await this.#waitForResponse(id, flight, call)
     const confirmedAt = check?.confirmedAt ?? Date.parse(known.release.recordedAt)
     return this.#answer({ known, failure: slowOrigin(awaited(id)), confirmedAt }, 'hit')
@@ -105,7 +115,7 @@ export class Releases {
     const isOutdated = isNotFound(remembered) || remembered?.is('UPSTREAM_TIMEOUT') === true
     const problem = isOutdated ? (outage ?? remembered) : (remembered ?? outage)
     if (problem !== undefined) throw problem
-    if (this.#parts.upstreamFor(id.address.hostname) === undefined) throw notCached(formatPackageName(id))
+    if (this.#parts.sources.isSealed(id.address.hostname)) throw notCached(formatPackageName(id))
     throw platformNotFound(id, name)
   }
 
@@ -156,7 +166,7 @@ export class Releases {
 
   /** True if the bucket of a fleet had the archive of a platform (`OS_ARCH`) at the last `get`. */
   isInBucket(id: ReleaseId, platform: string): boolean {
-    return this.#parts.fleet?.hasArchive(id, platform) ?? false
+    return this.#parts.fleet.hasArchive(id, platform)
   }
 
   /**

@@ -6,11 +6,12 @@ import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
 import type { CacheResult, Call } from '../call.ts'
 import type { OriginListsParts } from '../origin-lists.ts'
 import { refreshFor } from '../patience.ts'
-import { notCached, type UpstreamFor } from '../upstreams.ts'
+import { notCached, type Sources, type UpstreamFor } from '../upstreams.ts'
 import type { ProviderLists } from './provider-lists.ts'
 
 export interface VersionDetailsParts extends OriginListsParts {
   readonly lists: Pick<ProviderLists, 'getVersion'>
+  readonly sources: Sources
   readonly upstreamFor: UpstreamFor
 }
 
@@ -35,11 +36,11 @@ export class VersionDetails {
 
   /** @throws MirrorError `VERSION_NOT_FOUND`, `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*` */
   async get(id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
-    const { upstreamFor, freshness } = this.#parts
+    const { sources, freshness } = this.#parts
     const { hostname } = id.address
     const name = formatReleaseName(id)
     const cached = await this.#find(id)
-    if (cached !== undefined && upstreamFor(hostname) === undefined) return { value: cached.value, outcome: 'hit' }
+    if (cached !== undefined && sources.isSealed(hostname)) return { value: cached.value, outcome: 'hit' }
     const refresh = refreshFor(call, { name, hostname }, (abandoned) => this.#fetch(id, call.hops, abandoned))
     const result = await this.#revalidator.get(name, cached, freshness(), refresh)
     if (isNotFound(result.reason)) throw result.reason

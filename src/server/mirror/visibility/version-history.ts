@@ -39,8 +39,8 @@ export interface FleetHistory {
 
 export interface VersionHistoryParts {
   readonly records: RecordStore
-  /** Gives undefined without other replicas, and while no policy needs dates. */
-  readonly fleet?: () => FleetHistory | undefined
+  /** Dates are shared only while a policy needs them. */
+  readonly fleet: () => FleetHistory
   readonly now: () => number
   readonly log: Log
 }
@@ -68,7 +68,7 @@ export class VersionHistory {
   /** @throws MirrorError `STORAGE_FAILED`; `BUCKET_*` if a replica has never read the dates of its fleet, and cannot now */
   async get(address: string): Promise<History> {
     const name = nameOf(address)
-    if (this.#parts.fleet?.()?.isDue(keyOf(name)))
+    if (this.#parts.fleet().isDue(keyOf(name)))
       await this.#exchanges.run(name, () => this.#change(address, (same) => same)).done
     return this.#loaded.get(name) ?? (await this.#serial.run(name, () => this.#load(name)))
   }
@@ -103,7 +103,7 @@ export class VersionHistory {
       const own = change(before)
       // Without the dates of the fleet, a new replica would take its first list for old, and show versions that are too young.
       const isNeeded = before === NO_DATES || (before.appeared === undefined && own.appeared !== undefined)
-      const history = (await this.#parts.fleet?.()?.exchange(keyOf(name), before, { change, isNeeded })) ?? own
+      const history = await this.#parts.fleet().exchange(keyOf(name), before, { change, isNeeded })
       if (before !== NO_DATES && isDeepStrictEqual(history, before)) return
       this.#loaded.set(name, history)
       this.#revision += 1

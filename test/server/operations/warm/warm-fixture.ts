@@ -8,6 +8,7 @@ import { ModuleFetches } from '../../../../src/server/mirror/modules/module-fetc
 import { ModuleLists } from '../../../../src/server/mirror/modules/module-lists.ts'
 import { ModuleRecorder } from '../../../../src/server/mirror/modules/module-recorder.ts'
 import { Modules } from '../../../../src/server/mirror/modules/modules.ts'
+import { SINGLE_MIRROR } from '../../../../src/server/mirror/single-mirror.ts'
 import type { View } from '../../../../src/server/mirror/view.ts'
 import type { Job, JobItem } from '../../../../src/server/operations/jobs/job.ts'
 import { Jobs } from '../../../../src/server/operations/jobs/jobs.ts'
@@ -25,7 +26,7 @@ import type { ModuleLocation } from '../../../../src/terraform/protocol/module-l
 import { parseRemoteSource } from '../../../../src/terraform/protocol/module-source.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../../src/terraform/protocol/provider-address.ts'
 import { assertVersion } from '../../../../src/terraform/protocol/versions/version.ts'
-import { createParts, freshness, type PartsOptions } from '../../mirror/parts-fixture.ts'
+import { createParts, freshness, type PartsOptions, sourcesOf } from '../../mirror/parts-fixture.ts'
 import { type Publication, providerNotFound, ScriptedUpstream } from '../../mirror/scripted-upstream.ts'
 import { MemoryMetadataCache } from '../../store/memory/memory-metadata-cache.ts'
 import { MemoryStateStore } from '../../store/memory/memory-state-store.ts'
@@ -160,7 +161,10 @@ export function createWarm(options: WarmOptions = {}) {
   const cachedModules = new CachedModules(parts)
   const upstreamFor = () => (sealed ? undefined : modulesUpstream)
   const cache = new MemoryMetadataCache()
+  const single = { sources: sourcesOf(upstreamFor), fleet: SINGLE_MIRROR.modules }
   const lists = new ModuleLists({
+    ...single,
+    fleet: SINGLE_MIRROR.moduleVersions,
     cachedModules,
     upstreamFor,
     cache,
@@ -171,9 +175,9 @@ export function createWarm(options: WarmOptions = {}) {
   })
   const observer = { judged: () => undefined, releaseChanged: () => undefined, downloading: () => undefined }
   const common = { cachedModules, lists, blobs, upstreamFor, observer, shutdown: shutdown.signal, now, log }
-  const recorder = new ModuleRecorder({ ...common, holds: parts.holds })
-  const fetches = new ModuleFetches({ ...common, recorder })
-  const archives = new ModuleArchives({ ...common, fetches, freshness: () => freshness })
+  const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
+  const fetches = new ModuleFetches({ ...single, ...common, recorder })
+  const archives = new ModuleArchives({ ...single, ...common, fetches, freshness: () => freshness })
   const modules = new Modules({ lists, archives, usage: { touch: () => undefined } })
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new Warm({
