@@ -1,6 +1,6 @@
 import { z } from 'zod'
 import { each } from '../../base/concurrency/each.ts'
-import { forAddress, formatItemName } from '../../terraform/protocol/item-address.ts'
+import { forAddress } from '../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import { parseItemName } from '../cache/item-name.ts'
 import { type BlobObject, blobName, isSpare, ORPHAN_AGE_MS } from '../store/bucket/bucket-blobs.ts'
@@ -19,11 +19,10 @@ export interface BucketLimits {
   readonly maxAge?: number | undefined
 }
 
-export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'pins' | 'shutdown' | 'log'> {
+export interface BucketCleanupParts extends Pick<FleetParts, 'store' | 'sharedPins' | 'pins' | 'shutdown' | 'log'> {
   readonly kinds: SharedKinds
   readonly indexCache: IndexCache
   readonly usage: SharedUsage
-  readonly sharedPins: { readAll(): Promise<void> }
   /** Undefined if this replica evicts nothing from the bucket. */
   readonly limits: BucketLimits | undefined
 }
@@ -136,7 +135,6 @@ export class BucketCleanup {
   async #evict(names: readonly string[]): Promise<void> {
     const { store, kinds, pins, shutdown: signal, log } = this.#parts
     const released = new Set<string>()
-    const changed: { topic: string; name: string }[] = []
     const evict = async (name: string): Promise<void> => {
       if (pins.isPinned(name)) return
       const id = parseItemName(name)
@@ -146,17 +144,17 @@ export class BucketCleanup {
         return
       }
       const claim = (item: { name: string; digest: string }) => item.name === name && Boolean(released.add(item.digest))
-      changed.push({ topic: kinds[id.kind].topic, name: formatItemName({ ...id, platform: undefined }) })
       await forAddress(kinds, id).purge(id.version, { forget: false, claim })
     }
-    try {
-      await each(names, { atOnce: AT_ONCE, signal }, async (item) => {
-        await store.waits.patiently(() => evict(item)).catch(skipInvalid)
-        log.info({ item }, 'evicted an item from the bucket')
-      })
-    } finally {
-      for (const [topic, changes] of Map.groupBy(changed, ({ topic }) => topic))
-        await store.changes.announce(topic, [...new Set(changes.map(({ name }) => name))])
+    for (const [kind, items] of Map.groupBy(names, (name) => parseItemName(name)?.kind)) {
+      const evictAll = () =>
+        each(items, { atOnce: AT_ONCE, signal }, async (item) => {
+          await store.waits.patiently(() => evict(item)).catch(skipInvalid)
+          log.info({ item }, 'evicted an item from the bucket')
+        })
+      const versions = [...new Set(items.map((name) => name.split(' ', 2).join(' ')))]
+      // The purge of a repository announces itself.
+      await (kind === undefined ? evictAll() : store.changes.announcing(kinds[kind].topic, versions, evictAll))
     }
     await this.deleteBlobs(released)
   }

@@ -12,6 +12,7 @@ import type { SharedStore } from '../store/bucket/shared-store.ts'
 import type { MetadataCache } from '../store/metadata-cache.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { IndexedKind } from './record-summary.ts'
+import type { SharedPins } from './shared-pins.ts'
 
 export interface FleetParts {
   readonly store: SharedStore
@@ -21,8 +22,9 @@ export interface FleetParts {
   readonly freshForMs: number
   readonly blobs: BlobStore
   readonly holds: BlobHolds
-  /** A replica keeps what it knows as pinned, even if one that lacked the pin has purged it. */
   readonly pins: { isPinned(item: string): boolean }
+  /** A replica keeps a pinned copy that was purged before the pin was known, and puts it back into the bucket. */
+  readonly sharedPins: Pick<SharedPins, 'isStillPinned' | 'readAll'>
   /** By item name. An older replica can put such a version into the bucket again, from its directory or an import. */
   readonly isUnpublished: (name: string) => Promise<boolean>
   readonly removal: ItemRemoval

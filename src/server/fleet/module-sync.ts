@@ -13,7 +13,7 @@ import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { RecordKey } from '../store/record-store.ts'
 import type { FleetParts, VersionPurge } from './fleet-parts.ts'
-import { assertRequestedSincePurge, PurgedAt } from './purged-at.ts'
+import { assertRequestedSincePurge, PurgedAt, SeenPurges } from './purged-at.ts'
 
 /** A module version in the bucket. It is written after its archive. */
 export const SharedModule = z.object({
@@ -41,6 +41,7 @@ export class ModuleSync implements ChangeFollower {
   readonly #parts: ModuleSyncParts
   /** So that an older state of a record is never applied after a newer one. */
   readonly #serial = new SerialByKey()
+  readonly #purges = new SeenPurges()
 
   constructor(parts: ModuleSyncParts) {
     this.#parts = parts
@@ -69,8 +70,9 @@ export class ModuleSync implements ChangeFollower {
   keep(id: ModuleId, { record, before, assertWanted }: ModuleOffer, requestedAt: number): Promise<ModuleRecord> {
     const { store, releaseBlob } = this.#parts
     const name = formatModuleName(id)
-    const change = (current: SharedModule | undefined) => {
+    const change = async (current: SharedModule | undefined) => {
       assertRequestedSincePurge(name, { purgedAt: current?.purgedAt, requestedAt }, store.bucket)
+      if (current?.record === null) await this.#follow(id, current)
       assertWanted()
       return succeed(current, record, before)
     }
@@ -97,8 +99,14 @@ export class ModuleSync implements ChangeFollower {
   exchange(id: ModuleId): Promise<void> {
     const { store, cachedModules } = this.#parts
     return this.#inTurn(id, async () => {
-      const create = async (current: SharedModule | undefined) => (current ? undefined : await this.#describe(id))
-      const shared = await store.records.update(keyOf(id), SharedModule, create)
+      const offer = async (current: SharedModule | undefined) => {
+        if (current === undefined) return await this.#describe(id)
+        if (!current.purged || !current.record || !(await this.#parts.sharedPins.isStillPinned(formatModuleName(id))))
+          return undefined
+        const own = (await this.#describe(id))?.record
+        return own ? succeed(current, own, undefined) : undefined
+      }
+      const shared = await store.records.update(keyOf(id), SharedModule, offer)
       const own = shared && (await this.#follow(id, shared)) && (await cachedModules.find(id))
       if (own) await this.#secure(id, own)
     })
@@ -110,9 +118,10 @@ export class ModuleSync implements ChangeFollower {
     const overrule = () =>
       this.#inTurn(id, async () => {
         const own = await this.#describe(id)
-        await waits.patiently(() =>
-          records.update(keyOf(id), SharedModule, () => own && { ...own, overrules: true }, { repair: true }),
-        )
+        // A version that was forgotten or unpublished meanwhile stays so.
+        const change = (current?: SharedModule) =>
+          own && current?.record !== null ? { ...own, overrules: true } : undefined
+        await waits.patiently(() => records.update(keyOf(id), SharedModule, change, { repair: true }))
         if (own?.record) await this.#secure(id, own.record)
       })
     await this.pull(id).catch((error: unknown) => skipInvalid(error) ?? overrule())
@@ -126,13 +135,16 @@ export class ModuleSync implements ChangeFollower {
     const { store, cachedModules } = this.#parts
     return this.#inTurn(id, async () => {
       const own = (await cachedModules.find(id)) ?? null
-      if (own === null && (await store.records.etag(keyOf(id))) === undefined) return false
-      const change = (shared: SharedModule = { record: own, purged: false, overrules: false }) => {
+      if (own === null && !overrulesPins && (await store.records.etag(keyOf(id))) === undefined) return false
+      const change = (current: SharedModule | undefined) => {
+        // In every release, a pin protects a copy from `purged`, but not from `overrules`.
+        if (overrulesPins) return { ...FORGOTTEN_MODULE, purged: false, purgedAt: store.bucket.now() }
+        if (current?.record === null) return undefined
+        const shared = current ?? { record: own, purged: false, overrules: false }
         const states = shared.purged ? [] : statesOf(shared.record ?? undefined)
         if (!states.every((state) => claim({ name: formatModuleName(id), ...state }))) return undefined
         const purgedAt = shared.purged ? shared.purgedAt : store.bucket.now()
-        // In every release, a pin protects a copy from `purged`, but not from `overrules`.
-        return { ...(forget ? FORGOTTEN_MODULE : shared), purged: !overrulesPins, purgedAt }
+        return { ...(forget ? FORGOTTEN_MODULE : shared), purged: true, purgedAt }
       }
       const shared = await store.records.update(keyOf(id), SharedModule, change, { repair: forget })
       if (shared !== undefined) await this.#follow(id, shared)
@@ -188,12 +200,15 @@ export class ModuleSync implements ChangeFollower {
   }
 
   /** Gives up what the fleet has purged or replaced. False if this replica has other files, which stay. */
-  async #follow(id: ModuleId, { record, purged, overrules }: SharedModule): Promise<boolean> {
+  async #follow(id: ModuleId, { record, purged, overrules, purgedAt }: SharedModule): Promise<boolean> {
     const { cachedModules, removal, observer, log } = this.#parts
     const name = formatModuleName(id)
+    const item = { kind: 'module', ...id } as const
+    // Even without a copy, so that a running fetch starts over.
+    if (record === null && this.#purges.isNew(name, purgedAt))
+      await removal.removeVersion(item, 'purged', { forget: true })
     const own = await cachedModules.recall(id)
     if (own === undefined) return true
-    const item = { kind: 'module', ...id } as const
     if (purged && (await removal.removeVersion(item, 'purged', { forget: false })).pinned.length > 0) return true
     if (record !== null && !isChanged(own.state, record.state)) {
       // A branch has moved, or the same files were packed differently.

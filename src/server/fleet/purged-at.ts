@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache'
 import { z } from 'zod'
 import { purgedMeanwhile } from '../mirror/upstreams.ts'
 import type { Bucket } from '../store/bucket/bucket.ts'
@@ -19,4 +20,16 @@ export function assertRequestedSincePurge(
   bucket: Pick<Bucket, 'now'>,
 ): void {
   if (bucket.now() - purgedAt + CLOCK_ERROR_MS < performance.now() - requestedAt) throw purgedMeanwhile(item)
+}
+
+/** Tells what a replica fetched before a version was forgotten from what it has fetched since. */
+export class SeenPurges {
+  readonly #seen = new LRUCache<string, number>({ max: 1_000 })
+
+  /** True once for each purge. */
+  isNew(name: string, purgedAt: number | undefined): boolean {
+    const seen = this.#seen.get(name)
+    this.#seen.set(name, purgedAt)
+    return purgedAt !== seen
+  }
 }

@@ -14,7 +14,7 @@ import type { Releases } from '../mirror/providers/releases.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 import type { FleetParts, VersionPurge } from './fleet-parts.ts'
-import { assertRequestedSincePurge } from './purged-at.ts'
+import { assertRequestedSincePurge, SeenPurges } from './purged-at.ts'
 import {
   FORGOTTEN_RELEASE,
   findConflict,
@@ -47,6 +47,7 @@ export class ReleaseSync implements ChangeFollower {
   readonly #parts: ReleaseSyncParts
   /** So that an older state of a record is never applied after a newer one. */
   readonly #serial = new SerialByKey()
+  readonly #purges = new SeenPurges()
   readonly #stored = new LRUCache<string, readonly string[]>({ max: 5_000 })
 
   constructor(parts: ReleaseSyncParts) {
@@ -74,7 +75,11 @@ export class ReleaseSync implements ChangeFollower {
 
   /** Adds what this replica has frozen to the bucket, and takes what the bucket has. Returns the record in the bucket. */
   exchange(id: ReleaseId): Promise<SharedRelease | undefined> {
-    return this.#update(id, async (shared, cached) => cached.frozen && (await this.#offer(id, shared, cached)))
+    return this.#update(id, async (shared, cached) => {
+      if (cached.frozen === undefined) return undefined
+      const restored = shared && (await this.#restorePinned(id, shared, cached))
+      return (await this.#offer(id, restored ?? shared, cached)) ?? restored
+    })
   }
 
   /** As `exchange`; also starts the uploads that a crash or an emptied bucket has left open. */
@@ -119,12 +124,15 @@ export class ReleaseSync implements ChangeFollower {
     const { store, cachedProviders } = this.#parts
     const key = sharedReleaseKey(id)
     return this.#serial.run(formatReleaseName(id), async () => {
-      await this.#apply(id, await store.records.read(key, SharedRelease).catch(skipInvalid))
+      const before = await store.records.read(key, SharedRelease).catch(skipInvalid)
+      await this.#apply(id, before)
       const result = await refresh()
       const cached = await cachedProviders.find(id)
       if (cached.frozen === undefined && (await store.records.etag(key)) === undefined) return result
       const own = await this.#describe(cached)
-      const replace = (shared: SharedRelease | undefined): SharedRelease => {
+      const replace = (shared: SharedRelease | undefined): SharedRelease | undefined => {
+        // It was forgotten or unpublished meanwhile.
+        if (shared?.release === null && !isDeepStrictEqual(shared, before)) return undefined
         const unchanged = Object.entries(shared?.archives ?? {}).filter(
           ([name]) => shared?.release?.platforms[name]?.digest === own.release?.platforms[name]?.digest,
         )
@@ -141,12 +149,11 @@ export class ReleaseSync implements ChangeFollower {
   /** Purges archives in the bucket and here. With `forget`, it replaces an invalid record too. False if the version is unknown. */
   async purge(id: ReleaseId, { forget, overrulesPins, claim }: VersionPurge): Promise<boolean> {
     const { store, cachedProviders } = this.#parts
-    if (
-      (await store.records.etag(sharedReleaseKey(id))) === undefined &&
-      (await cachedProviders.find(id)).frozen === undefined
-    )
-      return false
+    const isKnown = (await store.records.etag(sharedReleaseKey(id))) ?? (await cachedProviders.find(id)).frozen
+    if (!isKnown && !overrulesPins) return false
     const change: Change = async (current, cached) => {
+      if (overrulesPins) return { ...FORGOTTEN_RELEASE, overrulesPins, purgedAt: store.bucket.now() }
+      if (current?.release === null) return undefined
       const shared = current ?? (await this.#describe(cached))
       const archives = { ...shared.archives }
       for (const [platform, { state, size }] of Object.entries(archives)) {
@@ -157,8 +164,7 @@ export class ReleaseSync implements ChangeFollower {
       }
       const isEmpty = Object.values(archives).every(({ state }) => state === 'purged')
       const purgedAt = isDeepStrictEqual(archives, shared.archives) ? shared.purgedAt : store.bucket.now()
-      const forgotten = { ...FORGOTTEN_RELEASE, ...(overrulesPins && { overrulesPins }) }
-      return { ...(forget && isEmpty ? forgotten : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
+      return { ...(forget && isEmpty ? FORGOTTEN_RELEASE : { ...shared, archives }), ...(purgedAt && { purgedAt }) }
     }
     await this.#update(id, change, { repair: forget })
     return true
@@ -168,7 +174,7 @@ export class ReleaseSync implements ChangeFollower {
     const [address = '', version = ''] = name.split(' ')
     const id = { address: parseProviderAddressText(address), version: assertVersion(version) }
     const { release, frozen } = await this.#parts.cachedProviders.read(id)
-    if (release !== undefined || frozen !== undefined) await this.exchange(id)
+    if (release !== undefined || frozen !== undefined) await this.repair(id)
   }
 
   async changedAll(): Promise<void> {
@@ -181,15 +187,30 @@ export class ReleaseSync implements ChangeFollower {
   #update(id: ReleaseId, change: Change, options = { repair: false }): Promise<SharedRelease | undefined> {
     const { store, cachedProviders } = this.#parts
     return this.#serial.run(formatReleaseName(id), async () => {
-      const shared = await store.records.update(
-        sharedReleaseKey(id),
-        SharedRelease,
-        async (current) => change(current, await cachedProviders.find(id)),
-        options,
-      )
+      const next = async (current: SharedRelease | undefined) => {
+        // What was fetched before the version was forgotten must not be offered.
+        if (current?.release === null) await this.#apply(id, current)
+        return await change(current, await cachedProviders.find(id))
+      }
+      const shared = await store.records.update(sharedReleaseKey(id), SharedRelease, next, options)
       await this.#apply(id, shared)
       return shared
     })
+  }
+
+  /** The record without the purge of archives that are pinned and cached here; undefined if there are none. */
+  async #restorePinned(
+    id: ReleaseId,
+    shared: SharedRelease,
+    cached: CachedVersion,
+  ): Promise<SharedRelease | undefined> {
+    const archives = { ...shared.archives }
+    for (const [platform, { digest, size }] of cached.archives) {
+      if (archives[platform]?.state !== 'purged' || shared.release?.platforms[platform]?.digest !== digest) continue
+      if (await this.#parts.sharedPins.isStillPinned(`${formatReleaseName(id)} ${platform}`))
+        archives[platform] = { state: 'fetched', size }
+    }
+    return isDeepStrictEqual(archives, shared.archives) ? undefined : { ...shared, archives }
   }
 
   /** The record with what this replica adds; undefined if it adds nothing, or disagrees. */
@@ -225,7 +246,8 @@ export class ReleaseSync implements ChangeFollower {
     const adoption = planAdoption(version.cached, shared)
     if (adoption !== undefined) await releases().adopt(version, adoption)
     const { cached } = version
-    const isForgotten = shared.release === null && isOverruled(cached, shared)
+    const isForgotten =
+      shared.release === null && (this.#purges.isNew(name, shared.purgedAt) || isOverruled(cached, shared))
     const reason = isForgotten && shared.overrulesPins ? 'invalid' : 'purged'
     for (const [platform, archive] of cached.archives) {
       if (isForgotten || shared.archives[platform]?.state === 'purged')

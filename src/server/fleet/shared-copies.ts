@@ -32,16 +32,21 @@ export class SharedCopies {
     return (await this.#findRecords(item)).flatMap(({ digests }) => digests.map((digest) => assertSha256(digest)))
   }
 
-  /** Purges it as `purge --forget` does, which replicas of every version follow, and deletes the archives. */
+  /** Purges it as `purge --forget` does, which replicas of every version follow. Running fetches start over. */
+  async forget(item: ItemVersion): Promise<void> {
+    const { store, kinds } = this.#parts
+    await store.changes.announcing(kinds[item.kind].topic, [`${formatItemAddress(item)} ${item.version}`], () =>
+      forAddress(kinds, item).purge(item.version, { forget: true, overrulesPins: true, claim: () => true }),
+    )
+  }
+
+  /** Forgets it in every spelling, and deletes the archives. */
   async remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal> {
-    const { store, kinds, cleanup } = this.#parts
-    const { version } = item
+    const { store, cleanup } = this.#parts
     const stored = new Set<string>()
     for (const { address, digests: recorded } of await this.#findRecords(item)) {
       for (const digest of recorded) stored.add(digest)
-      const purge = { forget: true, overrulesPins: true, claim: () => true }
-      await forAddress(kinds, parseFullAddress(address)).purge(version, purge)
-      await store.changes.announce(kinds[item.kind].topic, [`${address} ${version}`])
+      await this.forget({ ...parseFullAddress(address), version: item.version })
     }
     for (const digest of digests) if (await store.blobs.has(digest)) stored.add(digest)
     const result: Removal = { removed: [], remaining: [] }

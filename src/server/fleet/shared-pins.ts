@@ -70,13 +70,18 @@ export class SharedPins implements ChangeFollower {
     for (const name of (await this.#list()).keys()) await this.changed(name)
   }
 
+  /** True if this replica knows a pin of the item, and the bucket still has that pin. */
+  async isStillPinned(item: string): Promise<boolean> {
+    for (const name of this.#sets.setsOf(item)) await this.changed(name)
+    return this.#sets.isPinned(item)
+  }
+
   async #list(): Promise<Map<string, string>> {
     return new Map((await this.#store.records.list(['pins'])).map(({ key, etag }) => [key[1] ?? '', etag]))
   }
 
   async #replace(name: string, set: PinnedSet | null): Promise<void> {
-    await this.#update(name, () => set, { repair: true })
-    await this.#store.changes.announce('pins', [name])
+    await this.#store.changes.announcing('pins', [name], () => this.#update(name, () => set, { repair: true }))
   }
 
   #update(

@@ -7,10 +7,9 @@ import type { Purge } from '../operations/maintenance/purge.ts'
 import type { BucketCleanup } from './bucket-cleanup.ts'
 import type { FleetParts, SharedKinds, VersionPurge } from './fleet-parts.ts'
 
-export interface SharedPurgeParts extends Pick<FleetParts, 'store'> {
+export interface SharedPurgeParts extends Pick<FleetParts, 'store' | 'sharedPins'> {
   readonly kinds: SharedKinds
   readonly cleanup: Pick<BucketCleanup, 'deleteBlobs'>
-  readonly sharedPins: { readAll(): Promise<void> }
   readonly pins: Pick<PinnedSets, 'isPinned'>
 }
 
@@ -66,15 +65,13 @@ export class SharedPurge {
       (await store.records.list(shared.key)).flatMap(
         ({ key }) => SYNTAX[scope.kind].parseVersion(key.at(-1) ?? '') ?? [],
       )
-    const names: string[] = []
-    try {
-      for (const version of scope.version === undefined ? await listVersions() : [scope.version]) {
-        if (await shared.purge(version, purge)) names.push(`${formatItemAddress(scope)} ${version}`)
-      }
-    } finally {
-      await store.changes.announce(kinds[scope.kind].topic, names)
-    }
-    return names.length > 0
+    const versions = scope.version === undefined ? await listVersions() : [scope.version]
+    const names = versions.map((version) => `${formatItemAddress(scope)} ${version}`)
+    return await store.changes.announcing(kinds[scope.kind].topic, names, async () => {
+      let isKnown = false
+      for (const version of versions) if (await shared.purge(version, purge)) isKnown = true
+      return isKnown
+    })
   }
 
   /** Returns the freed bytes. */

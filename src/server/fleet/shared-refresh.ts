@@ -3,6 +3,7 @@ import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import {
   assertItemVersion,
   forAddress,
+  formatItemAddress,
   type ItemKind,
   parseFullAddress,
   parseItemAddress,
@@ -42,9 +43,12 @@ export class SharedRefresh implements ChangeFollower {
       if (!accept) await shared.pull(version)
       const findBlobs = async () => (accept ? await this.#blobsOf(item.kind, [...shared.key, version]) : [])
       const replaced = new Set(await findBlobs())
-      const result = await (accept ? shared.accept(version, refreshHere) : refreshHere())
-      await shared.exchange(version)
-      await store.changes.announce(kinds[item.kind].topic, [`${result.address} ${result.version}`])
+      const names = [`${formatItemAddress(item)} ${version}`]
+      const result = await store.changes.announcing(kinds[item.kind].topic, names, async () => {
+        const refreshed = await (accept ? shared.accept(version, refreshHere) : refreshHere())
+        await shared.exchange(version)
+        return refreshed
+      })
       for (const digest of await findBlobs()) replaced.delete(digest)
       if (replaced.size > 0) store.waits.later('delete replaced archives', cleanup.deleteBlobs(replaced))
       return result

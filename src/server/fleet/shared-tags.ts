@@ -129,8 +129,8 @@ export async function purgeSharedRepository(
     if (bundle !== undefined) bundles.add(bundle.digest)
     return forget ? { ...UNKNOWN, purged, forgotten: purged } : { ...rest, purged }
   }
-  const record = await records.update(recordKey(address), SharedRepository, change, { repair: forget })
-  await changes.announce(GIT_TOPIC, [formatRepositoryAddress(address)])
+  const write = () => records.update(recordKey(address), SharedRepository, change, { repair: forget })
+  const record = await changes.announcing(GIT_TOPIC, [formatRepositoryAddress(address)], write)
   return { record: record ?? UNKNOWN, bundles }
 }
 

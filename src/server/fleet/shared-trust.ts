@@ -57,8 +57,8 @@ export class SharedTrust implements ChangeFollower {
   async forget(address: ProviderAddress): Promise<boolean> {
     const { records, changes } = this.#store
     if ((await records.etag(keyOf(address))) === undefined) return false
-    await records.update(keyOf(address), SharedTrustRecord, () => null, { repair: true })
-    await changes.announce('trust', [formatProviderAddress(address)])
+    const write = () => records.update(keyOf(address), SharedTrustRecord, () => null, { repair: true })
+    await changes.announcing('trust', [formatProviderAddress(address)], write)
     return true
   }
 

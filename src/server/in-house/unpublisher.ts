@@ -13,8 +13,7 @@ import { parseTombstoneName, type Tombstone, tombstoneName } from './tombstones.
 export interface FleetCopies {
   findDigests(item: ItemVersion): Promise<Sha256[]>
   remove(item: ItemVersion, digests: readonly Sha256[]): Promise<Removal>
-  /** Makes all replicas read the tombstones again. */
-  announce(name: string): Promise<void>
+  forget(item: ItemVersion): Promise<void>
 }
 
 export interface UnpublisherParts {
@@ -22,6 +21,8 @@ export interface UnpublisherParts {
   readonly origins: () => ReadonlyMap<Hostname, InHouseOrigin>
   readonly cache: CachedCopies
   readonly fleet: FleetCopies | undefined
+  /** Runs a change of a tombstone, and makes all replicas read the tombstones again. */
+  readonly announcing: (name: string, write: () => Promise<void>) => Promise<void>
   readonly pinsOf: (name: string) => readonly string[]
   readonly now: () => number
   readonly log: Log
@@ -66,14 +67,13 @@ export class Unpublisher {
 
   /** With `forget`, the version number is free again if nothing remains. @throws MirrorError as `preview` */
   unpublish(item: ItemVersion, { forget }: { forget: boolean }): Promise<UnpublishResult> {
-    const { fleet, now } = this.#parts
+    const { fleet, announcing, now } = this.#parts
     return this.#serial.run('', async () => {
       const marked: [Target, Tombstone][] = []
       for (const { tombstone: earlier, digests, ...target } of await this.#findAll(item)) {
         const unpublishedAt = earlier?.unpublishedAt ?? now()
         const tombstone = { item: tombstoneName(target.item), unpublishedAt, digests }
-        await target.origin.tombstones.put(tombstone)
-        await fleet?.announce(tombstone.item)
+        await announcing(tombstone.item, () => target.origin.tombstones.put(tombstone))
         marked.push([target, tombstone])
       }
       // Origins with one directory share their archives, so none can go before all records are gone.
@@ -82,9 +82,10 @@ export class Unpublisher {
       for (const [target, tombstone] of marked) steps.push(await this.#carryOut(target, tombstone, Infinity))
       const { removed, remaining } = combine(steps)
       const isForgotten = forget && remaining.length === 0
-      for (const [{ origin }, tombstone] of isForgotten ? marked : []) {
-        await origin.tombstones.delete(tombstone)
-        await fleet?.announce(tombstone.item)
+      for (const [target, tombstone] of isForgotten ? marked : []) {
+        // Another replica may still be fetching the version, and would never see its tombstone.
+        await fleet?.forget(target.item)
+        await announcing(tombstone.item, () => target.origin.tombstones.delete(tombstone))
       }
       return { address: formatItemAddress(item), version: item.version, removed, remaining, forgotten: isForgotten }
     })

@@ -14,13 +14,11 @@ const PAUSE_MS = 5_000
 /** How long a mirror that starts waits for the tombstones, before it serves what it has cached. */
 const START_WAIT_MS = 3_000
 
-export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet'> {
+export interface UnpublishingParts extends Omit<UnpublisherParts, 'origins' | 'fleet' | 'announcing'> {
   readonly inHouse: InHouseOrigins
   readonly activity: Activity
   /** Undefined without other replicas. */
-  readonly fleet:
-    | { readonly replica: string; readonly store: SharedStore; readonly copies: Omit<FleetCopies, 'announce'> }
-    | undefined
+  readonly fleet: { readonly replica: string; readonly store: SharedStore; readonly copies: FleetCopies } | undefined
   readonly shutdown: AbortSignal
 }
 
@@ -30,11 +28,8 @@ export function createUnpublishing(parts: UnpublishingParts) {
   const unpublisher = new Unpublisher({
     ...parts,
     origins: () => inHouse.all(),
-    fleet: fleet && {
-      findDigests: (item) => fleet.copies.findDigests(item),
-      remove: (...removal) => fleet.copies.remove(...removal),
-      announce: (name) => fleet.store.changes.announce(TOPIC, [name]),
-    },
+    fleet: fleet?.copies,
+    announcing: (name, write) => fleet?.store.changes.announcing(TOPIC, [name], write) ?? write(),
   })
   /** When the tombstones of each origin must be read again. */
   const dueAt = new Map<Hostname, number>()

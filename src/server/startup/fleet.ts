@@ -53,6 +53,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
   const remember = (item: ItemAddress): Promise<void> =>
     item.kind === 'provider' ? versions.provider.remember(item.address) : versions.module.remember(item.address)
   const rememberVersions = (item: ItemAddress): void => store.waits.later(LIST_VERSIONS, remember(item))
+  const sharedPins = new SharedPins(store, pins)
   const parts: FleetParts = {
     store,
     sources,
@@ -60,6 +61,7 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     blobs,
     holds,
     pins,
+    sharedPins,
     isUnpublished: (name) => foundation.inHouse.isUnpublished(name),
     removal,
     releaseBlob,
@@ -70,7 +72,6 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
     log,
   }
   const versions = { provider: providerVersions(parts), module: moduleVersions(parts) }
-  const sharedPins = new SharedPins(store, pins)
   const resumeUpload = (id: PackageId): void => archives.resume(id)
   const providerParts = {
     ...parts,
@@ -89,8 +90,8 @@ export function createFleet(store: SharedStore, foundation: Foundation, releases
   const usage = new SharedUsage(store, foundation.usage)
   const indexCache = new IndexCache(parts, { ...kinds, repository: INDEXED_REPOSITORIES }, usage)
   const limits = findLimits(foundation)
-  const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, sharedPins, limits })
-  const operatorParts = { ...parts, kinds, sharedPins, cleanup, defaultHost: config.defaultOrigin }
+  const cleanup = new BucketCleanup({ ...parts, kinds, indexCache, usage, limits })
+  const operatorParts = { ...parts, kinds, cleanup, defaultHost: config.defaultOrigin }
   const replica = hostname()
   return {
     /** The name of this replica: that of its pod or machine. */

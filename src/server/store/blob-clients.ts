@@ -10,7 +10,7 @@ export interface BlobClient extends Disposable {
   sent(bytes: number): void
 }
 
-/** The clients behind one lease, and whether they keep up with the minimum rate. */
+/** The clients behind one hold, and whether they keep up with the minimum rate. */
 export class BlobClients {
   /** Each byte moves `dueAt`, the time from which the client counts as slow. */
   readonly #clients = new Set<{ dueAt: number; readonly drop: (reason: MirrorError) => void }>()

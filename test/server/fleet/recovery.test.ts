@@ -83,14 +83,16 @@ test('an upload that was lost is made up for when the version is used after a re
   await expect.poll(() => fleet.objects('blobs/')).toEqual([blobName(digest)])
 })
 
-test('a purge that could not be announced reaches the other replicas later', async () => {
+test('a purge reaches the other replicas even if its end is never announced', async () => {
   await using fleet = await openFleet()
   const [holder, other] = [await fleet.start(), await fleet.start()]
   await cacheWidget(fleet, holder, '1.0.0')
-  other.link.fault = (request) => (request === 'PUT changes.json' ? 503 : undefined)
+  let announcements = 0
+  other.link.fault = (request) => (request === 'PUT changes.json' && ++announcements > 1 ? 503 : undefined)
   await operate(other, `DELETE ${PURGE}`)
-  other.link.fault = undefined
   await expect.poll(() => cachedAt(holder)).toEqual([])
+  other.link.fault = undefined
+  await expect.poll(() => fleet.read('changes.json')).toContain('"end"')
 })
 
 test('an idle replica sends one request in each interval, also after jobs and pins', async () => {

@@ -10,6 +10,9 @@ const MAX_CHANGES = 1_000
 
 const Changes = z.array(z.object({ id: z.string(), topic: z.string(), name: z.string() }))
 
+/** The name of a `begin` entry is this, as JSON. That of its `end` entry is the token. Older replicas skip both. */
+const Intent = z.object({ token: z.string(), topic: z.string(), names: z.array(z.string()) })
+
 /** Brings this replica up to date with one kind of record. Both methods may run more often than needed. */
 export interface ChangeFollower {
   /** The record with this name has changed. If it throws, the next poll calls it again. */
@@ -27,6 +30,8 @@ export class ChangeFeed {
   readonly #state: RecordStore
   readonly #followers = new Map<string, ChangeFollower>()
   readonly #unsent = new Set<{ topic: string; name: string }>()
+  /** Changes that have begun and not ended, by token, and how many polls have found them so. */
+  #unfinished = new Map<string, z.infer<typeof Intent> & { polls: number }>()
   readonly #onLost: () => Promise<void>
   readonly #serial = new SerialByKey()
   /** The last entry that was handled. The state directory has it too, unless the disk is full. */
@@ -44,6 +49,22 @@ export class ChangeFeed {
   /** Sets the follower of a topic. Call it before the first poll. */
   follow(topic: string, follower: ChangeFollower): void {
     this.#followers.set(topic, follower)
+  }
+
+  /**
+   * Runs `write`, which changes the records with these names. All replicas learn of it even if this one is killed
+   * halfway, because the intent is announced first.
+   * @throws MirrorError `BUCKET_*` before anything is written; what `write` throws
+   */
+  async announcing<T>(topic: string, names: readonly string[], write: () => Promise<T>): Promise<T> {
+    const token = randomUUID()
+    await this.#append([{ topic: 'begin', name: JSON.stringify({ token, topic, names }) }])
+    try {
+      return await write()
+    } finally {
+      for (const name of names) this.#unsent.add({ topic, name })
+      await this.announce('end', [token])
+    }
   }
 
   /** Call it after the records were written. This replica is told too. If the bucket fails, the next poll tries again. */
@@ -69,23 +90,49 @@ export class ChangeFeed {
         await this.#onLost()
         await this.create()
       }
-      if (etag !== undefined && this.#handled === etag) return
-      await this.#handle((await this.#records.read(KEY, Changes).catch(skipInvalid)) ?? [])
+      if (etag === undefined || this.#handled !== etag)
+        await this.#handle((await this.#records.read(KEY, Changes).catch(skipInvalid)) ?? [])
       this.#handled = etag
+      await this.#recheckUnfinished()
     })
   }
 
   async #send(): Promise<void> {
     const unsent = [...this.#unsent]
     if (unsent.length === 0) return
-    const added = () => unsent.map((change) => ({ id: randomUUID(), ...change }))
-    await this.#records.update(KEY, Changes, (changes = []) => [...changes, ...added()].slice(-MAX_CHANGES), {
-      repair: true,
-    })
+    await this.#append(unsent)
     for (const change of unsent) this.#unsent.delete(change)
   }
 
+  async #append(entries: readonly { topic: string; name: string }[]): Promise<void> {
+    const added = () => entries.map((entry) => ({ id: randomUUID(), ...entry }))
+    await this.#records.update(KEY, Changes, (changes = []) => [...changes, ...added()].slice(-MAX_CHANGES), {
+      repair: true,
+    })
+  }
+
+  /** No one can tell whether the writer is slow or dead, so its records are read at polls 1, 2, 4, 8 and so on. */
+  async #recheckUnfinished(): Promise<void> {
+    for (const change of this.#unfinished.values()) {
+      const isDue = Number.isInteger(Math.log2(change.polls + 1))
+      for (const name of isDue ? change.names : [])
+        await this.#followers.get(change.topic)?.changed(name).catch(skipInvalid)
+      change.polls += 1
+    }
+  }
+
+  #noteUnfinished(changes: z.infer<typeof Changes>): void {
+    const before = this.#unfinished
+    this.#unfinished = new Map()
+    for (const { topic, name } of changes) {
+      const intent = topic === 'begin' && Intent.parse(JSON.parse(name))
+      if (intent) this.#unfinished.set(intent.token, before.get(intent.token) ?? { ...intent, polls: 0 })
+      if (topic === 'end') this.#unfinished.delete(name)
+    }
+  }
+
   async #handle(changes: z.infer<typeof Changes>): Promise<void> {
+    this.#noteUnfinished(changes)
     const position = this.#position ?? (await this.#state.get(KEY))
     const index = changes.findIndex(({ id }) => id === position)
     if (index >= 0) {
