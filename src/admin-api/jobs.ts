@@ -41,6 +41,8 @@ export const Coverage = z.object({
   notCoveredCount: z.int(),
   /** How many of the failed items only optional roots and files need. The command exits with 0 despite them. */
   optionalFailures: z.int(),
+  /** Like `notCovered`, for what probably nobody needs. They do not fail `--strict`. */
+  warnings: z.array(NotCovered).exactOptional(),
 })
 export type Coverage = z.infer<typeof Coverage>
 

@@ -47,7 +47,7 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
   const idleLimitMs = findIdleLimit()
   const settings = process.env.TERRAMIRROR_SETTINGS_ID ?? ''
   const token = randomBytes(32).toString('base64url')
-  const config = addRegistries(await loadLocalConfig(instance, token))
+  const { config, impliesPrograms } = await loadLocalConfig(instance, token)
   await using lock = await lockDirectory(instance.lock, AbortSignal.timeout(LOCK_WAIT_MS)).catch((error: Error) => {
     if (error.name !== 'AbortError') throw error
     return undefined
@@ -58,7 +58,7 @@ export async function serveLocalMirror(instance: Instance, version: string): Pro
   process.on('SIGTERM', stop).on('SIGINT', stop)
   const hasHadClients = watchConnections()
   const log = createLog(config.log, process.stderr)
-  const server = await startServer({ config, version, log, onFatal: stop })
+  const server = await startServer({ config, impliesPrograms, version, log, onFatal: stop })
   const isCurrent = async (): Promise<boolean> => (await readLocalMirror(instance))?.token === token
   const isIdleTooLong = async (idleMs: number): Promise<boolean> => {
     if (idleMs >= idleLimitMs || idleMs < CROWDED_IDLE_MS) return idleMs >= idleLimitMs
@@ -95,7 +95,7 @@ function findIdleLimit(): number {
 }
 
 /** The user's file can say everything about origins and policies, and nothing about listeners and access. */
-async function loadLocalConfig({ data }: Instance, token: string): Promise<Config> {
+async function loadLocalConfig({ data }: Instance, token: string) {
   const file = findLocalConfigFile()
   const fixed = {
     listen: { host: '127.0.0.1', port: 0 },
@@ -103,7 +103,8 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
     auth: { tokens: { local: { sha256: hash('sha256', token) } } },
     admin: { token },
   }
-  return await loadConfig({
+  let impliesPrograms = true
+  const config = await loadConfig({
     ...(existsSync(file) ? { file } : {}),
     cwd: findCacheDirectory(),
     env: process.env,
@@ -115,6 +116,7 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
           key,
         })
       }
+      impliesPrograms = !Object.hasOwn(settings, 'programs')
       // The other half is for unpacked providers. Progressive delivery lets them be unpacked while they arrive.
       const archives = { maxSize: `${Math.floor(findCacheLimit() / 2)}B`, delivery: 'progressive' }
       const git = Object.fromEntries(PUBLIC_GIT_HOSTS.map((host) => [host, { include: ['**'] }]))
@@ -130,6 +132,7 @@ async function loadLocalConfig({ data }: Instance, token: string): Promise<Confi
       return { ...defaults, ...settings, archives: { ...archives, ...Object(settings.archives) }, freshness, ...fixed }
     },
   })
+  return { config: addRegistries(config), impliesPrograms }
 }
 
 /** Serves the registries of `TF_TOKEN_*` variables too. What the user's file says about one of them takes precedence. */

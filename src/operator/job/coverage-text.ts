@@ -1,4 +1,4 @@
-import type { Coverage } from '../../admin-api/jobs.ts'
+import type { Coverage, NotCovered } from '../../admin-api/jobs.ts'
 
 /** Longer lists scroll the summary away. */
 const MOST_ROOTS = 30
@@ -10,9 +10,8 @@ const MOST_GAPS = 50
  */
 export function formatCoverage(coverage: Coverage | undefined, more?: string): string {
   if (coverage === undefined || coverage.rootCount + coverage.notCoveredCount === 0) return ''
-  const { roots, rootCount, notCovered, notCoveredCount } = coverage
+  const { roots, rootCount, notCovered, notCoveredCount, warnings = [] } = coverage
   const shownRoots = roots.slice(0, more === undefined ? undefined : MOST_ROOTS)
-  const gaps = notCovered.slice(0, more === undefined ? undefined : MOST_GAPS)
   const lines = [
     ...(rootCount === 0 ? [] : [`roots: ${rootCount}`]),
     ...Array.from(
@@ -21,11 +20,20 @@ export function formatCoverage(coverage: Coverage | undefined, more?: string): s
     ),
     ...(rootCount > shownRoots.length ? [`  and ${rootCount - shownRoots.length} more`] : []),
     `not covered: ${notCoveredCount || 'nothing'}`,
+    ...formatGaps(notCovered, notCoveredCount, more),
+    ...(warnings.length === 0 ? [] : ['warnings about what is probably not needed, which --strict ignores:']),
+    ...formatGaps(warnings, warnings.length, more),
+  ]
+  return `${lines.join('\n')}\n`
+}
+
+function formatGaps(listed: readonly NotCovered[], count: number, more: string | undefined): string[] {
+  const gaps = listed.slice(0, more === undefined ? undefined : MOST_GAPS)
+  return [
     ...gaps.flatMap(({ file, line, reason, remedy }) => [
       `  ${file || '.'}${line === undefined ? '' : `:${line}`}: ${reason.replaceAll('\n', ' ')}`,
       `    ${remedy}`,
     ]),
-    ...(notCoveredCount > gaps.length ? [`  and ${notCoveredCount - gaps.length} more${more ? `: ${more}` : ''}`] : []),
+    ...(count > gaps.length ? [`  and ${count - gaps.length} more${more ? `: ${more}` : ''}`] : []),
   ]
-  return `${lines.join('\n')}\n`
 }

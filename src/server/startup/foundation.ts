@@ -57,6 +57,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     ...(await openCache({ ...common, ...storage }, opened)),
     /** Undefined without other replicas. */
     sharedStore,
+    impliesPrograms: options.impliesPrograms,
     origins,
     /** Undefined if the mirror is sealed. */
     upstreams,

@@ -9,6 +9,8 @@ export interface ServerOptions {
   /** The version of the program. */
   readonly version: string
   readonly log: Log
+  /** Nobody has configured `programs`, so a version file cannot fail `warm --strict`. */
+  readonly impliesPrograms?: boolean
   /** Milliseconds since 1970; tests bring their own clock. */
   readonly now?: () => number
   /** Wraps the blob store; tests inject faults. */

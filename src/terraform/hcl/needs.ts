@@ -20,6 +20,8 @@ export interface Origin extends Place {
   readonly optional: boolean
   /** Only the state or another setup could need it, so it is no gap if its registry does not have it. */
   readonly isUnused?: boolean
+  /** Probably nobody needs it. It is fetched just in case, and what goes wrong is only a warning. */
+  readonly isExtra?: boolean
 }
 
 /**
@@ -61,6 +63,8 @@ export class Needs {
   readonly called = new Set<string>()
   /** Directories that are evidently roots, even if they are called: they have a backend or tests. */
   readonly roots = new Set<string>()
+  /** Directories whose `terragrunt.hcl` a unit below them includes. */
+  readonly parents = new Set<string>()
   /** The clients that the files were evidently written for. */
   readonly clients = new Set<Client>()
 }
@@ -74,6 +78,8 @@ export interface Reading {
   readonly needs: Needs
   /** True below an optional call. */
   readonly optional: boolean
+  /** As in `Origin`, for everything that this root needs. */
+  readonly isExtra?: boolean
   /** Counts the directories read for this root. Modules that call each other many times multiply. */
   readonly visits: { count: number }
   readonly signal?: AbortSignal | undefined
@@ -114,7 +120,8 @@ export function mayVisit({ visits, needs }: Reading, origin: Origin): boolean {
 
 /** The origin for a line of the file at `path`. */
 export function originAt({ tree, path }: Directory, line: number, reading: Reading): Origin {
-  return { file: tree.describe(path), line, optional: reading.optional || tree.files.isOptional?.(path) === true }
+  const optional = reading.optional || tree.files.isOptional?.(path) === true
+  return { file: tree.describe(path), line, optional, ...(reading.isExtra && { isExtra: true }) }
 }
 
 /** The problem of a file that cannot be parsed. @throws `error` if it is no `FileFault` */

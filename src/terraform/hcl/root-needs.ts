@@ -1,7 +1,8 @@
+import { attempt } from '../../base/errors.ts'
 import { type FileKind, kindOfFile } from './file-names.ts'
 import { readLock, readRootModule } from './module-needs.ts'
 import type { Reading } from './needs.ts'
-import type { Directory } from './source-tree.ts'
+import { type Directory, joinPath } from './source-tree.ts'
 import { readStack } from './stack-needs.ts'
 import { readUnit, readUnitStack } from './terragrunt/needs.ts'
 
@@ -24,4 +25,22 @@ export async function readRoot(directory: Directory, reading: Reading): Promise<
   // The lock file tells the client before the module of the unit is fetched, and counts even if that fails.
   if (kinds.has('lock')) readLock(directory, reading)
   await readUnit(directory, reading)
+}
+
+const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 } }
+
+/**
+ * The directories whose `terragrunt.hcl` the units below them include, and that have no resources or modules of their
+ * own. Probably nobody runs `init` there, even if a lock file or a backend suggests it.
+ */
+export async function findSharedParents(tree: Directory['tree'], roots: readonly Reading[]): Promise<Set<string>> {
+  const parents = new Set(roots.flatMap(({ needs }) => [...needs.parents]))
+  for (const path of parents) {
+    for (const name of (await tree.files.list(path)) ?? []) {
+      if (kindOfFile(name) !== 'module') continue
+      const body = attempt(() => tree.parse(joinPath(path, name), INFRASTRUCTURE))
+      if (body?.blocks.some(({ type }) => type in INFRASTRUCTURE) !== false) parents.delete(path)
+    }
+  }
+  return parents
 }

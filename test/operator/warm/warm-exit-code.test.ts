@@ -1,9 +1,11 @@
 import { mkdir, symlink, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { expect, test } from 'vitest'
+import { describe, expect, test } from 'vitest'
 import { Job } from '../../../src/admin-api/jobs.ts'
+import { MirrorError } from '../../../src/base/errors.ts'
 import { jobExitCode } from '../../../src/operator/job/result.ts'
 import { readWarmRequest } from '../../../src/operator/warm/warm-request.ts'
+import { requireProviders } from '../../client/laptop.ts'
 import { createWarm, warmed } from '../../server/operations/warm/warm-fixture.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 import type { Files } from '../../terraform/hcl/read-needs.ts'
@@ -32,16 +34,77 @@ test.each<[string, number, Files]>([
   ['an unknown source in a registry module', 0, { 'main.tf': call('"registry.example.test/acme/net/aws"') }],
   ['a circle', 0, { 'main.tf': call('"./m"'), 'm/main.tf': call('"../"') }],
 ])('warm reports %s, and exits with %i without --strict', async (_, code, files) => {
+  const job = await warm(files)
+  expect([jobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
+})
+
+const WIDGET = 'registry.example.test/acme/widget'
+const INCLUDE = 'include {\n  path = find_in_parent_folders()\n}\n'
+const lock = (version: string, more = '') => ({
+  '.terraform.lock.hcl': `provider "${WIDGET}" {\n  version = "${version}"\n  ${more}\n}\n`,
+})
+const below = (directory: string, files: Files) =>
+  Object.fromEntries(Object.entries(files).map(([name, text]) => [join(directory, name), text]))
+const generate = (contents: string) =>
+  `generate "v" {\n  path = "v.tf"\n  if_exists = "overwrite"\n  contents = ${contents}\n}\n`
+const VERSIONS = requireProviders({ widget: '1.1.0' })
+const PARENT = {
+  'terragrunt.hcl': generate(JSON.stringify(VERSIONS)),
+  'variables.tf': 'variable "a" {}',
+  'app/terragrunt.hcl': INCLUDE,
+  'app/main.tf': '',
+}
+
+describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (directory) => {
+  test.each<[string, Files]>([
+    ['an outdated lock file', lock('1.0.0')],
+    ['a locked version that was withdrawn', lock('0.1.0')],
+    ['a locked hash of other files', lock('1.1.0', `hashes = ["zh:${'0'.repeat(64)}"]`)],
+    [
+      'a backend, and an expression that works only in units',
+      {
+        'backend.tf': 'terraform {\n  backend "s3" {}\n}\n',
+        'terragrunt.hcl': generate(`file("\${get_terragrunt_dir()}/versions.tftpl")`),
+        'app/versions.tftpl': VERSIONS,
+      },
+    ],
+  ])('causes only warnings with %s', async (_, files) => {
+    const job = await warm(below(directory, { ...PARENT, ...files }))
+    expect([jobExitCode(job), job.coverage?.notCovered]).toEqual([0, []])
+    expect(job.coverage?.warnings?.length).toBeGreaterThan(0)
+  })
+
+  test('still fails during an outage', async () => {
+    const parts = createWarm()
+    const fields = { host: 'registry.example.test', upstreamUrl: 'https://registry.example.test/' }
+    parts.providersUpstream.openArchive = () => Promise.reject(new MirrorError('UPSTREAM_UNREACHABLE', 'down', fields))
+    expect(jobExitCode(await warm(below(directory, { ...PARENT, ...lock('1.0.0') }), parts))).toBe(1)
+  })
+
+  test('still gets its locked version, in case init runs there', async () => {
+    expect((await warm(below(directory, { ...PARENT, ...lock('1.0.0') }))).outcomes.done).toBe(2)
+  })
+
+  test.each<[string, Files]>([
+    ['it has resources of its own', { 'main.tf': 'resource "terraform_data" "a" {}' }],
+    ['a unit needs the same version', below('app', lock('0.1.0'))],
+  ])('still fails over a withdrawn version if %s', async (_, files) => {
+    const job = await warm(below(directory, { ...PARENT, ...lock('0.1.0'), ...files }))
+    expect(jobExitCode(job)).toBe(1)
+    expect(job.coverage?.notCovered).toContainEqual(expect.objectContaining({ item: `${WIDGET} 0.1.0 linux_amd64` }))
+  })
+})
+
+async function warm(files: Files, parts = createWarm()): Promise<Job> {
   await using folder = await makeTempFolder()
   for (const [name, text] of Object.entries(files)) {
     const path = join(folder.path, name)
     await mkdir(dirname(path), { recursive: true })
     await (text.startsWith('-> ') ? symlink(text.slice(3), path) : writeFile(path, text))
   }
-  const parts = createWarm()
   parts.modulesUpstream.publish('acme/net/aws', '1.0.0', { 'main.tf': UNKNOWN })
+  for (const version of ['1.0.0', '1.1.0']) await parts.providersUpstream.publish('acme/widget', version)
   const lists = { words: [folder.path], module: [], lockFile: [], fromFile: [], platform: [] }
   const request = await readWarmRequest({ ...lists, for: ['terraform'], followModules: true, dryRun: false })
-  const job = Job.parse((await warmed(parts, request)).job)
-  expect([jobExitCode(job), job.coverage?.notCoveredCount]).toEqual([code, 1])
-})
+  return Job.parse((await warmed(parts, request)).job)
+}

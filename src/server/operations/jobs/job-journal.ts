@@ -35,6 +35,7 @@ const coverage = z.object({
   notCovered: z.array(NotCoveredRecord),
   notCoveredCount: count,
   optionalFailures: count,
+  warnings: z.array(NotCoveredRecord).exactOptional(),
 })
 /** A job, as it is stored. */
 export const JobRecord: z.ZodType<Job> = z.object({

@@ -3,7 +3,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { kindOfFile, selectFiles } from '../../../terraform/hcl/file-names.ts'
 import { addLocked } from '../../../terraform/hcl/module-needs.ts'
 import { type Reading, startReading } from '../../../terraform/hcl/needs.ts'
-import { readRoot } from '../../../terraform/hcl/root-needs.ts'
+import { findSharedParents, readRoot } from '../../../terraform/hcl/root-needs.ts'
 import { filesInMemory, joinPath, parentOf, SourceTree } from '../../../terraform/hcl/source-tree.ts'
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
@@ -29,9 +29,9 @@ export async function readConfigurations(
   const roots = (request.configurationRoots ?? ['']).map((path) => (path === '' ? '' : cleanPath(path)))
   const named = clientsOf(request)
   const usual = named[0] ?? clientOfRegistry(defaultOrigin) ?? 'terraform'
-  const read = async (path: string, client: Client, isGuess: boolean): Promise<Reading> => {
+  const read = async (path: string, client: Client, isGuess: boolean, isExtra = false): Promise<Reading> => {
     const optional = isGuess || tree.files.isOptional?.(path) === true
-    const reading = startReading({ client, defaultOrigin, optional, signal })
+    const reading = startReading({ client, defaultOrigin, optional, isExtra, signal })
     const { needs } = reading
     if (roots.length === 1 || path === '') addLocked(locked, tree, reading)
     if ((await tree.files.list(path)) !== undefined) await readRoot({ tree, path }, reading)
@@ -43,6 +43,7 @@ export async function readConfigurations(
   const first = new Map<string, Reading>()
   for (const root of roots) first.set(root, await read(root, usual, false))
   const elsewhere = new Set([...first.values()].flatMap(({ needs }) => [...needs.clients]))
+  const parents = await findSharedParents(tree, [...first.values()])
   const trees: CallTree[] = []
   for (const [root, reading] of first) {
     const isTerragrunt = (await tree.files.list(root))?.some((name) => kindOfFile(name)?.startsWith('terragrunt'))
@@ -52,7 +53,8 @@ export async function readConfigurations(
     const clients = named.length > 0 ? named : evident.length > 0 ? evident : [...guessed]
     for (const [n, client] of clients.entries()) {
       const isGuess = n > 0 && named.length === 0
-      trees.push({ root, reading: client === usual && !isGuess ? reading : await read(root, client, isGuess) })
+      const isRead = client === usual && !isGuess && !parents.has(root)
+      trees.push({ root, reading: isRead ? reading : await read(root, client, isGuess, parents.has(root)) })
     }
   }
   if (roots.length === 1) rejectSyntaxErrors(trees)

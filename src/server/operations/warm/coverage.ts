@@ -3,7 +3,7 @@ import type { Origin, Problem, ProblemKind } from '../../../terraform/hcl/needs.
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import type { JobCoverage, JobResult, NotCovered } from '../jobs/job.ts'
 import type { Refusal } from './outcomes.ts'
-import type { WantedItems } from './wanted-items.ts'
+import type { Gap, WantedItems } from './wanted-items.ts'
 
 /** The origin of items that the request names itself. */
 export const NAMED: Origin = { file: '', line: 0, optional: false }
@@ -32,8 +32,12 @@ const FAILURE_REMEDIES: Readonly<Record<string, string>> = {
 
 /** Of two origins of one item, the one to report: a required one, else the first. */
 export function strongerOrigin(earlier: Origin | undefined, later: Origin): Origin {
-  const weakness = ({ isUnused, optional }: Origin) => Number(optional) + (isUnused ? 2 : 0)
-  return earlier === undefined || weakness(later) < weakness(earlier) ? later : earlier
+  if (earlier === undefined) return later
+  const weakness = ({ isUnused, isExtra, optional }: Origin) =>
+    Number(optional) + (isUnused ? 2 : 0) + (isExtra ? 4 : 0)
+  const [stronger, weaker] = weakness(later) < weakness(earlier) ? [later, earlier] : [earlier, later]
+  // Units are optional below a parent that has .tf files, so the parent decides the exit code for what they share.
+  return weaker.isExtra && !weaker.optional ? { ...stronger, optional: false } : stronger
 }
 
 /** Collects what a warm request needs and what it cannot provide, to report it with file and line. */
@@ -41,6 +45,7 @@ export class Coverage {
   readonly #roots = new Map<string, Client[]>()
   readonly #origins = new Map<string, Origin>()
   readonly #gaps = new Map<string, NotCovered>()
+  readonly #warnings = new Map<string, NotCovered>()
 
   constructor({ trees, notCovered }: WantedItems) {
     for (const tree of trees) {
@@ -60,28 +65,32 @@ export class Coverage {
    * a required one needs: then the rejection is only reported.
    */
   blame(item: string, origin: Origin, refusal: Refusal): Refusal | undefined {
-    if (origin.optional && this.#origins.get(item)?.optional === false)
+    if (origin.isExtra || (origin.optional && this.#origins.get(item)?.optional === false))
       return void this.#addFailure(item, origin, refusal)
     this.#origins.set(item, origin)
     return refusal
   }
 
   /** `item` names the failed item of the job that stands for the problem, if there is one. */
-  addProblem({ file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind] }: Problem, item?: string): void {
-    this.add({ file, line, reason, remedy, ...(item === undefined ? {} : { item }) })
+  addProblem(
+    { file, line, reason, kind, remedy = PROBLEM_REMEDIES[kind], isExtra }: Problem & Origin,
+    item?: string,
+  ): void {
+    this.add({ file, line, reason, remedy, ...(item === undefined ? { isExtra } : { item }) })
   }
 
   /** Reports that the origin could not be checked for something newer than what is cached. */
   addOutdated(item: string, { code, message }: MirrorError): void {
-    const { file, line } = this.#origins.get(item) ?? NAMED
+    const { file, line, isExtra } = this.#origins.get(item) ?? NAMED
     const reason = `${item}: the cached state may be outdated: ${message} (${code})`
-    this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY })
+    this.add({ file, ...(line > 0 && { line }), reason, remedy: RETRY, isExtra })
   }
 
-  add(gap: NotCovered): void {
+  add({ isExtra, ...gap }: Gap): void {
+    const list = isExtra ? this.#warnings : this.#gaps
     const key = `${gap.file}:${gap.line} ${gap.reason}`
-    if (this.#gaps.has(key) && gap.item === undefined) return
-    this.#gaps.set(key, {
+    if (list.has(key) && gap.item === undefined) return
+    list.set(key, {
       ...gap,
       file: gap.file.slice(0, MAX_TEXT_LENGTH),
       reason: gap.reason.slice(0, MAX_TEXT_LENGTH),
@@ -94,23 +103,31 @@ export class Coverage {
     for (const [item, result] of failures) {
       const origin = this.#origins.get(item) ?? NAMED
       const isHarmless = origin.isUnused && result.outcome === 'notPublished'
-      if (origin.optional || isHarmless) optionalFailures += 1
-      if (origin.file !== NAMED.file && !isHarmless) this.#addFailure(item, origin, result)
+      // An outage says nothing about whether the item is needed.
+      const isExtra = origin.isExtra === true && (origin.optional || !result.code?.startsWith('UPSTREAM_'))
+      if (origin.optional || isHarmless || isExtra) optionalFailures += 1
+      if (origin.file !== NAMED.file && !isHarmless) this.#addFailure(item, { ...origin, isExtra }, result)
     }
     const gaps = [...this.#gaps.values()].sort(
       (a, b) => a.file.localeCompare(b.file, 'en') || (a.line ?? 0) - (b.line ?? 0),
     )
+    const warnings = [...this.#warnings].flatMap(([key, warning]) => (this.#gaps.has(key) ? [] : warning))
     return {
       roots: Array.from(this.#roots, ([path, clients]) => ({ path: path || '.', clients })).slice(0, MAX_LISTED),
       rootCount: this.#roots.size,
       notCovered: gaps.slice(0, MAX_LISTED),
       notCoveredCount: gaps.length,
       optionalFailures,
+      ...(warnings.length > 0 && { warnings: warnings.slice(0, MAX_LISTED) }),
     }
   }
 
-  #addFailure(item: string, { file, line }: Origin, { outcome, reason = outcome, code = '' }: JobResult): void {
+  #addFailure(
+    item: string,
+    { file, line, isExtra }: Origin,
+    { outcome, reason = outcome, code = '' }: JobResult,
+  ): void {
     const remedy = FAILURE_REMEDIES[code] ?? FAILURE_REMEDIES[outcome] ?? RETRY
-    this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy })
+    this.add({ file, line, item, reason: `${item}: ${reason}${code && ` (${code})`}`, remedy, isExtra })
   }
 }

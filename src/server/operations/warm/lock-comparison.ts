@@ -52,12 +52,13 @@ export function explainRejection(
   const { lacking = [], contradicting = [] } = Object.groupBy(locks, (lock) =>
     mayBeOfOtherPlatforms(lock, published) ? 'lacking' : 'contradicting',
   )
-  for (const { file, line } of lacking) {
+  for (const { file, line, isExtra } of lacking) {
     const reason = `${name} is verified, but the lock file has no hash for this platform, so init will reject it there`
     const remedy = `Run "${client} providers lock -platform=${platform}" beside the lock file, with -net-mirror=URL if the origin is unreachable.`
-    work.coverage.add({ file, line, reason, remedy })
+    work.coverage.add({ file, line, reason, remedy, isExtra })
   }
-  const conflict = contradicting.find(({ optional }) => !optional) ?? contradicting[0]
+  const used = contradicting.filter(({ isExtra }) => !isExtra)
+  const conflict = used.find(({ optional }) => !optional) ?? used[0] ?? contradicting[0]
   if (conflict === undefined) return undefined
   const reason = describeRejection({ locks: [conflict], hashes })
   return work.coverage.blame(name, conflict, { outcome: 'failed', reason, code: 'CHECKSUM_MISMATCH' })

@@ -174,8 +174,8 @@ export class ModuleWalk {
       if (outage !== undefined) work.coverage.addOutdated(place, outage)
       if (lfsFile !== undefined && this.#needsLfs) {
         const reason = `${nameOf(repository)} has files in Git LFS, such as ${lfsFile}, which clients fetch from its host`
-        const { file, line } = step.origin
-        work.coverage.add({ file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY })
+        const { file, line, isExtra } = step.origin
+        work.coverage.add({ file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY, isExtra })
       }
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
@@ -223,7 +223,7 @@ export class ModuleWalk {
   }
 
   /** The repository that git gets from this mirror for a source. Reports a source for which git does not use the mirror. */
-  #route(repository: WantedRepository, source: string, { file, line }: Origin): WantedRepository {
+  #route(repository: WantedRepository, source: string, { file, line, isExtra }: Origin): WantedRepository {
     const hosts = this.#parts.repositories?.hosts() ?? {}
     const address = routeGitSource(hosts, source)
     if (address !== undefined) return { ...repository, address }
@@ -234,7 +234,7 @@ export class ModuleWalk {
       const { subfolder, ref } = repository
       const rest = `${subfolder ? `//${subfolder}` : ''}${ref ? `?ref=${ref}` : ''}`
       const remedy = `Write it as ${formatRepositoryAddress(repository.address)}${rest}, or add the start of its URL to git.${host}.aliases and run client-config --git again.`
-      this.#work.coverage.add({ file, line, reason, remedy })
+      this.#work.coverage.add({ file, line, reason, remedy, isExtra })
     }
     return repository
   }

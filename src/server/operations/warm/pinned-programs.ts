@@ -1,24 +1,27 @@
 import { parseVersionFile } from '../../../terraform/protocol/version-files.ts'
-import type { NotCovered } from '../jobs/job.ts'
 import type { WantedItems, WantedProvider } from './wanted-items.ts'
 import { parseWantedVersion } from './wanted-version.ts'
 
 /** Adds the programs that version files among `files` pin. They are best effort, because the configuration works without them. */
-export function addPinnedPrograms(wanted: WantedItems, files: Readonly<Record<string, string>>): WantedItems {
+export function addPinnedPrograms(
+  wanted: WantedItems,
+  files: Readonly<Record<string, string>>,
+  isExtra: boolean,
+): WantedItems {
   const providers: WantedProvider[] = [...wanted.providers]
-  const notCovered: NotCovered[] = [...wanted.notCovered]
+  const notCovered = [...wanted.notCovered]
   for (const [file, content] of Object.entries(files)) {
     for (const { program, line, text, version } of parseVersionFile(file, content)) {
       if (version === undefined) {
         const remedy = `Pin one version, or name it: terramirror warm ${program.name}@VERSION.`
-        notCovered.push({ file, line, reason: `${program.name}: "${text}" is not an exact version`, remedy })
+        notCovered.push({ file, line, reason: `${program.name}: "${text}" is not an exact version`, remedy, isExtra })
         continue
       }
       providers.push({
         address: program.address,
         wanted: parseWantedVersion(version, 'provider'),
         platforms: wanted.platforms,
-        origin: { file, line, optional: true },
+        origin: { file, line, optional: true, isExtra },
       })
     }
   }

@@ -54,10 +54,13 @@ export interface WantedItems {
   /** True if the request names its clients, so that no other needs to be served. */
   readonly namesClients: boolean
   /** What the sender of the request could not read. */
-  readonly notCovered: readonly NotCovered[]
+  readonly notCovered: readonly Gap[]
   /** Applies to everything except `providers`, which have their own. */
   readonly platforms: Platforms
   readonly followModules: boolean
   /** False if the clients leave Git LFS files as pointers. */
   readonly needsLfs: boolean
 }
+
+/** `isExtra` is as in `Origin`. */
+export type Gap = NotCovered & { readonly isExtra?: boolean | undefined }

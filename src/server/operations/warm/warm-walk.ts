@@ -63,7 +63,13 @@ class WarmWalk {
         const reason = `init fails without -upgrade: ${formatReleaseName(lock)} is locked, but the configuration requires ${wanted.text}`
         const remedy =
           'Run init -upgrade to update the lock file, or pass --env TF_CLI_ARGS_init=-upgrade if init always gets that option.'
-        this.#work.coverage.add({ file: lock.file, line: lock.line, reason, remedy })
+        this.#work.coverage.add({
+          file: lock.file,
+          line: lock.line,
+          reason,
+          remedy,
+          isExtra: alike.every(({ lock }) => lock.isExtra),
+        })
       }
     }
   }

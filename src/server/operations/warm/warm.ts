@@ -44,6 +44,8 @@ export interface WarmParts {
   readonly clientView?: () => View | undefined
   /** Says why clients will not see an item, although it is cached. */
   readonly findHiding?: (name: string, how: { asksOrigin: boolean }) => Promise<string | undefined>
+  /** As in `ServerOptions`. */
+  readonly impliesPrograms?: boolean | undefined
   readonly sources: Sources
   readonly now: () => number
   readonly log: Log
@@ -119,9 +121,9 @@ export class Warm {
   }
 
   async #parse(request: WarmRequest, signal: AbortSignal): Promise<WantedItems> {
-    const { defaultOrigin, view } = this.#parts
+    const { defaultOrigin, view, impliesPrograms = false } = this.#parts
     const wanted = await parseWarmRequest(request, defaultOrigin, signal)
-    return view.servesPrograms?.() ? addPinnedPrograms(wanted, request.configuration) : wanted
+    return view.servesPrograms?.() ? addPinnedPrograms(wanted, request.configuration, impliesPrograms) : wanted
   }
 
   #walk(wanted: WantedItems, work: WarmWork): Promise<void> {

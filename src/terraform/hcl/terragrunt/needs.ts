@@ -39,7 +39,12 @@ export async function readUnit(unit: Directory, reading: Reading, generated?: Ge
   const included = own.includes.map((block) =>
     orUnknown('the include block', at(own, block.line), reading, () => {
       const { path } = own.included(block)
-      if (kindOfFile(posix.basename(path)) === 'terragruntUnit') reading.needs.called.add(parentOf(path))
+      if (kindOfFile(posix.basename(path)) === 'terragruntUnit') {
+        const parent = parentOf(path)
+        reading.needs.called.add(parent)
+        if (tree.absolute(unit.path).startsWith(posix.join(tree.absolute(parent), '/')))
+          reading.needs.parents.add(parent)
+      }
       return own.layersOf(block)
     }),
   )
