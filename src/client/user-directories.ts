@@ -1,9 +1,14 @@
+import { lstatSync, statSync } from 'node:fs'
 import { homedir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { attempt, MirrorError } from '../base/errors.ts'
 import { parseSize } from '../config/units.ts'
+import { isPrivateDirectory, isWritableByOthers } from './directory-permissions.ts'
 
 const DEFAULT_CACHE_BYTES = 10_000_000_000
+
+/** A process keeps its choice, so that the directory that it uses is the one that it has checked. */
+const chosenCaches = new Map<string, string>()
 
 /** The root directory for a user without a home, such as a container's arbitrary user ID. */
 export function findHome(): string {
@@ -11,7 +16,26 @@ export function findHome(): string {
 }
 
 /** Where the built-in mirror and the unpacked providers of this user are. It may not exist yet. */
-export function findCacheDirectory(env = process.env): string {
+export function findCacheDirectory(): string {
+  const configured = findConfiguredCache()
+  const chosen = chosenCaches.get(configured) ?? choosePrivateDirectory(configured)
+  chosenCaches.set(configured, chosen)
+  return chosen
+}
+
+/** On a volume that others can write to, the first of `user-UID`, `user-UID-2` and so on that is private or unused. */
+function choosePrivateDirectory(volume: string): string {
+  const [user, facts] = [process.geteuid?.(), attempt(() => statSync(volume))]
+  if (user === undefined || !facts?.isDirectory() || !isWritableByOthers(facts)) return volume
+  for (let number = 1; ; number++) {
+    const directory = join(volume, number === 1 ? `user-${user}` : `user-${user}-${number}`)
+    const found = attempt(() => lstatSync(directory))
+    if (found === undefined || isPrivateDirectory(found)) return directory
+  }
+}
+
+/** The cache directory as the environment names it. Other users may be able to write to it. */
+export function findConfiguredCache(env = process.env): string {
   if (env.TERRAMIRROR_CACHE_DIR) return resolve(env.TERRAMIRROR_CACHE_DIR)
   const system = process.platform === 'darwin' ? join(findHome(), 'Library', 'Caches') : join(findHome(), '.cache')
   return resolve(env.XDG_CACHE_HOME || env.LOCALAPPDATA || system, 'terramirror')

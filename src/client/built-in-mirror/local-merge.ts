@@ -44,6 +44,12 @@ export async function mergeDataDirectory(from: string, to: string): Promise<bool
   return true
 }
 
+/** As `mergeDataDirectory`, for a new directory that replaces `from`, and so also gets its sets of pins. */
+export async function adoptDataDirectory(from: string, to: string): Promise<void> {
+  if (!(await mergeDataDirectory(from, to))) throw new Error(`${from} has the format of another version`)
+  await unlessMissing(cp(join(from, 'state', 'records'), join(to, 'state', 'records'), { recursive: true }), undefined)
+}
+
 async function addDirectory(merge: Merge, path: string): Promise<void> {
   const entries = await unlessMissing(readdir(join(merge.from, path), { withFileTypes: true }), [])
   const isRelease = path.startsWith('records') && entries.some(({ name }) => name === 'release.json')

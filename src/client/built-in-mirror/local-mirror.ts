@@ -2,13 +2,13 @@ import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
 import { once } from 'node:events'
 import { existsSync, readdirSync, rmSync } from 'node:fs'
-import { access, constants, mkdir, open, readdir, readFile, rm, rmdir, stat } from 'node:fs/promises'
+import { access, constants, mkdir, open, readdir, readFile, rm, rmdir } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { isMirrorError, MirrorError } from '../../base/errors.ts'
-import { errnoOf, storageError } from '../../base/files/storage-error.ts'
+import { MirrorError } from '../../base/errors.ts'
+import { errnoOf } from '../../base/files/storage-error.ts'
+import { createCacheDirectory, explainCacheError } from '../cache-directory.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
-import { isWritableByOthers } from '../directory-permissions.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findCacheDirectory } from '../user-directories.ts'
 import {
@@ -96,28 +96,6 @@ export async function stopLocalMirror(): Promise<void> {
   })
 }
 
-/**
- * Creates the cache directory for this user alone. Whoever can write there decides which programs Terraform runs.
- * @throws MirrorError `CONFIGURATION` if it cannot be created, or if other users can write to it; `STORAGE_FULL`
- */
-export async function createCacheDirectory(): Promise<string> {
-  const cache = findCacheDirectory()
-  const facts = await mkdir(cache, { recursive: true, mode: 0o700 })
-    .then(() => stat(cache))
-    .catch((error: unknown) => Promise.reject(explainCacheError(error)))
-  const user = process.geteuid?.()
-  if (user === undefined) return cache
-  if (facts.uid !== 0 && facts.uid !== user) {
-    const message = `the cache directory ${cache} belongs to another user; set TERRAMIRROR_CACHE_DIR to one of your own`
-    throw new MirrorError('CONFIGURATION', message, {})
-  }
-  if (!(await isWritableByOthers(facts))) return cache
-  const problem = `other users can write to the cache directory ${cache}, so they could replace your providers`
-  const fix = `Set TERRAMIRROR_CACHE_DIR to a new subdirectory, such as ${join(cache, `user-${user}`)}`
-  const other = facts.uid === user ? `, or run "chmod go-w ${cache}" if you trust its content` : ''
-  throw new MirrorError('CONFIGURATION', `${problem}. ${fix}${other}`, {})
-}
-
 function endpointOf({ url, ca, token }: LocalMirror): MirrorEndpoint {
   return { url: new URL(url), ca: [ca], getToken: async () => token }
 }
@@ -141,14 +119,6 @@ async function withCache<T>(ifLate: string, use: (signal: AbortSignal) => Promis
     const message = `the built-in mirror ${ifLate}; "terramirror local status" lists its processes and their logs`
     throw new MirrorError('UPSTREAM_TIMEOUT', message, {}, error)
   }
-}
-
-function explainCacheError(error: unknown): MirrorError {
-  const cache = findCacheDirectory()
-  const converted = storageError('use the cache directory', cache, error)
-  if (isMirrorError(error) || converted.is('STORAGE_FULL')) return converted
-  const message = `${converted.message} Set TERRAMIRROR_CACHE_DIR to a directory that you can write to.`
-  return new MirrorError('CONFIGURATION', message, {}, error)
 }
 
 /** Only the holder of this lock starts or stops the main instance. */

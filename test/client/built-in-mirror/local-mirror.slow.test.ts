@@ -26,6 +26,7 @@ const EVERYTHING = {
 }
 const WIDGET = { 'main.tf': requireProviders({ widget: '1.0.0' }) }
 const GADGET = { 'main.tf': requireProviders({ gadget: '1.0.0' }) }
+const PRIVATE = `user-${process.geteuid?.()}`
 const OTHER_PROXY = { NO_PROXY: '.corp.example' }
 /** It has the same host name, and all its processes end with its command. */
 const CONTAINER = ['unshare', '--pid', '--kill-child', '--mount-proc']
@@ -189,22 +190,68 @@ describe.runIf(hasPrograms('terraform', 'git'))('the built-in mirror', () => {
     expect(await readdir(join(laptop.cache, 'mirror'))).toEqual(['lock'])
   })
 
-  test('rejects a cache that others can write to, and names the variable for one that it cannot write to', async () => {
+  test('keeps the items and pins of a cache that others can write to, in a private subdirectory', async () => {
+    await using laptop = await configured()
+    await laptop.terramirror(['warm', '--local', `${HOST}/acme/gadget@1.0.0`, '--pin', 'base'])
+    await laptop.terramirror(['local', 'stop'])
+    await chmod(laptop.cache, 0o777)
+    const list = await laptop.terramirror(['list', '--local'])
+    await laptop.terramirror(['local', 'stop'])
+    expect(list.stdout, list.stderr).toMatch(/gadget.*base/)
+    expect((await stat(join(laptop.cache, PRIVATE))).mode & 0o777).toBe(0o700)
+  })
+
+  test.each([
+    ['is empty', 'true', PRIVATE, false],
+    ['has data that others could have changed', 'mkdir -m 777 mirror; echo 99 > mirror/format', PRIVATE, true],
+    ['has a subdirectory that is no longer private', `mkdir -m 777 ${PRIVATE}`, `${PRIVATE}-2`, true],
+    ['has a link in place of the subdirectory', `ln -s "$HOME" ${PRIVATE}`, `${PRIVATE}-2`, true],
+  ])('prepares providers on a shared volume that %s', async (_, setup, directory, warns) => {
+    await using laptop = await configured()
+    await mkdir(laptop.cache, { recursive: true })
+    await finish(laptop.start(['sh', '-c', `chmod 777 .; ${setup}`], { cwd: laptop.cache }))
+    const run = await laptop.exec(init, { cwd: await laptop.project(GADGET) })
+    await laptop.terramirror(['local', 'stop'])
+    expect(run.summary).toContain('1 provider prepared')
+    expect(run.stderr.includes('is not used, because other users')).toBe(warns)
+    expect(await readdir(join(laptop.cache, directory))).toContain('mirror')
+  })
+
+  test.runIf(runsAsRoot())('uses a private subdirectory of a volume that a group can write to', async () => {
+    await using laptop = await Laptop.create()
+    await mkdir(laptop.cache, { recursive: true })
+    await chown(laptop.cache, 0, 2000)
+    await chmod(laptop.cache, 0o2775)
+    expect((await laptop.exec(['true'])).code).toBe(0)
+    await laptop.terramirror(['local', 'stop'])
+    expect(await readdir(laptop.cache)).toEqual([PRIVATE])
+  })
+
+  test('warm --strict fails over a program only if it is named or configured', async () => {
+    await using laptop = await configured()
+    // The laptop's proxy is closed, so the exact version cannot be fetched.
+    const cwd = await laptop.project({ ...GADGET, '.terraform-version': 'latest:^1.9', '.opentofu-version': '1.8.0' })
+    const warm = (...args: string[]) => laptop.terramirror(['warm', '.', '--local', '--strict', ...args], { cwd })
+    const warned = { code: 0, stdout: expect.stringMatching(/warnings.*not an exact version.*tofu 1\.8\.0/s) }
+    expect(await warm()).toMatchObject(warned)
+    expect(await warm('--dry-run')).toMatchObject(warned)
+    expect((await warm('tofu@1.8.0')).code).toBe(1)
+    await laptop.configureBuiltIn(stage.origin, { programs: {} })
+    expect((await warm()).code).toBe(1)
+  })
+
+  test('names the variable for a cache that it cannot use', async () => {
     await using laptop = await Laptop.create()
     const rejected = (text: string) => ({ stderr: expect.stringMatching(new RegExp(`${text}.*TERRAMIRROR_CACHE_DIR`)) })
     await mkdir(laptop.cache, { recursive: true })
-    await chmod(laptop.cache, 0o2777)
-    expect(await laptop.exec(['true'])).toMatchObject(rejected('other users can write'))
-    const below = { TERRAMIRROR_CACHE_DIR: join(laptop.cache, 'own') }
-    expect((await laptop.exec(['true'], { env: below })).code).toBe(0)
-    await laptop.terramirror(['local', 'stop'], { env: below })
     expect(await laptop.exec(['true'], { env: { HOME: '/dev/null' } })).toMatchObject(rejected('ENOTDIR'))
     if (!runsAsRoot() || !hasContainers) return
     await chmod(laptop.cache, 0o775)
     const command = readOnly(laptop.cache, [...PROGRAM, 'exec', '--', 'true'])
     expect(await finish(laptop.start(command))).toMatchObject(rejected('EROFS'))
-    await chown(laptop.cache, 0, 2000)
-    expect(await laptop.exec(['true'])).toMatchObject(rejected('other users can write'))
+    await chown(laptop.cache, 2000, 2000)
+    await chmod(laptop.cache, 0o755)
+    expect(await laptop.exec(['true'])).toMatchObject(rejected('belongs to another user'))
   })
 
   test("keeps none of its first caller's file descriptors and secrets, and is shared despite unrelated variables", async () => {
