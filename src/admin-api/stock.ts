@@ -14,6 +14,7 @@ export const StatisticsQuery = z.strictObject({ scope })
 export const PackageQuery = pageQuery.extend({
   scope,
   published: z.enum(['true', 'false']).optional().describe('Also list what in-house origins have beyond the cache.'),
+  details: z.enum(['true', 'false']).optional().describe('With `published`: read those items, for their digests.'),
   origin: z.string().max(300).optional(),
   namespace: z.string().max(128).optional(),
   type: z.string().max(128).optional(),
@@ -95,12 +96,26 @@ const uncached = z.object({
   hits: z.int(),
   pins: usage.pins,
 })
-const UncachedPackage = uncached.extend({ type: z.string(), platform: z.string() })
+const UncachedPackage = uncached.extend({
+  type: z.string(),
+  platform: z.string(),
+  ...CachedPackage.pick({
+    filename: true,
+    digest: true,
+    hashes: true,
+    authentication: true,
+    archiveUrl: true,
+  }).partial().shape,
+})
 export type UncachedPackage = z.infer<typeof UncachedPackage>
-const UncachedModule = uncached.extend({ name: z.string(), targetSystem: z.string() })
+const UncachedModule = uncached.extend({
+  name: z.string(),
+  targetSystem: z.string(),
+  ...CachedModule.pick({ digest: true, source: true, revision: true, calls: true }).partial().shape,
+})
 export type UncachedModule = z.infer<typeof UncachedModule>
 
-/** Only with `published=true`: an item of an in-house origin that is not cached. */
+/** Only with `published=true`: an item of an in-house origin that is not cached. `details` adds its optional keys. */
 export type UncachedItem = UncachedPackage | UncachedModule
 
 /** `GET /repositories`; `address` names one repository, as `git::https://github.com/acme/net`. */

@@ -22,6 +22,7 @@ export async function* pagesWithPublished<Cached extends Named, Uncached extends
   client: AdminClient,
   request: { path: readonly string[]; query: Query; schema: z.ZodType<PublishedPage<Cached, Uncached>> },
 ): AsyncGenerator<Page<Cached | Uncached>> {
+  const { details, ...query } = request.query
   const warned = new Set<string>()
   const pages = client.pages({ ...request, query: { ...request.query, published: 'true' } })
   try {
@@ -33,21 +34,29 @@ export async function* pagesWithPublished<Cached extends Named, Uncached extends
       yield { ...page, items: uncached.length === 0 ? items : items.sort((a, b) => (a.item < b.item ? -1 : 1)) }
     }
   } catch (error) {
-    // An older mirror lists only its cache.
-    if (!(error instanceof TooOld) || !error.unknown.includes('query.published')) throw error
-    yield* client.pages(request)
+    if (!(error instanceof TooOld)) throw error
+    // An older mirror lists only its cache, or has no details for the rest.
+    if (error.unknown.includes('query.published')) yield* client.pages({ ...request, query })
+    else if (details !== undefined) yield* pagesWithPublished(client, { ...request, query })
+    else throw error
   }
+}
+
+/** A row for `--json`. Scripts expect the same keys and types in all rows, so an uncached one gets dates too. */
+export function toJsonRow(row: CachedItems['items'][number]): object {
+  if (row.cachedAt !== null) return row
+  return { ...row, firstSeenAt: row.publishedAt, cachedAt: row.publishedAt, uncached: true }
 }
 
 /** Requests everything that the mirror has cached of an item, or with `published` also at an in-house origin. @throws CommandError */
 export async function findCached(
   client: AdminClient,
   { kind, origin, path, version, platform }: Item,
-  { scope, published }: { scope?: 'fleet' | undefined; published?: boolean } = {},
+  { scope, published, details }: { scope?: 'fleet' | undefined; published?: boolean; details?: boolean } = {},
 ): Promise<CachedItems> {
   const segments = SYNTAX[kind].segments.map((name, index) => [name, [origin, ...path][index]])
   const list = async (filter: Query): Promise<CachedItems> => {
-    const query = { ...Object.fromEntries(segments), scope, ...filter, limit: 500 }
+    const query = { ...Object.fromEntries(segments), scope, ...(details && { details: 'true' }), ...filter, limit: 500 }
     const request = { path: [COLLECTIONS[kind]], query, schema: ItemPage }
     const pages = await Array.fromAsync<Page<CachedItems['items'][number]>>(
       published ? pagesWithPublished(client, request) : client.pages(request),

@@ -11,6 +11,8 @@ export interface PageOptions<Item> {
   readonly columns: readonly Column<Item>[]
   /** Told on standard error where there is nothing. */
   readonly empty: string
+  /** Converts an item for the JSON document. */
+  readonly toJson?: (item: Item) => unknown
   /** More keys for the JSON document. */
   readonly extra?: object
 }
@@ -20,12 +22,12 @@ export interface PageOptions<Item> {
  * @throws CommandError as `print`, and what the pages throw
  */
 export async function printPages<Item>(pages: AsyncIterable<Page<Item>>, options: PageOptions<Item>): Promise<void> {
-  const { json, all, columns, empty, extra } = options
+  const { json, all, columns, empty, extra, toJson = (item) => item } = options
   const table = new Table(columns)
   let count = 0
   let next: string | null = null
   for await (const page of pages) {
-    await (json ? printRaw(formatItems(page.items, count === 0)) : print(table.format(page.items)))
+    await (json ? printRaw(formatItems(page.items.map(toJson), count === 0)) : print(table.format(page.items)))
     if (count === 0 && page.replica !== undefined)
       note(`this is replica ${page.replica}; the bucket may have more, which --fleet lists`)
     if (count === 0) noteIndexAge(page.indexedAt)

@@ -18,7 +18,7 @@ import type { Column } from '../../command-line/terminal/table.ts'
 import { findProgramAt } from '../../terraform/protocol/programs.ts'
 import type { AdminClient } from '../api/client.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
-import { pagesWithPublished } from '../cached-items.ts'
+import { pagesWithPublished, toJsonRow } from '../cached-items.ts'
 import { printPages } from '../pages.ts'
 import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
 
@@ -116,6 +116,7 @@ async function list(command: Command, text: string | undefined, options: Options
     type,
     name,
     cursor,
+    ...(json && !options.repositories && { details: 'true' }),
     limit: all ? MAX_LIMIT : limit,
   }
   if (options.repositories) {
@@ -123,10 +124,16 @@ async function list(command: Command, text: string | undefined, options: Options
     await printPages(pages, { json, all, columns: repositoryColumns, empty: 'no such repository is cached' })
   } else if (modules) {
     const pages = pagesWithPublished(client, { path: ['modules'], query, schema: ModulePage })
-    await printPages(pages, { json, all, columns: moduleColumns, empty: 'no such module is cached' })
+    await printPages(pages, { json, all, columns: moduleColumns, toJson: toJsonRow, empty: 'no such module is cached' })
   } else {
     const pages = pagesWithPublished(client, { path: ['packages'], query, schema: PackagePage })
-    await printPages(pages, { json, all, columns: packageColumns, empty: 'no such package is cached' })
+    await printPages(pages, {
+      json,
+      all,
+      columns: packageColumns,
+      toJson: toJsonRow,
+      empty: 'no such package is cached',
+    })
     if (!json) await noteOtherKinds(client, options)
   }
 }

@@ -5,14 +5,17 @@ import { COLLECTIONS } from '../../admin-api/stock.ts'
 import { pluralize } from '../../base/plural.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
 import { assertCanAsk, confirm } from '../../command-line/terminal/confirmation.ts'
-import { print, printJson } from '../../command-line/terminal/output.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { type CachedItems, findCached, nothingCached, soleOrigin } from '../cached-items.ts'
 import { formatItem, type Item, parseItem } from '../item.ts'
 import { findCachedRepository, parseWholeRepository } from '../repository.ts'
+import { isListedUncached } from '../uncached-items.ts'
 
 /** A purge of thousands of files takes its time. */
 const LIMIT_MS = 600_000
+
+const NOTHING: PurgeResult = { removed: [], pinned: [], bytes: 0 }
 
 const NOTES = `
 Pinned items are kept, and the command then exits with 1.`
@@ -55,7 +58,15 @@ async function purge(command: Command, words: readonly string[], options: Option
   const client = await openAdminClient(command, options)
   const path = await choosePath(item, options, () => findCached(client, item))
   const query = { forget: String(forget) }
-  const result = await client.request({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
+  const result = await client
+    .request({ method: 'DELETE', path, query, schema: PurgeResult, limitMs: LIMIT_MS })
+    .catch(async (error: unknown) => {
+      if (!(await isListedUncached(client, item, error))) throw error
+    })
+  if (result === undefined) {
+    note(`${formatItem(item)} is not cached. Its in-house origin still serves it; terramirror unpublish deletes it`)
+    return await (json ? printJson(NOTHING) : print(formatResult(NOTHING)))
+  }
   await (json ? printJson(result) : print(formatResult(result)))
   // With --forget there may have been evidence alone, which is not counted.
   if (!forget && result.removed.length + result.pinned.length === 0) throw nothingCached(item)

@@ -6,6 +6,7 @@ import { isRepositoryName } from '../../terraform/protocol/repository-address.ts
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatItem, parseItem } from '../item.ts'
 import { parseRepository } from '../repository.ts'
+import { withCachedCopy } from '../uncached-items.ts'
 
 /** Origins may be slow, and all retries are within it. */
 const LIMIT_MS = 300_000
@@ -41,15 +42,17 @@ async function refresh(command: Command, words: readonly string[], options: Opti
   if (accept && version === undefined) throw wrongUse('--accept is for one version; name it')
   const body = { address, ...(version === undefined ? {} : { version }), accept }
   const client = await openAdminClient(command, options)
-  const result = await client.request({
-    method: 'POST',
-    path: ['refresh'],
-    body,
-    schema: RefreshResult,
-    // For a moved tag, the message of the refusal has both commits.
-    ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
-    limitMs: LIMIT_MS,
-  })
+  const send = () =>
+    client.request({
+      method: 'POST',
+      path: ['refresh'],
+      body,
+      schema: RefreshResult,
+      // For a moved tag, the message of the refusal has both commits.
+      ...(isRepositoryName(address) && !json ? {} : { alsoStatus: 409 }),
+      limitMs: LIMIT_MS,
+    })
+  const result = await withCachedCopy(client, words, send)
   await (json ? printJson(result) : print(formatResult(result)))
   if (result.outcome === 'changed') process.exitCode = 1
 }

@@ -7,7 +7,7 @@ import { type Fact, formatFacts } from '../../command-line/terminal/facts.ts'
 import { print, printJson } from '../../command-line/terminal/output.ts'
 import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/options.ts'
 import { formatAuthentication } from '../authentication-text.ts'
-import { findCached, nothingCached } from '../cached-items.ts'
+import { findCached, nothingCached, toJsonRow } from '../cached-items.ts'
 import { formatItem, parseItem } from '../item.ts'
 import { findCachedRepository, parseWholeRepository } from '../repository.ts'
 import { type FleetOption, fleetOption, scopeOf } from './fleet-option.ts'
@@ -33,12 +33,16 @@ async function show(command: Command, words: readonly string[], options: AdminOp
   if (repository !== undefined) return await showRepository(command, repository, options)
   const item = parseItem(words)
   const client = await openAdminClient(command, options)
-  const { items, replica } = await findCached(client, item, { scope: scopeOf(options), published: true })
+  const { items, replica } = await findCached(client, item, {
+    scope: scopeOf(options),
+    published: true,
+    details: options.json,
+  })
   if (items.length === 0) {
     if (replica !== undefined) throw nothingCached(item, replica)
     throw new CommandError(`nothing is cached for ${formatItem(item)}; terramirror explain has the details`)
   }
-  if (options.json) return printJson({ items, next: null })
+  if (options.json) return printJson({ items: items.map(toJsonRow), next: null })
   const texts = items.map((each) =>
     each.cachedAt === null ? formatUncached(each) : 'platform' in each ? formatPackage(each) : formatModule(each),
   )

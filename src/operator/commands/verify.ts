@@ -5,6 +5,7 @@ import { type AdminOptions, addAdminOptions, openAdminClient } from '../api/opti
 import { findPrefix } from '../cached-items.ts'
 import { printResult, printStarted } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
+import { withCachedCopy } from '../uncached-items.ts'
 
 const EXAMPLES = [
   'terramirror verify                                   everything cached',
@@ -39,7 +40,9 @@ async function verify(command: Command, words: readonly string[], options: Optio
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words)
   const body = { prefix, repair, ...(rate === undefined ? {} : { rate }) }
-  const job = await client.request({ method: 'POST', path: ['verify'], body, schema: Job })
+  const job = await withCachedCopy(client, words, () =>
+    client.request({ method: 'POST', path: ['verify'], body, schema: Job }),
+  )
   if (detach) return printStarted(job, options)
   process.exitCode = await printResult(await watchJob(client, job.id, { quiet, onInterrupt: 'cancel' }), options)
 }

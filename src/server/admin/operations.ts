@@ -18,7 +18,6 @@ import type {
   FleetStatistics,
   OriginState,
   Statistics,
-  UncachedItem,
 } from '../../admin-api/stock.ts'
 import type { ImportedItem } from '../../admin-api/transfer.ts'
 import type { WantedItem } from '../../admin-api/wanted.ts'
@@ -28,6 +27,7 @@ import type { RepositoryAddress } from '../../terraform/protocol/repository-addr
 import type { ListPage } from '../cache/list-page.ts'
 import type { Activity } from '../operations/activity/activity.ts'
 import type { Rows } from '../operations/kinds/kind.ts'
+import type { PublishedPage } from '../operations/published.ts'
 import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
 import type { FleetPage, StockQuery } from '../operations/stock.ts'
 import type { ExportSelection, PreparedExport } from '../operations/transfer/export.ts'
@@ -81,8 +81,8 @@ export interface Operations {
   /** Adds what in-house origins have beyond the cache to a page of `stock` or `fleet`. */
   readonly withPublished: <Row extends { readonly item: string }>(
     page: ListPage<Row>,
-    query: StockQuery & { readonly kind: ItemKind },
-  ) => Promise<ListPage<Row> & { readonly uncached: readonly UncachedItem[]; readonly warnings: readonly string[] }>
+    query: StockQuery & { readonly kind: ItemKind; readonly details: boolean },
+  ) => Promise<PublishedPage<Row>>
   readonly repositories: {
     list(query: RepositoryQuery): Promise<ListPage<Fixed<CachedRepository>>>
     /** @throws MirrorError `ITEM_NOT_FOUND` */

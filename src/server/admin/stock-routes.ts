@@ -100,7 +100,9 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
     const shared = await fleetFor(query)?.list(kind, selection, signal)
     const cached: ListPage<{ item: string }> =
       shared ?? (await parts.stock[kind === 'provider' ? 'listPackages' : 'listModules'](selection, signal))
-    const all = query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind }) : undefined
+    const details = query.details === 'true'
+    const all =
+      query.published === 'true' ? await parts.withPublished(cached, { ...selection, kind, details }) : undefined
     return {
       ...pageOf(all ?? cached),
       ...(shared === undefined ? scope : { indexedAt: shared.indexedAt }),
@@ -136,7 +138,14 @@ export function createStockRoutes(parts: Parts): OpenAPIHono<AdminEnv> {
 }
 
 /** Without what was not requested. */
-function queryOf({ scope: _scope, published: _published, cursor, limit, ...filters }: ListQuery): StockQuery {
+function queryOf({
+  scope: _scope,
+  published: _published,
+  details: _details,
+  cursor,
+  limit,
+  ...filters
+}: ListQuery): StockQuery {
   const given = Object.entries(filters).filter(([, value]) => value !== undefined)
   return { ...pageRequest({ cursor, limit }), ...Object.fromEntries(given) }
 }

@@ -21,6 +21,10 @@ export interface Published {
   readonly warnings: readonly string[]
 }
 
+/** A page of cached rows, with the in-house items that are not cached. */
+export type PublishedPage<Row> = ListPage<Row> &
+  Pick<Published, 'warnings'> & { readonly uncached: readonly UncachedItem[] }
+
 /** Never rejects. Without `isCurrent`, the result may be a few seconds old. */
 export type ListPublished = (options: { readonly waitMs: number; readonly isCurrent?: boolean }) => Promise<Published>
 

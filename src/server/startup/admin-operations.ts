@@ -4,6 +4,7 @@ import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { Operations } from '../admin/operations.ts'
 import { createPublish } from '../in-house/publishing.ts'
+import { addDetails } from '../in-house/uncached-details.ts'
 import { createUnpublishing } from '../in-house/unpublishing.ts'
 import { Activity } from '../operations/activity/activity.ts'
 import { ActivityJournal } from '../operations/activity/activity-journal.ts'
@@ -114,9 +115,10 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       listPackages: (...query) => stock.list('provider', ...query),
       listModules: (...query) => stock.list('module', ...query),
     },
-    async withPublished(page, query) {
+    async withPublished(page, { details, ...query }) {
       const { items: published, warnings } = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
-      return { ...pageWithPublished(page, query, { published, pinsOf }), warnings }
+      const all = { ...pageWithPublished(page, query, { published, pinsOf }), warnings }
+      return details ? await addDetails(all, mirror) : all
     },
     repositories,
     statistics: { read: async () => ({ ...(await statistics.read()), reload: lastReload() }) },

@@ -116,7 +116,10 @@ describe('terramirror show', () => {
     }
     const query = { published: 'true', namespace: 'hashicorp', type: 'aws', version: '5.100.0', limit: '500' }
     expect(json(await run('show', 'hashicorp/aws 5.100.0', '--json')).items).toEqual([cachedPackage()])
-    expect(api.seen.map((request) => request.query)).toEqual([{ ...query, platform: 'linux_amd64' }, query])
+    expect(api.seen.map((request) => request.query)).toEqual([
+      { ...query, platform: 'linux_amd64' },
+      { ...query, details: 'true' },
+    ])
   })
 
   test('tells what a module calls, and what of it is not mirrored', async () => {

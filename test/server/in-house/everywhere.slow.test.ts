@@ -2,6 +2,7 @@ import { rm, symlink, utimes } from 'node:fs/promises'
 import { join } from 'node:path'
 import { describe, expect, test } from 'vitest'
 import { askAdmin } from '../../fixtures/admin-client.ts'
+import { operate as run } from '../../fixtures/git-stage.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { createOriginKey } from '../../fixtures/origin/origin-key.ts'
 import { useEngine } from '../fleet/fleet.suite.ts'
@@ -9,6 +10,7 @@ import { MARKUP, visit } from '../ui/visit.ts'
 import {
   directoryWith,
   HOST,
+  inHouse,
   moduleFiles,
   NETWORK,
   NO_ORIGIN,
@@ -29,6 +31,12 @@ const FILES = {
   'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${TOOL}" }\n  }\n}
 variable "cidr" {\n  type = string\n  description = "${MARKUP}"\n}
 output "id" {\n  value = 1\n  description = "Of the network"\n}\n`,
+}
+
+async function listRows(mirror: TestMirror): Promise<Record<string, unknown>[]> {
+  const list = async (...args: string[]) =>
+    JSON.parse((await run(mirror, 'list', '--all', '--json', ...args)).stdout).items
+  return [...(await list()), ...(await list('--modules'))]
 }
 
 /** Publishes two versions of a module and a provider, beside one that was copied, and looks for them everywhere. */
@@ -54,6 +62,8 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   ])
   expect(await operate(mirror, 'list', 'arm64')).toMatch(/^0 .*darwin_arm64 .* no .*linux_arm64/s)
   expect(await operate(mirror, 'show', 'team/network/aws', '1.1.0')).toMatch(/^0 .*published/s)
+  const beforeCaching = await listRows(mirror)
+  expect(beforeCaching.filter(({ uncached }) => uncached)).toHaveLength(5)
 
   expect((await visit(mirror, '/browse/modules?q=network')).text).toContain('1.1.0 3 versions')
   const { text, html } = await visit(mirror, `/browse/modules/${NETWORK}`)
@@ -69,6 +79,14 @@ async function expectEverywhere(publisher: TestMirror, mirror: TestMirror, direc
   await write(directory, { [`${MODULES}/0.8.0.zip`]: zipOf({ 'notes.txt': 'not a module' }) })
   const file = join(await directoryWith(), 'all.tar')
   expect(await operate(mirror, 'export', file)).toMatch(/^0 exported 6 items.*0\.8\.0 is left out: .*no \.tf/s)
+  // The export has cached them all. A module's size changes when it is packed, and an h1: hash may follow.
+  const dates = { cachedAt: expect.any(String), firstSeenAt: expect.any(String) }
+  expect(beforeCaching).toMatchObject(
+    (await listRows(mirror)).map(({ size: _size, hashes: _hashes, hits: _hits, lastUsedAt: _used, ...row }) => ({
+      ...row,
+      ...dates,
+    })),
+  )
   await using sealed = await startMirror({ origin: NO_ORIGIN, config: { mode: 'sealed', origins: { [HOST]: {} } } })
   expect(await operate(sealed, 'import', file)).toMatch(/^0 /)
   expect(await moduleFiles(sealed, '0.9.0')).toEqual({ 'main.tf': '# copied' })
@@ -96,6 +114,29 @@ test('list, show, the catalog and export have what was published, copied or evic
     .poll(() => operate(mirror, 'list', '--modules'), { timeout: 30_000 })
     .toMatch(/^0 .*1\.1\.0.*could not be listed/s)
 }, 90_000)
+
+test.each([['purge', '--yes'], ['verify'], ['refresh'], ['show']])(
+  '%s accepts every row of list, and no other version',
+  async (...command) => {
+    const directory = await directoryWith({ [`${MODULES}/1.0.0.zip`]: zipOf(FILES) })
+    await write(join(directory, TOOL), await release('1.0.0', { platforms: ['darwin_arm64'] }))
+    await using mirror = await serve(directory)
+    for (const item of [`${NETWORK} 1.0.0`, `${TOOL} 1.0.0`]) {
+      expect(await operate(mirror, ...command, item, '--json')).toMatch(/^0 \{(?!.*"cachedAt": ?null)/s)
+      expect(await operate(mirror, ...command, item.replace('1.0.0', '2.0.0'))).toMatch(/^1 /)
+    }
+  },
+)
+
+test('list --json names a version that it cannot read, and continues a page that takes too long', async () => {
+  const good = Object.fromEntries(['1.0.0', '1.1.0', '1.2.0'].map((name) => [`${MODULES}/${name}.zip`, zipOf(FILES)]))
+  const directory = await directoryWith({ ...good, [`${MODULES}/0.8.0.zip`]: zipOf({ 'notes.txt': '' }) })
+  let time = Date.now()
+  await using mirror = await startMirror({ ...inHouse(directory), now: () => (time += 60_000) })
+  await moduleFiles(mirror, '1.1.0')
+  expect(await operate(mirror, 'list', '--modules', '--json')).toMatch(/^0 .*"next":".*0\.8\.0 is left out/s)
+  expect((await listRows(mirror)).map(({ version }) => version)).toEqual(['1.0.0', '1.1.0', '1.2.0'])
+})
 
 describe('a fleet', () => {
   const openFleet = useEngine('memory')

@@ -24,7 +24,7 @@ const PIECE_BYTES = 64 * 1024
  */
 export async function packModule(
   tree: Pick<ModuleTree, 'files'>,
-  blob: IncomingBlob,
+  blob: Pick<IncomingBlob, 'append'>,
   signal: AbortSignal,
 ): Promise<PackingResult> {
   const tar = createPack()

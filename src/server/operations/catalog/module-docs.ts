@@ -19,7 +19,7 @@ import type { ModuleCalls } from '../../mirror/modules/module-calls.ts'
 import type { ModuleCallsReader } from '../../mirror/modules/module-calls-reader.ts'
 import type { ModuleState } from '../../mirror/modules/module-record.ts'
 import type { BlobStore } from '../../store/blob-store.ts'
-import type { ModuleUpstream } from '../../upstream/module-upstream.ts'
+import type { ModuleTree, ModuleUpstream } from '../../upstream/module-upstream.ts'
 
 /** Characters. */
 const MAX_README_LENGTH = 250_000
@@ -94,11 +94,15 @@ export function createModuleDocsReader({ cachedModules, blobs, calls, upstreamFo
   }
 }
 
-/** With the limits of `readConfigurationFiles`. */
 async function readAtOrigin(id: ModuleId, upstream: ModuleUpstream | undefined, signal: AbortSignal): Promise<Texts> {
   if (upstream === undefined) throw new UnreadableArchive('its origin is no longer configured')
   const request = { signal, hops: [] }
   await using tree = await upstream.open(await upstream.locate(id.address, id.version, request), request)
+  return await readTexts(tree, signal)
+}
+
+/** The configuration files and the README, with the limits of `readConfigurationFiles`. */
+export async function readTexts(tree: ModuleTree, signal: AbortSignal): Promise<Texts> {
   const texts: Texts = new Map()
   let total = 0
   for (const [path, { size, read }] of tree.files) {

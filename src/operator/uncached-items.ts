@@ -1,0 +1,38 @@
+import { WarmStarted } from '../admin-api/warm.ts'
+import { attempt } from '../base/errors.ts'
+import { note } from '../command-line/terminal/output.ts'
+import type { AdminClient } from './api/client.ts'
+import { Refusal } from './api/failure.ts'
+import { findCached } from './cached-items.ts'
+import { formatItem, type Item, parseItem } from './item.ts'
+import { watchJob } from './job/watch.ts'
+
+/* Scripts pass the rows of `list` to other commands, and those rows include in-house versions that are not cached. */
+
+/** True if `error` only means that an item is not cached, although `list` shows it under this name. */
+export async function isListedUncached(client: AdminClient, item: Item, error: unknown): Promise<boolean> {
+  if (!(error instanceof Refusal) || error.problem.code !== 'ITEM_NOT_FOUND' || item.origin === undefined) return false
+  const listed = await findCached(client, item, { published: true }).catch(() => undefined)
+  return listed?.items.some(({ cachedAt }) => cachedAt === null) === true
+}
+
+/** Sends a request that needs a cached copy. If `words` name a listed version that has none, this fetches it first. */
+export async function withCachedCopy<T>(
+  client: AdminClient,
+  words: readonly string[],
+  send: () => Promise<T>,
+): Promise<T> {
+  try {
+    return await send()
+  } catch (error) {
+    const item = attempt(() => parseItem(words))
+    if (item?.version === undefined || !(await isListedUncached(client, item, error))) throw error
+    const { version, platform = '*', ...address } = item
+    const wanted = { [`${item.kind}s`]: [{ source: formatItem(address), version }] }
+    const body = { ...wanted, platforms: [platform], followModules: false }
+    const { id } = await client.request({ method: 'POST', path: ['warm'], body, schema: WarmStarted })
+    note(`${formatItem(item)} is not cached, so job ${id} fetches it from its in-house origin first`)
+    await watchJob(client, id, { quiet: true, onInterrupt: 'cancel' })
+    return await send()
+  }
+}

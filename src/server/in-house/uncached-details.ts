@@ -1,0 +1,71 @@
+import { createHash } from 'node:crypto'
+import { ModuleCalls, type UncachedItem } from '../../admin-api/stock.ts'
+import { zipHash } from '../../terraform/protocol/package-hash.ts'
+import { asPackage, type ModuleId, type PackageId, parseItemName } from '../cache/item-name.ts'
+import { originCall } from '../mirror/call.ts'
+import type { ModuleCallsReader } from '../mirror/modules/module-calls-reader.ts'
+import type { Releases } from '../mirror/providers/releases.ts'
+import { showAuthentication } from '../mirror/providers/shown-authentication.ts'
+import { readTexts } from '../operations/catalog/module-docs.ts'
+import type { PublishedPage } from '../operations/published.ts'
+import type { InHouseOrigins } from './origins.ts'
+
+/** A page ends early after the first time, and its last row may take the second. Commands wait a minute. */
+const PAGE_MS = 20_000
+const ROW_MS = 25_000
+
+interface Parts {
+  readonly inHouse: InHouseOrigins
+  readonly releases: Pick<Releases, 'getPackage'>
+  readonly calls: Pick<ModuleCallsReader, 'summarize'>
+  readonly now: () => number
+}
+
+/**
+ * Gives uncached rows the digests and other details that they will have once they are cached. It caches no archive,
+ * because a listing must not evict other items, or freeze files that someone may still correct.
+ */
+export async function addDetails<Row extends { readonly item: string }>(
+  page: PublishedPage<Row>,
+  parts: Parts,
+): Promise<PublishedPage<Row>> {
+  const [uncached, warnings] = [[] as UncachedItem[], [...page.warnings]]
+  const endsAt = parts.now() + PAGE_MS
+  for (const row of page.uncached) {
+    const [id, signal] = [parseItemName(row.item), AbortSignal.timeout(ROW_MS)]
+    const archive = asPackage(id)
+    try {
+      if (archive !== undefined) uncached.push({ ...row, ...(await readPackage(archive, parts, signal)) })
+      if (id?.kind === 'module') uncached.push({ ...row, ...(await readModule(id, parts, signal)) })
+    } catch (error) {
+      warnings.push(`${row.item} is left out: ${error instanceof Error ? error.message : error}`)
+    }
+    if (parts.now() > endsAt)
+      return { items: page.items.filter(({ item }) => item < row.item), uncached, warnings, next: row.item }
+  }
+  return { ...page, uncached, warnings }
+}
+
+async function readPackage(id: PackageId, { releases }: Parts, signal: AbortSignal) {
+  const { value } = await releases.getPackage(id, originCall(signal, ROW_MS))
+  const { filename, digest, archiveUrl, authentication } = value.published
+  return { filename, digest, hashes: [zipHash(digest)], authentication: showAuthentication(authentication), archiveUrl }
+}
+
+async function readModule(id: ModuleId, { inHouse, calls }: Parts, signal: AbortSignal) {
+  const upstream = inHouse.find(id.address.hostname)?.modules
+  if (upstream === undefined) throw new Error('its origin is no longer configured')
+  const request = { signal, hops: [] }
+  const location = await upstream.locate(id.address, id.version, request)
+  await using tree = await upstream.open(location, request)
+  const { packModule } = await import('../mirror/modules/module-archive.ts')
+  const hash = createHash('sha256')
+  await packModule(tree, { append: async (bytes) => void hash.update(bytes) }, signal)
+  const texts = await readTexts(tree, signal).catch(() => null)
+  return {
+    digest: hash.digest('hex'),
+    source: location.source.url.href,
+    revision: tree.revision.kind === 'commit' ? tree.revision.commit : tree.revision.digest,
+    calls: texts && ModuleCalls.parse(await calls.summarize(texts, id)),
+  }
+}
