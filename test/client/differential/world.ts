@@ -4,7 +4,7 @@ import { expect } from 'vitest'
 import type { Client } from '../../clients.ts'
 import { GitStage } from '../../fixtures/git-stage.ts'
 import type { TestMirror } from '../../fixtures/mirror-fixture.ts'
-import type { OriginOptions } from '../../fixtures/origin/origin.ts'
+import type { OriginOptions, TestOrigin } from '../../fixtures/origin/origin.ts'
 import { startProxy, type TestProxy } from '../../fixtures/proxy-fixture.ts'
 import { PROGRAM } from '../../programs.ts'
 import { finish, Laptop, type Run, type RunOptions } from '../laptop.ts'
@@ -41,13 +41,7 @@ export class World implements AsyncDisposable {
   async addUser(client?: Client): Promise<Laptop> {
     const laptop = await Laptop.create(client)
     await laptop.use(this.mirror)
-    await laptop.write({ 'origin-ca.pem': this.stage.origin.caPem })
-    const ca = join(laptop.home, 'origin-ca.pem')
-    Object.assign(laptop.env, {
-      https_proxy: `http://127.0.0.1:${this.#proxy.port}`,
-      SSL_CERT_FILE: ca,
-      GIT_SSL_CAINFO: ca,
-    })
+    await reachOrigin(laptop, this.stage.origin, this.#proxy)
     return laptop
   }
 
@@ -81,4 +75,11 @@ export class World implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     for (const each of [this.#proxy, this.mirror, this.stage]) await each[Symbol.asyncDispose]()
   }
+}
+
+/** Lets the clients of a laptop reach an origin without a mirror, through a proxy that records their connections. */
+export async function reachOrigin(laptop: Laptop, { caPem }: TestOrigin, { port }: TestProxy): Promise<void> {
+  await laptop.write({ 'origin-ca.pem': caPem })
+  const ca = join(laptop.home, 'origin-ca.pem')
+  Object.assign(laptop.env, { https_proxy: `http://127.0.0.1:${port}`, SSL_CERT_FILE: ca, GIT_SSL_CAINFO: ca })
 }

@@ -6,6 +6,7 @@ import { askAdmin } from '../../fixtures/admin-client.ts'
 import { GitStage } from '../../fixtures/git-stage.ts'
 import { type SpawnedMirror, spawnMirror } from '../../fixtures/mirror-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { buildRelease } from '../../upgrade/build-release.ts'
 import { LINUX, publishNet, TestFleet, WIDGET } from '../fleet/fleet-fixture.ts'
 import { S3_ENV, startS3 } from '../fleet/s3-server.ts'
 import { RELEASES, type Recording, readServed, TAGGED_TEXT } from './recording.ts'
@@ -21,14 +22,10 @@ if (release === undefined || !/^\w[\w.-]*$/.test(release) || rest.length > 0) {
 await using scratch = await mkdtempDisposable(join(tmpdir(), 'record-release-'))
 const source = join(scratch.path, 'source')
 const saved = join(scratch.path, 'saved')
-await Promise.all([mkdir(source), mkdir(saved)])
+await mkdir(saved)
 
-run('git', ['archive', '--output', `${source}.tar`, release])
-run('tar', ['-xf', `${source}.tar`], source)
-run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund'], source)
-run('npm', ['run', 'build'], source)
 const variables = Object.entries(S3_ENV).map(([name, value]) => `${name}=${value}`)
-const program = ['env', ...variables, process.execPath, join(source, 'dist/terramirror.js')] as const
+const program = ['env', ...variables, process.execPath, buildRelease(release, source)] as const
 const settings = await readFile(join(source, 'docs/configuration.md'), 'utf8')
 const hasGit = settings.includes('`git.HOST.include`')
 

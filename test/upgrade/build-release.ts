@@ -1,0 +1,55 @@
+import { execFileSync, spawnSync } from 'node:child_process'
+import { mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { join } from 'node:path'
+import { PROJECT } from '../../packaging/bundle.ts'
+import { attempt } from '../../src/base/errors.ts'
+import { wrongUse } from '../../src/command-line/command-error.ts'
+
+/** The full ID of a tag or commit. @throws CommandError with the remedy, if this clone lacks it */
+export function resolveCommit(release: string): string {
+  const git = (...args: string[]) => attempt(() => run('git', ['rev-parse', ...args]))
+  const commit = git('--verify', '--quiet', `${release}^{commit}`)
+  if (commit !== undefined) return commit
+  const isShallow = git('--is-shallow-repository')
+  if (isShallow === undefined)
+    throw wrongUse(
+      `${release} is built from git history, which cannot be read here. Install git, and use your own clone.`,
+    )
+  throw wrongUse(
+    isShallow === 'true'
+      ? `This shallow clone lacks ${release}. Run "git fetch --unshallow", or give actions/checkout "fetch-depth: 0".`
+      : `This clone has no tag or commit ${release}. Check the name, or run "git fetch --tags".`,
+  )
+}
+
+/** True if `release` is `other`, or came after it. */
+export function includes(release: string, other: string): boolean {
+  return spawnSync('git', ['merge-base', '--is-ancestor', resolveCommit(other), release], { cwd: PROJECT }).status === 0
+}
+
+/** Builds a tag or commit in the new directory `source`, with its own dependencies. Returns the program's file. */
+export function buildRelease(release: string, source: string): string {
+  mkdirSync(source)
+  run('git', ['archive', '--output', `${source}.tar`, resolveCommit(release)])
+  run('tar', ['-xf', `${source}.tar`], source)
+  const installed = readLockedPackages(PROJECT)
+  if (readLockedPackages(source).every((each) => installed.includes(each)))
+    symlinkSync(join(PROJECT, 'node_modules'), join(source, 'node_modules'))
+  else run('npm', ['ci', '--ignore-scripts', '--no-audit', '--no-fund', '--prefer-offline'], source)
+  return build(source)
+}
+
+/** Returns the program's file. */
+export function build(source = PROJECT): string {
+  run('npm', ['run', 'build'], source)
+  return join(source, 'dist/terramirror.js')
+}
+
+function readLockedPackages(source: string): string[] {
+  const { '': _project, ...packages } = JSON.parse(readFileSync(join(source, 'package-lock.json'), 'utf8')).packages
+  return Object.keys(packages).map((path) => `${path} ${packages[path].version}`)
+}
+
+function run(command: string, args: readonly string[], cwd = PROJECT): string {
+  return execFileSync(command, args, { cwd, encoding: 'utf8', stdio: 'pipe' }).trim()
+}

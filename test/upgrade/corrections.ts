@@ -1,0 +1,38 @@
+/** The release that the working tree is compared with. */
+export const PREVIOUS_RELEASE = '2db78cd'
+
+/** A wrong result of a release that a later one has corrected. An upgrade note is no reason for an entry. */
+export interface Correction {
+  readonly release: string
+  /** Matches `SCRIPT: DIFFERENCE`. */
+  readonly difference: RegExp
+  readonly reason: string
+}
+
+export const CORRECTIONS: readonly Correction[] = [
+  {
+    release: 'f97ebda',
+    difference: /: file \.terraform\/providers\/.*: 100(?:444|555) (\w+) → 100(?:644|755) \1$/,
+    reason: 'Prepared providers were read-only, so a plain init could not reinstall them.',
+  },
+  {
+    release: 'f97ebda',
+    difference: /^list-published: .*\.lastUsedAt: string → null or string$/,
+    reason: 'It left out published versions that nobody had used. For an unused item, lastUsedAt has always been null.',
+  },
+  {
+    release: '2db78cd',
+    difference: /^exec-cache-volume: .*: (?:exit code 1 → 0$|none → (?!bypasses))/,
+    reason: 'It rejected a cache volume that had worked before, and so installed nothing.',
+  },
+  {
+    release: '2db78cd',
+    difference: /^list-published: .*(?:\.cachedAt: null.* → string|while read.*exit code 1 → 0)$/,
+    reason: 'It listed rows without a date, and other commands rejected those rows.',
+  },
+  {
+    release: '2db78cd',
+    difference: /^warm-(?:version-range|terragrunt-parent): .*--strict.*exit code 1 → 0$/,
+    reason: 'It failed although everything that init needs was cached.',
+  },
+]

@@ -1,0 +1,111 @@
+import { mkdtempDisposable } from 'node:fs/promises'
+import { availableParallelism, tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Command } from 'commander'
+import { ConcurrencyLimit } from '../../src/base/concurrency/concurrency-limit.ts'
+import { CommandError, wrongUse } from '../../src/command-line/command-error.ts'
+import { findPrograms } from '../clients.ts'
+import { IS_CI } from '../prerequisites.ts'
+import { build, buildRelease, includes, resolveCommit } from './build-release.ts'
+import { CORRECTIONS, type Correction, PREVIOUS_RELEASE } from './corrections.ts'
+import { listDifferences, type Outcome } from './differences.ts'
+import type { Script } from './script.ts'
+import { CLIENT_SCRIPTS } from './scripts/client.ts'
+import { OPERATOR_SCRIPTS } from './scripts/operator.ts'
+import { PUBLISHER_SCRIPTS } from './scripts/publisher.ts'
+import { type Builds, runWithBoth, TOOLS } from './stage.ts'
+
+const SCRIPTS = [...OPERATOR_SCRIPTS, ...CLIENT_SCRIPTS, ...PUBLISHER_SCRIPTS]
+/** The first one with `exec` and in-house origins, which the scripts take for granted. */
+const OLDEST_RELEASE = 'f97ebda'
+
+interface Verdict {
+  readonly result: 'passed' | 'FAILED' | 'skipped'
+  readonly lines: readonly string[]
+}
+
+await new Command('npm run test:upgrade --')
+  .description('Runs the same scripts with two builds, and fails if a script could notice a difference.')
+  .argument('[script...]', 'only the scripts whose names begin like this')
+  .option('--from <release>', 'the earlier tag or commit', PREVIOUS_RELEASE)
+  .option('--to <release>', 'the later tag or commit (default: the working tree)')
+  .action(compareReleases)
+  .parseAsync()
+  .catch((error: unknown) => {
+    if (!(error instanceof CommandError)) throw error
+    console.error(error.message)
+    process.exitCode = error.exitCode
+  })
+
+async function compareReleases(names: readonly string[], { from, to }: { from: string; to?: string }): Promise<void> {
+  const unknown = names.find((start) => !SCRIPTS.some(({ name }) => name.startsWith(start)))
+  if (unknown !== undefined) throw wrongUse(`No script begins with ${unknown}. They are in test/upgrade/scripts.`)
+  const scripts = SCRIPTS.filter(({ name }) => names.length === 0 || names.some((start) => name.startsWith(start)))
+  const commit = resolveCommit(from)
+  if (!includes(commit, OLDEST_RELEASE)) throw wrongUse(`The scripts need ${OLDEST_RELEASE} or a later release.`)
+  console.log(`Comparing ${from} with ${to ?? 'the working tree'}…`)
+  await using scratch = await mkdtempDisposable(join(tmpdir(), 'upgrade-'))
+  const builds = {
+    previous: buildRelease(from, join(scratch.path, 'previous')),
+    next: to === undefined ? build() : buildRelease(to, join(scratch.path, 'next')),
+    compileCache: join(scratch.path, 'compiled'),
+  }
+  const counts = { passed: 0, FAILED: 0, skipped: 0 }
+  const limit = new ConcurrencyLimit(Math.min(6, availableParallelism() + 1))
+  const report = async (script: Script): Promise<void> => {
+    const { result, lines } = await check(script, commit, builds).catch(
+      (error: Error): Verdict => ({ result: 'FAILED', lines: [String(error.stack)] }),
+    )
+    counts[result] += 1
+    console.log([`${result.padEnd(7)} ${script.name}`, ...lines].join('\n').replaceAll('\n', '\n          '))
+  }
+  await Promise.all(scripts.map((script) => limit.run(() => report(script))))
+  console.log(`\n${counts.passed} passed, ${counts.FAILED} failed, ${counts.skipped} skipped`)
+  if (counts.FAILED > 0)
+    throw new CommandError(
+      'Restore the earlier behavior. If it was a wrong result, list it in test/upgrade/corrections.ts.',
+    )
+}
+
+async function check(script: Script, commit: string, builds: Builds): Promise<Verdict> {
+  const { name, steps, since, brokenIn } = script
+  if (since && !includes(commit, since)) return { result: 'skipped', lines: [`It uses features of ${since}.`] }
+  const words = steps.replaceAll(/\b(?:api|fetch) /g, 'curl ').split(/[\s'"=]/)
+  const missing = TOOLS.filter((tool) => words.includes(tool) && findPrograms(tool).length === 0).join(' and ')
+  if (missing)
+    return {
+      result: IS_CI ? 'FAILED' : 'skipped',
+      lines: [`It needs ${missing}. See "Prerequisites" in CONTRIBUTING.md.`],
+    }
+
+  const [before, after] = await runWithBoth(script, builds)
+  const corrections = CORRECTIONS.filter(({ release }) => resolveCommit(release) === commit)
+  const explain = (text: string): Correction | undefined =>
+    corrections.find(({ difference }) => difference.test(`${name}: ${text}`))
+  const differences = listDifferences(before, after)
+  const isKnownBroken = brokenIn !== undefined && resolveCommit(brokenIn) === commit
+  const problems = [
+    ...(isKnownBroken ? [] : listSurprises(before, 'earlier')),
+    ...differences.filter((text) => !explain(text)),
+  ]
+  const surprises = listSurprises(after, 'later')
+  if (problems.length > 0) return { result: 'FAILED', lines: [...problems, ...surprises] }
+  const reasons = new Set(differences.map((text) => `Corrected: ${explain(text)?.reason}`))
+  return {
+    result: 'passed',
+    lines: [...reasons, ...(surprises.length > 0 ? [`Still broken, as in ${brokenIn}.`] : [])],
+  }
+}
+
+/** The steps that did not end as their script expects, with the end of their output. */
+function listSurprises({ steps }: Outcome, which: string): string[] {
+  return steps
+    .filter(
+      ({ command, code, stdout }) =>
+        (code === 0) === command.endsWith('# fails') || (command.endsWith('# prints') && stdout === ''),
+    )
+    .map(({ command, code, stdout, stderr }) => {
+      const output = (stdout + stderr).trim().slice(-500).replaceAll(/^/gm, '  | ')
+      return `${command}: unexpected result in the ${which} build, with exit code ${code}\n${output}`
+    })
+}

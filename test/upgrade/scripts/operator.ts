@@ -1,0 +1,145 @@
+import { requireProviders } from '../../client/laptop.ts'
+import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
+import type { Script } from '../script.ts'
+import { INFRASTRUCTURE, NET, PROVIDER, REPOSITORY, WIDGET } from './checkouts.ts'
+
+/** From the guides for operations, monitoring, the admin API and air gaps. */
+export const OPERATOR_SCRIPTS: readonly Script[] = [
+  {
+    name: 'maintenance',
+    mirror: {},
+    files: INFRASTRUCTURE,
+    steps: `
+      admin warm . --dry-run --json
+      admin warm . --strict --pin infra --platform linux_amd64 --platform darwin_arm64 --json
+      admin list --all --json
+      admin list --modules --json
+      admin list --repositories --json
+      admin show acme/widget 1.0.0 --json
+      admin show ${WIDGET} 1.1.0 # fails
+      admin explain ${WIDGET} 1.0.0 --json
+      admin stats --json
+      admin origins --json
+      admin refresh ${WIDGET} 1.0.0 --json
+      admin verify --json
+      admin verify ${WIDGET} 1.1.0 # fails
+      admin jobs show "$(admin jobs list --json | rows id | tail -n 1)" --json
+      admin pin show infra --json
+      admin purge ${WIDGET} 1.0.0 --yes --json # fails
+      admin pin delete infra
+      admin purge ${WIDGET} 1.0.0 # fails
+      admin purge ${WIDGET} 1.0.0 --yes --json
+      admin purge ${WIDGET} 1.0.0 --yes # fails
+      admin purge ${REPOSITORY} --yes --json`,
+  },
+  {
+    name: 'air-gap',
+    mirror: { mode: 'sealed' },
+    files: INFRASTRUCTURE,
+    steps: `
+      terramirror warm . --local --strict --pin infra --platform ${CURRENT_PLATFORM}
+      terramirror export ~/mirror.tar --local --pins infra --json
+      terramirror export providers --local --layout mirror
+      terramirror export ~/none.tar --local --pins unknown # fails
+      head -c 2000 ~/mirror.tar | admin import - # fails
+      admin import ~/mirror.tar --json
+      terramirror exec -- terraform init
+      terramirror export - --local --since 14d | admin import -`,
+  },
+  {
+    name: 'air-gap-wanted',
+    since: '2db78cd',
+    mirror: { mode: 'sealed' },
+    files: { 'main.tf': PROVIDER },
+    steps: `
+      terramirror exec -- terraform init # fails
+      admin wanted --json
+      admin wanted > ~/wanted.txt; terramirror warm --local --from-file ~/wanted.txt --pin wanted
+      terramirror export - --local --pins wanted | admin import -
+      terramirror exec -- terraform init`,
+  },
+  {
+    name: 'older-mirror',
+    mirror: {},
+    keepsMirror: true,
+    files: INFRASTRUCTURE,
+    steps: `
+      admin warm . --strict --json
+      admin list --json
+      admin show ${NET} 1.0.0 --json
+      terramirror exec -- terraform init
+      admin export - | terramirror import --local - --json`,
+  },
+  {
+    name: 'http-api',
+    mirror: { defaultOrigin: HOST },
+    steps: `
+      fetch "$TERRAMIRROR_URL"readyz
+      fetch "$TERRAMIRROR_URL".well-known/terraform.json
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/index.json # prints
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/1.0.0.json
+      fetch "$TERRAMIRROR_URL"providers/${WIDGET}/1.0.0/linux_amd64/archive.zip -o widget.zip
+      fetch "$TERRAMIRROR_URL"v1/providers/${WIDGET}/1.0.0/download/linux/amd64
+      fetch "$TERRAMIRROR_URL"v1/modules/${NET}/versions
+      fetch "$TERRAMIRROR_URL"metrics | grep '^# TYPE terramirror' # prints
+      api 'packages?q=widget&limit=10'
+      api warm -H 'Content-Type: application/json' -d '{"modules": [{"source": "${NET}"}], "dryRun": true}'
+      api pins/production -X PUT -H 'Content-Type: application/json' -d '{"items": ["${NET}"]}'
+      api pins
+      api pins/unknown --no-fail | grep -o '"code":"[A-Z_]*"' # prints
+      api export -o ~/mirror.tar
+      api packages/${WIDGET}/1.0.0 -X DELETE
+      api import -X POST --upload-file ~/mirror.tar`,
+  },
+  {
+    name: 'configuration',
+    mirror: {},
+    steps: `
+      terramirror config --config "$CONFIG" --set archives.maxSize=100GB --json
+      terramirror config --config "$CONFIG" --set archives.maxSzie=1GB --quiet # fails
+      terramirror token ci-payments --policy payments --expires 90d --json
+      terramirror doctor --config "$CONFIG" --base-url "$TERRAMIRROR_URL" --offline --json
+      terramirror healthcheck --config "$CONFIG" --set listen.port="$(echo "$TERRAMIRROR_URL" | tr -dc 0-9)"`,
+  },
+  {
+    name: 'warm-selections',
+    mirror: {},
+    files: {
+      'live/main.tf': PROVIDER,
+      'live/.terraform.lock.hcl': `provider "${WIDGET}" {\r\n  version = "1.0.0"\r\n}\r\n`,
+      'live/examples/old/main.tf': requireProviders({ widget: '0.1.0' }),
+      'list.txt': `# For the next release\n${WIDGET} 1.1.0\n\nmodule ${NET} 1.0.0\n`,
+    },
+    steps: `
+      admin warm ./live
+      admin warm ./live --strict --json # fails
+      admin warm ./live --strict --exclude examples
+      admin warm --from-file list.txt --lock-file live/.terraform.lock.hcl --platform all --json
+      admin pin set live --lock-file live/.terraform.lock.hcl --json
+      admin warm ${WIDGET}@9.0.0 --json # fails`,
+  },
+  {
+    name: 'warm-version-range',
+    brokenIn: '2db78cd',
+    files: { 'main.tf': PROVIDER, '.terraform-version': 'latest:^1.9\n' },
+    steps: 'terramirror warm . --local --strict --json',
+  },
+  {
+    name: 'warm-terragrunt-parent',
+    brokenIn: '2db78cd',
+    mirror: {},
+    files: {
+      'env/terragrunt.hcl': `generate "versions" {
+  path      = "versions.tf"
+  if_exists = "overwrite"
+  contents  = ${JSON.stringify(requireProviders({ widget: '1.1.0' }))}
+}\n`,
+      'env/variables.tf': 'variable "region" {}\n',
+      'env/.terraform.lock.hcl': `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
+      'env/app/terragrunt.hcl': 'include {\n  path = find_in_parent_folders()\n}\n',
+      'env/app/main.tf': '',
+    },
+    steps: 'admin warm . --strict --json',
+  },
+]

@@ -1,0 +1,102 @@
+import { moduleCalls } from '../../fixtures/module-client.ts'
+import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
+import { NETWORK, release, TOOL } from '../../server/in-house/in-house-fixture.ts'
+import type { Script } from '../script.ts'
+
+/** A module in `network`, and a root module that shows which of its files arrive. */
+const MODULE = {
+  'network/main.tf': 'output "a" {\n  value = 1\n}\n',
+  'main.tf': moduleCalls({ network: { source: NETWORK, version: '1.0.0' } }),
+}
+const PROVIDER = await release('1.0.0', { platforms: [CURRENT_PLATFORM, 'darwin_amd64'], sums: true })
+
+/** From the guide for in-house providers and modules. */
+export const PUBLISHER_SCRIPTS: readonly Script[] = [
+  {
+    name: 'publish-module',
+    mirror: {},
+    files: {
+      ...MODULE,
+      'network/.gitignore': '.terraform/\n*.tfstate\n',
+      'network/.terraform/modules/modules.json': '{}',
+      'network/terraform.tfstate': '{}',
+      'network/templates/user data.tftpl': 'text',
+      'network/VERSION': 'development',
+    },
+    steps: `
+      cd network; commit; git tag v1.0.0; echo 1.0.0 > VERSION
+      cd network; admin publish . ${NETWORK} v1.0.0 --json
+      admin publish ./network ${NETWORK} 1.0.0 --json
+      echo >> network/main.tf; admin publish ./network ${NETWORK} 1.0.0 # fails
+      tar -czf ~/network.tar.gz network; admin publish ~/network.tar.gz ${NETWORK} 1.1.0
+      terramirror exec -- terraform get`,
+  },
+  {
+    name: 'publish-provider',
+    mirror: {},
+    files: {
+      ...PROVIDER,
+      'main.tf': `terraform {\n  required_providers {\n    tool = { source = "${TOOL}" }\n  }\n}\n`,
+    },
+    steps: `
+      mkdir dist; mv terraform-provider-* dist; touch dist/artifacts.json dist/config.yaml
+      admin publish dist ${TOOL} --json
+      terramirror exec -- terraform init`,
+  },
+  {
+    name: 'publish-built-program',
+    mirror: {},
+    files: {
+      ...MODULE,
+      'network/main.tf': `resource "terraform_data" "a" {
+  provisioner "local-exec" {
+    command = "sh \${path.module}/run.sh"
+  }
+}\n`,
+      'network/run.sh': 'exec "$(dirname "$0")/bin/tool"\n',
+      'network/.gitignore': 'bin/\n',
+      'network/bin/tool': 'built by the job',
+    },
+    brokenIn: '2db78cd',
+    steps: `
+      cd network; commit; admin publish . ${NETWORK} 1.0.0
+      terramirror exec -- terraform get; test -f .terraform/modules/network/bin/tool`,
+  },
+  {
+    name: 'publish-unused-submodule',
+    brokenIn: '2db78cd',
+    mirror: {},
+    files: { ...MODULE, 'network/.gitmodules': '[submodule "ci"]\n\tpath = ci\n\turl = ../ci\n' },
+    steps: `
+      cd network; commit; mkdir ci; git update-index --add --cacheinfo 160000,${'1'.repeat(40)},ci; commit
+      cd network; admin publish . ${NETWORK} 1.0.0`,
+  },
+  {
+    name: 'list-published',
+    brokenIn: '2db78cd',
+    mirror: {},
+    files: { ...MODULE, ...PROVIDER },
+    steps: `
+      mkdir -p ~/in-house/${TOOL}; cp terraform-provider-* ~/in-house/${TOOL}
+      for version in 1.0.0 1.1.0; do admin publish ./network ${NETWORK} $version; done
+      admin warm ${TOOL} --platform darwin_amd64 --module ${NETWORK}@1.0.0
+      admin list --all --json | tee ~/packages
+      admin list --modules --all --json | tee ~/modules
+      rows item < ~/packages; rows item < ~/modules # prints
+      rows item < ~/packages | while read -r item; do admin verify "$item"; done
+      rows item < ~/modules | while read -r item; do admin purge "$item" --yes; done`,
+  },
+  {
+    name: 'unpublish',
+    since: '2db78cd',
+    mirror: {},
+    files: MODULE,
+    steps: `
+      terramirror publish ./network ${NETWORK} 1.0.0 --dry-run --json
+      admin publish ./network ${NETWORK} 1.0.0
+      api 'modules?published=true'
+      admin export ~/network.tar ${NETWORK} --json
+      admin unpublish ${NETWORK} 1.0.0 --yes --json
+      admin publish ./network ${NETWORK} 1.0.0 # fails`,
+  },
+]
