@@ -59,6 +59,7 @@ export async function openFoundation(options: ServerOptions, shutdown: AbortSign
     ...cache,
     /** Undefined without other replicas. */
     sharedStore,
+    impliesPrograms: options.impliesPrograms,
     origins,
     /** Undefined if the mirror is sealed. */
     upstreams,
