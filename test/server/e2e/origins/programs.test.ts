@@ -1,10 +1,11 @@
 import { readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
 import { createLog } from '../../../../src/base/log.ts'
 import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
 import { findCachedPackage } from '../../../../src/doctor/cached-package.ts'
 import { readConfigurationDirectory } from '../../../../src/operator/warm/configuration-directory.ts'
+import { MAKER_KEYS } from '../../../../src/terraform/verify/maker-keys.ts'
 import { Laptop } from '../../../client/laptop.ts'
 import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
@@ -262,6 +263,25 @@ describe('operators', () => {
     expect(await listed(sealed)).toEqual(['1.9.8'])
     for (const path of Object.values(terraform)) expect((await sealed.ask(path)).body).toEqual(site.files.get(path))
     expect((await sealed.ask(terragrunt.sums)).json().code).toBe('NOT_CACHED')
+  })
+
+  test('a mirror without programs imports them with a warning, and serves them once they are configured', async () => {
+    const keys = { ...MAKER_KEYS }
+    onTestFinished(() => void Object.assign(MAKER_KEYS, keys))
+    Object.assign(MAKER_KEYS, { terraform: site.key.asciiArmor })
+    await mirror.ask(terraform.archive)
+    const file = join(laptop.root, 'unrequested.tar')
+    await operate(mirror, 'export', file, 'terraform', '1.9.8')
+    await using sealed = await start({ mode: 'sealed', programs: undefined })
+    expect(await operate(sealed, 'import', file)).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining('not served until'),
+    })
+    for (const command of [['verify'], ['export', `${file}.next`]])
+      expect(await operate(sealed, ...command)).toMatchObject({ code: 0 })
+    expect((await sealed.ask(terraform.archive)).status).toBe(404)
+    await sealed.reload({ mode: 'sealed', programs: {} })
+    expect((await sealed.ask(terraform.archive)).status).toBe(200)
   })
 
   test('an export in the layout of a network mirror has no programs', async () => {

@@ -3,6 +3,7 @@ import { redactUrl } from '../../../../base/redaction.ts'
 import type { Reloadable } from '../../../../base/runtime/reloadable.ts'
 import type { Sha256 } from '../../../../terraform/protocol/package-hash.ts'
 import { formatPlatform, parsePlatform } from '../../../../terraform/protocol/platform.ts'
+import { findProgram } from '../../../../terraform/protocol/programs.ts'
 import { parseProviderAddressText } from '../../../../terraform/protocol/provider-address.ts'
 import { formatPackageName, type PackageId } from '../../../cache/item-name.ts'
 import type { Archives } from '../../../mirror/providers/archives.ts'
@@ -11,7 +12,7 @@ import type { KnownRelease } from '../../../mirror/providers/known-release.ts'
 import { archiveKey, releaseKey } from '../../../mirror/providers/provider-records.ts'
 import { ArchiveRecord, Release } from '../../../mirror/providers/release-record.ts'
 import type { Releases } from '../../../mirror/providers/releases.ts'
-import { assertServed, type View } from '../../../mirror/view.ts'
+import { assertOriginAllowed, type View } from '../../../mirror/view.ts'
 import { type BlobStore, isIntact } from '../../../store/blob-store.ts'
 import { sha256 } from '../../../store/digest.ts'
 import { type DirectoryEntry, invalidExport } from '../../../store/directory-entry.ts'
@@ -29,6 +30,7 @@ import { claimOf, type ExportedRelease, evidenceFor, withoutSecrets } from './ex
 
 /** Limit for the evidence of one release, which is kept in memory. Real releases have some hundred kilobytes. */
 const MAX_EVIDENCE_BYTES = 32_000_000
+const NOT_SERVED = 'it is cached, but not served until you add "programs: {}" to the configuration of this mirror'
 
 export interface PackageTransferParts {
   readonly cachedProviders: CachedProviders
@@ -82,7 +84,8 @@ export function startPackageImport(view: View, parts: PackageTransferParts): Rec
       of.problems ??= takeRelease(view, of, parts)
       const problem = (await of.problems).get(platform)
       if (problem !== undefined) throw problem
-      return await takePackage(record, blob, parts)
+      const outcome = await takePackage(record, blob, parts)
+      return findProgram(address) && !view.servesPrograms?.() ? { outcome, reason: NOT_SERVED } : outcome
     }
     return { address, version, platform, digest, take }
   }
@@ -108,7 +111,8 @@ async function takeRelease(view: View, of: ExportedRelease, parts: PackageTransf
   const { cachedProviders, releases } = parts
   const { address: name, version, spelling } = of.release
   const address = parseProviderAddressText(name)
-  assertServed(view, { kind: 'provider', address })
+  // `warm --local` adds the programs in version files by itself, so they must not fail an import.
+  if (findProgram(name) === undefined) assertOriginAllowed(view, address.hostname)
   const { release: cached, frozen } = await cachedProviders.find({ address, version })
   if (cached !== undefined) await restoreEvidence(cached, of, parts)
   // A release that is not frozen may be replaced as a whole.
