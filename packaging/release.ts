@@ -8,7 +8,7 @@ import { PROJECT } from './bundle.ts'
 import { ARCHITECTURES, sumUp, writePackage } from './package.ts'
 
 const USAGE = 'usage: npm run release:build -- TAG [--no-image]'
-const FOLDER = join(PROJECT, 'build/release')
+export const RELEASE_DIRECTORY = join(PROJECT, 'build/release')
 
 /**
  * The release notes: the section of the changelog for this version.
@@ -26,29 +26,32 @@ async function writeRelease(tag: string, { hasImage }: { hasImage: boolean }): P
   const { version } = JSON.parse(await readFile(join(PROJECT, 'package.json'), 'utf8')) as { version: string }
   const notes = checkRelease(tag, { version, changelog: await readFile(join(PROJECT, 'CHANGELOG.md'), 'utf8') })
   if (run('git', ['status', '--porcelain']) !== '') throw new Error('some changes are not committed; see "git status"')
-  await rm(FOLDER, { recursive: true, force: true })
-  await mkdir(FOLDER, { recursive: true })
-  await writeFile(`${FOLDER}-notes.md`, notes)
+  await rm(RELEASE_DIRECTORY, { recursive: true, force: true })
+  await mkdir(RELEASE_DIRECTORY, { recursive: true })
+  await writeFile(`${RELEASE_DIRECTORY}-notes.md`, notes)
 
   const time = await findBuildTime(process.env)
   for (const architecture of ARCHITECTURES) {
-    const file = await writePackage({ architecture, folder: FOLDER, time })
+    const file = await writePackage({ architecture, folder: RELEASE_DIRECTORY, time })
     const sbom = run('tar', ['-xOzf', file, `terramirror-${version}-linux-${architecture}/sbom.cdx.json`])
     await writeFile(file.replace(/\.tar\.gz$/, '.cdx.json'), `${sbom}\n`)
   }
-  run('npm', ['pack', '--silent', '--pack-destination', FOLDER])
+  run('npm', ['pack', '--silent', '--pack-destination', RELEASE_DIRECTORY])
   writeChart(version)
   if (hasImage) writeImage(version)
-  const sums = await sumUp(FOLDER)
-  await writeFile(join(FOLDER, 'SHA256SUMS'), sums)
+  const sums = await sumUp(RELEASE_DIRECTORY)
+  await writeFile(join(RELEASE_DIRECTORY, 'SHA256SUMS'), sums)
   process.stdout.write(sums)
 }
 
 /** Helm would give it the name of the npm tarball. */
 function writeChart(version: string): void {
-  const destination = join(FOLDER, 'chart')
+  const destination = join(RELEASE_DIRECTORY, 'chart')
   run('helm', ['package', 'deploy/helm/terramirror', '--destination', destination])
-  renameSync(join(destination, `terramirror-${version}.tgz`), join(FOLDER, `terramirror-${version}-chart.tgz`))
+  renameSync(
+    join(destination, `terramirror-${version}.tgz`),
+    join(RELEASE_DIRECTORY, `terramirror-${version}-chart.tgz`),
+  )
   rmdirSync(destination)
 }
 
@@ -59,7 +62,7 @@ function writeImage(version: string): void {
     ...[`--build-arg=VERSION=${version}`, `--build-arg=REVISION=${run('git', ['rev-parse', 'HEAD'])}`],
     ...[
       `--tag=terramirror:${version}`,
-      `--output=type=oci,dest=${join(FOLDER, `terramirror-${version}-image.tar`)}`,
+      `--output=type=oci,dest=${join(RELEASE_DIRECTORY, `terramirror-${version}-image.tar`)}`,
       '.',
     ],
   ])

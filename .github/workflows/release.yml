@@ -37,6 +37,7 @@ jobs:
           cache-binary: false
       - run: npm ci --no-fund --no-audit
       - run: npm run release:build -- "$GITHUB_REF_NAME"
+      - run: npm run release:verify
       - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
         with:
           name: release

@@ -1,0 +1,109 @@
+import { spawn } from 'node:child_process'
+import { createHash } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdtempDisposable, writeFile } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import manifest from '../package.json' with { type: 'json' }
+import type { SigningKey } from '../src/terraform/protocol/release-claim.ts'
+import { parseSha256Sums } from '../src/terraform/verify/sha256sums.ts'
+import { verifySignature } from '../src/terraform/verify/signature.ts'
+import { sha256Of } from './archive.ts'
+import { findLocked } from './lock-file.ts'
+import { type Architecture, nodePackage } from './node-runtime.ts'
+import { ARCHITECTURES } from './package.ts'
+import { RELEASE_DIRECTORY } from './release.ts'
+
+/** Where the Node.js project publishes. The URLs end with a slash. */
+export interface NodeSource {
+  readonly releasesUrl: string
+  /** Has `FINGERPRINT.asc` for each releaser. The keys are downloaded so that renewals and revocations count. */
+  readonly keysUrl: string
+  /** The only primary keys that are trusted, in uppercase. */
+  readonly fingerprints: readonly string[]
+}
+
+const OFFICIAL: NodeSource = {
+  releasesUrl: 'https://nodejs.org/dist/',
+  keysUrl: 'https://github.com/nodejs/release-keys/raw/HEAD/keys/',
+  // The active releasers in the README of that repository.
+  fingerprints: [
+    '5BE8A3F6C8A5C01D106C0AD820B1A390B168D356',
+    'DD792F5973C6DE52C432CBDAC77ABFA00DDBF2B7',
+    'CC68F5A3106FF448322E48ED27F5E38D5B0A215F',
+    '8FCCA13FEF1D0C2E91008E09770F7A9A5AE15600',
+    '890C08DB8579162FEE0DF9DB8BEAB4DFCF555EF4',
+    'C82FA3AE1CBEDC6BE46B9360C43CEC45C17AB93C',
+    '108F52B48DB57BB0CC439B2997B01419BD92F80A',
+    '655F3B5C1FB3FA8D1A0CA6BDE4A7D232B936D2FD',
+    'A363A499291CBBC940DD62E41F10027AF002F8B0',
+  ],
+}
+const DOWNLOAD_TIMEOUT_MS = 300_000
+
+/**
+ * Checks that the Node.js in an offline package is the official build of the version in the lock file. The signed
+ * checksums cover only archives, so this downloads the official archive and compares the two binaries.
+ * @throws Error if they differ, or if anything cannot be downloaded or verified
+ */
+export async function verifyPackagedNode(file: string, architecture: Architecture, source: NodeSource): Promise<void> {
+  const { version } = findLocked(nodePackage(architecture))
+  const release = `${source.releasesUrl}v${version}/`
+  const name = `node-v${version}-linux-${architecture}.tar.gz`
+  const checksums = parseSha256Sums(await downloadSigned(`${release}SHASUMS256.txt`, source))
+
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'terramirror-node-'))
+  const official = join(directory.path, name)
+  await writeFile(official, (await download(release + name)).body ?? '')
+  if ((await sha256Of(official)) !== checksums.find(name))
+    throw new Error(`${release}${name} does not match the signed checksums`)
+  if ((await hashMember(file, '*/node/bin/node')) !== (await hashMember(official, '*/bin/node')))
+    throw new Error(`the Node.js in ${file} differs from ${release}${name}; do not publish this package`)
+}
+
+async function downloadSigned(url: string, { keysUrl, fingerprints }: NodeSource): Promise<Uint8Array> {
+  const data = await (await download(url)).bytes()
+  const signature = await (await download(`${url}.sig`)).bytes()
+  const keys: SigningKey[] = []
+  for (const fingerprint of fingerprints)
+    keys.push({ asciiArmor: await (await download(`${keysUrl}${fingerprint}.asc`)).text(), document: {} })
+  const rules = { now: new Date(), expiredKeys: 'accept', upstreamUrl: url } as const
+  const signer = (await verifySignature(data, signature, keys, rules)).fingerprint.toUpperCase()
+  if (!fingerprints.includes(signer)) throw new Error(`${url} is signed by ${signer}, which is not a release key`)
+  return data
+}
+
+async function download(url: string): Promise<Response> {
+  const response = await fetch(url, { signal: AbortSignal.timeout(DOWNLOAD_TIMEOUT_MS) }).catch((error: Error) => {
+    throw new Error(`cannot download ${url} (${error.cause ?? error})`)
+  })
+  if (response.ok) return response
+  await response.body?.cancel()
+  throw new Error(`cannot download ${url} (HTTP ${response.status})`)
+}
+
+async function hashMember(archive: string, pattern: string): Promise<string> {
+  const args = ['-xOzf', archive, '--wildcards', '--no-wildcards-match-slash', pattern]
+  const tar = spawn('tar', args, { stdio: ['ignore', 'pipe', 'ignore'] })
+  const hash = createHash('sha256')
+  const [[code]] = await Promise.all([once(tar, 'close'), pipeline(tar.stdout, hash)])
+  if (code !== 0) throw new Error(`cannot read ${pattern} in ${archive}`)
+  return hash.digest('hex')
+}
+
+/** `npm run release:verify`: checks the packages that `release:build` wrote. */
+async function main(): Promise<void> {
+  for (const architecture of ARCHITECTURES) {
+    const name = `terramirror-${manifest.version}-linux-${architecture}.tar.gz`
+    await verifyPackagedNode(join(RELEASE_DIRECTORY, name), architecture, OFFICIAL)
+    process.stdout.write(`${name} contains the official Node.js\n`)
+  }
+}
+
+if (import.meta.main) {
+  await main().catch((error: Error) => {
+    process.stderr.write(`Cannot verify Node.js: ${error.message}\n`)
+    process.exitCode = 1
+  })
+}

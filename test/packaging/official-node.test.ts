@@ -1,0 +1,68 @@
+import { execFileSync } from 'node:child_process'
+import { hash } from 'node:crypto'
+import { once } from 'node:events'
+import { mkdir, writeFile } from 'node:fs/promises'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { dirname, join } from 'node:path'
+import { expect, test } from 'vitest'
+import { findLocked } from '../../packaging/lock-file.ts'
+import { nodePackage } from '../../packaging/node-runtime.ts'
+import { verifyPackagedNode } from '../../packaging/official-node.ts'
+import { createOriginKey } from '../fixtures/origin/origin-key.ts'
+import { makeTempFolder } from '../server/store/temp-folder.ts'
+
+const [releaser, stranger] = await Promise.all([createOriginKey(), createOriginKey()])
+const { version } = findLocked(nodePackage('arm64'))
+const NAME = `node-v${version}-linux-arm64`
+const FINGERPRINT = releaser.fingerprint.toUpperCase()
+const ARCHIVE = `/v${version}/${NAME}.tar.gz`
+const SUMS = `/v${version}/SHASUMS256.txt`
+const SIGNATURE = `${SUMS}.sig`
+const KEY = `/${FINGERPRINT}.asc`
+
+async function pack(path: string, content: string): Promise<Buffer> {
+  await using folder = await makeTempFolder()
+  await mkdir(dirname(join(folder.path, path)), { recursive: true })
+  await writeFile(join(folder.path, path), content)
+  return execFileSync('tar', ['-cz', path], { cwd: folder.path })
+}
+
+async function createRelease(binary: string, { key = releaser, listedAs = NAME } = {}) {
+  const archive = await pack(`${NAME}/bin/node`, binary)
+  const sums = Buffer.from(`${hash('sha256', archive)}  ${listedAs}.tar.gz\n`)
+  return { [ARCHIVE]: archive, [SUMS]: sums, [SIGNATURE]: await key.sign(sums), [KEY]: key.asciiArmor }
+}
+
+/** Verifies a package with this binary against a server with these files. */
+async function verify(binary: string, files: Record<string, Buffer | string | undefined>): Promise<void> {
+  await using server = createServer(({ url = '' }, response) => {
+    response.writeHead(files[url] === undefined ? 404 : 200).end(files[url])
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
+  await using folder = await makeTempFolder()
+  const file = join(folder.path, 'package.tar.gz')
+  await writeFile(file, await pack('terramirror/node/bin/node', binary))
+  await verifyPackagedNode(file, 'arm64', { releasesUrl: url, keysUrl: url, fingerprints: [FINGERPRINT] })
+}
+
+const official = await createRelease('official')
+const forged = await createRelease('changed', { key: stranger })
+const unlisted = await createRelease('changed', { listedAs: 'node-v1.0.0-linux-arm64' })
+
+test('a package with the official Node.js is accepted', async () => {
+  await expect(verify('official', official)).resolves.toBeUndefined()
+})
+
+test.each([
+  ['the official release', official, 'differs from'],
+  ['a replaced archive', { ...official, [ARCHIVE]: forged[ARCHIVE] }, 'does not match the signed checksums'],
+  ['replaced checksums', { ...official, [ARCHIVE]: forged[ARCHIVE], [SUMS]: forged[SUMS] }, 'is not valid'],
+  ['a replaced signature', { ...forged, [KEY]: official[KEY] }, 'no readable key has id'],
+  ['a replaced key', forged, 'is not a release key'],
+  ['no signature', { ...forged, [SIGNATURE]: undefined }, 'HTTP 404'],
+  ['the checksums of another version', unlisted, 'does not match the signed checksums'],
+])('a package with a changed Node.js is rejected if the server has %s', async (_, files, reason) => {
+  await expect(verify('changed', files)).rejects.toThrow(reason)
+})
