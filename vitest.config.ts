@@ -5,7 +5,6 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node'
 import { CLIENT_PROGRAM, type Client, findClients } from './test/clients.ts'
 import { IS_CI } from './test/prerequisites.ts'
 import { FailuresReporter, summaryReporter } from './test/reporter.ts'
-import { temporaryRoot } from './test/temp-root.ts'
 
 // Processes and threads that tests start need not compile the same files again.
 process.env.NODE_COMPILE_CACHE ??= fileURLToPath(new URL('node_modules/.cache/compiled', import.meta.url))
@@ -71,15 +70,13 @@ const ofEachTest = {
     ...(process.env.PACKAGING === undefined ? ['test/packaging/**/*.long.test.ts'] : []),
     ...(tier === 'quick' ? SLOW : []),
   ],
-  setupFiles: ['test/property-seed.ts'],
+  setupFiles: ['test/property-seed.ts', 'test/working-directory.ts'],
   testTimeout: 120_000,
   hookTimeout: 120_000,
   // Waiting for what comes by itself is no measure of time: a busy machine may need long.
   expect: { poll: { timeout: 30_000 } },
   // Modules are loaded once for each worker, not for each file: no file changes what another one sees.
   isolate: false,
-  // A chroot has no /dev/shm of ours.
-  env: process.env.PACKAGING === undefined ? { TMPDIR: temporaryRoot() } : {},
 }
 
 const include = tier === 'slow' ? SLOW : ['test/**/*.test.ts']
@@ -95,14 +92,12 @@ export default defineConfig({
     sequence: { sequencer: LongFirst },
     // One more than two cores: end-to-end tests often wait.
     maxWorkers: 3,
-    projects: [
-      { test: { ...ofEachTest, name: 'all', include, globalSetup: 'test/built-programs.ts' } },
-      ...otherClients.map(clientProject),
-    ],
+    globalSetup: ['test/environment.ts', 'test/built-programs.ts'],
+    projects: [{ test: { ...ofEachTest, name: 'all', include } }, ...otherClients.map(clientProject)],
   },
 })
 
 function clientProject({ name, product, program }: Client): TestProjectInlineConfiguration {
-  const env = { ...ofEachTest.env, [CLIENT_PROGRAM]: program }
+  const env = { [CLIENT_PROGRAM]: program }
   return { test: { ...ofEachTest, name, include: product === 'OpenTofu' ? CLIENT_TESTS : VERSION_TESTS, env } }
 }

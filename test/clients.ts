@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
-import { accessSync, constants, globSync } from 'node:fs'
-import { delimiter, dirname, join } from 'node:path'
+import { accessSync, constants, existsSync, globSync } from 'node:fs'
+import { delimiter, isAbsolute, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** A command line client that tests run. */
@@ -32,11 +32,20 @@ export function findClients(): Client[] {
   return [...found.values()]
 }
 
+/**
+ * The directories of the PATH that tests can use. The shims of a version manager need the user's home, and a directory
+ * that cannot be entered turns the error for a missing program from ENOENT into EACCES.
+ */
+export function usablePath(): string[] {
+  return (process.env.PATH ?? '')
+    .split(delimiter)
+    .filter((path) => isAbsolute(path) && !/\/(shims|\.(tf|tofu|tg)env\/bin)$/.test(path) && existsSync(`${path}/.`))
+}
+
 /** Paths of a program: in the folders of the PATH, then below `build/clients`. */
 export function findPrograms(name: string): string[] {
-  const folders = (process.env.PATH ?? '').split(delimiter).filter((folder) => folder !== '')
   const installed = globSync('*/bin', { cwd: INSTALLED }).sort()
-  return [...folders, ...installed.map((folder) => join(INSTALLED, folder))]
+  return [...usablePath(), ...installed.map((folder) => join(INSTALLED, folder))]
     .map((folder) => join(folder, name))
     .filter(isProgram)
 }
@@ -49,7 +58,7 @@ export function describeClient(program: string): Client {
   const text = execFileSync(program, ['version'], {
     encoding: 'utf8',
     timeout: 60_000,
-    env: { PATH: dirname(program), HOME: '/nonexistent', CHECKPOINT_DISABLE: '1' },
+    env: { PATH: process.env.PATH, HOME: '/nonexistent', CHECKPOINT_DISABLE: '1' },
   })
   const [, product, version = ''] = /^(Terraform|OpenTofu) v(\S+)/.exec(text) ?? []
   if (product !== 'Terraform' && product !== 'OpenTofu') throw new Error(`${program} is no client: ${text}`)

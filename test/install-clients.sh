@@ -8,26 +8,26 @@ cd "$(dirname "$0")/.."
 install() {
   local prefix=build/clients/${directory:-$1}
   if [ -e "$prefix/bin" ] || [ -e "$prefix/plugins" ]; then return; fi
-  micromamba create --yes --quiet "${@:3}" --prefix "$prefix" --channel conda-forge --override-channels "$1$2" >/dev/null && return
-  echo "Could not install $1$2 from conda-forge with micromamba." >&2
+  micromamba create --yes --quiet "${@:3}" --prefix "$prefix" --channel conda-forge --override-channels "$1==$2" >/dev/null && return
+  echo "Could not install $1 $2 from conda-forge with micromamba." >&2
   exit 1
 }
 
 # Without their dependencies: these programs need none to run.
-install terraform =1.15 --no-deps
+install terraform 1.15.5 --no-deps
 case $(CHECKPOINT_DISABLE=1 terraform version 2>/dev/null) in
   'Terraform v1.11.'*) ;;
-  *) directory=terraform-1.11 install terraform =1.11 --no-deps ;;
+  *) directory=terraform-1.11 install terraform 1.11.2 --no-deps ;;
 esac
-install opentofu =1.11 --no-deps
-install terragrunt '' --no-deps
-install mise ''
-install terraform-provider-random '' --no-deps
-install shellcheck ''
-install kubernetes-helm =4 --no-deps
+install opentofu 1.11.5 --no-deps
+install terragrunt 1.0.6 --no-deps
+install mise 2026.4.3
+install terraform-provider-random 3.9.0 --no-deps
+install shellcheck 0.11.0
+install kubernetes-helm 4.2.0 --no-deps
 # Also if the machine has Node.js 20, which may come with a newer npm than its own.
-install nodejs =20
-install actionlint '' --no-deps
+install nodejs 20.20.2
+install actionlint 1.7.12 --no-deps
 # S3 servers, for the tests of a fleet.
-install minio-server '' --no-deps
-install seaweedfs =4.18 --no-deps
+install minio-server 2025.01.20.14.49.07 --no-deps
+install seaweedfs 4.18 --no-deps

@@ -18,3 +18,22 @@ export const CHAOS_MIRROR =
 
 /** The mirror and its commands, as a command line. */
 export const PROGRAM: readonly [string, ...string[]] = [process.execPath, MAIN]
+
+/**
+ * The least that a process needs in order to stay inside the directories of the run. Without `HOME`, for example, it
+ * would look up the user's real home.
+ */
+export const BASE_ENV: Readonly<Record<string, string>> = Object.fromEntries(
+  ['PATH', 'HOME', 'TMPDIR', 'TZ', 'GIT_CONFIG_NOSYSTEM', 'GIT_CEILING_DIRECTORIES'].flatMap((name) => {
+    const value = process.env[name]
+    return value === undefined ? [] : [[name, value]]
+  }),
+)
+
+/** {@link PROGRAM} as a part of a shell script. */
+export const QUOTED_PROGRAM = PROGRAM.map(quote).join(' ')
+
+/** One word for a shell. */
+export function quote(word: string): string {
+  return `'${word.replaceAll("'", "'\\''")}'`
+}

@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { cpus } from 'node:os'
+import { fileURLToPath } from 'node:url'
 import { parseArgs } from 'node:util'
 import { measureArchives } from './archives.ts'
 import { measureBeside } from './beside.ts'
@@ -124,7 +125,7 @@ function assertMachine(names: readonly string[]): void {
 
 /** As `npm start` does before it starts. @throws Error if it fails */
 function build(): void {
-  const cwd = new URL('../..', import.meta.url).pathname
+  const cwd = fileURLToPath(new URL('../..', import.meta.url))
   const { status } = spawnSync('npm', ['run', '--silent', 'build'], { cwd, stdio: 'inherit' })
   if (status !== 0) throw new Error('npm run build failed')
 }

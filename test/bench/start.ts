@@ -1,13 +1,14 @@
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
 import { fillDataFolder } from './big-data-folder.ts'
 import { download } from './load.ts'
 import { Rounds, type Spread } from './rounds.ts'
 import { atMost, below, quantity, type Row, type Section, told } from './row.ts'
 import type { Stage } from './stage.ts'
 
-const ROOT = new URL('../..', import.meta.url).pathname
+const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const PROVIDER = 'bench/documents'
 const SIZES = [0, 10_000, 100_000]
 const STARTS = 7

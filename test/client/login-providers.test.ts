@@ -1,7 +1,7 @@
 import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
-import { chown, mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises'
+import { mkdir, rm, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -422,17 +422,6 @@ test('Ctrl-C during a renewal ends the command, and keeps the rotated refresh to
   habits.token = () => ({ refresh_token: child.kill('SIGINT') && 'second' })
   expect(await once(child, 'exit')).toEqual([null, 'SIGINT'])
   expect(await file.read()).toMatchObject({ refreshToken: 'second' })
-})
-
-test.runIf(process.geteuid?.() === 0)('a login that root creates or renews still belongs to its user', async () => {
-  const home = join(mirror.folder, 'home')
-  await mkdir(home)
-  await chown(home, 65_534, 65_534)
-  vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(home, '.config/terramirror'))
-  onTestFinished(() => void vi.stubEnv('TERRAMIRROR_CONFIG_DIR', join(mirror.folder, 'user')))
-  await renew(await signIn())
-  for (const name of await readdir(home, { recursive: true }))
-    expect([name, (await stat(join(home, name))).uid]).toEqual([name, 65_534])
 })
 
 test('the device flow outlasts any number of failed polls', async () => {

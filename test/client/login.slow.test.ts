@@ -1,6 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
-import { readFile, rm, stat, writeFile } from 'node:fs/promises'
+import { chown, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises'
 import { createServer } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
@@ -11,7 +11,7 @@ import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { networkMirrorConfig } from '../fixtures/terraform-cli.ts'
-import { hasPrograms, prefers } from '../prerequisites.ts'
+import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
 import { PROGRAM } from '../programs.ts'
 import { type Laptop, requireProviders } from './laptop.ts'
 import { CLIENT_ID, DESKTOP_CLIENT, RESOURCE, startProvider, type TestProvider } from './oidc-provider.ts'
@@ -133,6 +133,18 @@ describe('login', () => {
     }
     const { code, output } = await signIn(child, { ...provider, visit })
     expect(code, output).toBe(0)
+  })
+
+  test.runIf(runsAsRoot())('that root creates or renews still belongs to its user', async () => {
+    await using laptop = await createLaptop(provider, mirror)
+    await chown(laptop.home, 65_534, 65_534)
+    await logIn(laptop)
+    await expire(laptop)
+    expect(await use(laptop)).toMatchObject({ code: 0 })
+    expect(provider.state.renewals).toBe(1)
+    const config = join(laptop.home, '.config')
+    for (const name of ['.', ...(await readdir(config, { recursive: true }))])
+      expect([name, (await stat(join(config, name))).uid]).toEqual([name, 65_534])
   })
 
   test.runIf(prefers('IPv6', hasIpv6))('does not use a port that another program has for IPv6', async () => {

@@ -7,6 +7,7 @@ import { expect } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { requires } from '../prerequisites.ts'
+import { BASE_ENV } from '../programs.ts'
 
 /** The folder of everything that is deployed. */
 export const DEPLOY = fileURLToPath(new URL('../../deploy', import.meta.url))
@@ -16,7 +17,7 @@ export const DEPLOY = fileURLToPath(new URL('../../deploy', import.meta.url))
 export type Resource = any
 
 // Nothing here may reach a cluster.
-const env = { PATH: process.env.PATH, KUBECONFIG: '/dev/null' }
+const env = { ...BASE_ENV, KUBECONFIG: '/dev/null' }
 const { stdout: version = '' } = spawnSync('kubectl', ['version', '--client'], { encoding: 'utf8', env })
 /** 4 is in kubectl 1.21; the one before it knows no `patches` as they are written today. */
 export const canRender = requires(

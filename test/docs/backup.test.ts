@@ -8,6 +8,7 @@ import { expect, test } from 'vitest'
 import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
 import { fetchModule } from '../fixtures/module-client.ts'
+import { BASE_ENV } from '../programs.ts'
 import { useEngine } from '../server/fleet/fleet.suite.ts'
 import { cacheWidget, download, jobEnd, operate, publishWidget } from '../server/fleet/fleet-client.ts'
 import { NET, publishNet, WIDGET } from '../server/fleet/fleet-fixture.ts'
@@ -41,7 +42,7 @@ test('the commands back up a running mirror without its secrets, and restore it'
   const [BACKUP, folder] = [join(mirror.folder, 'backup.tar'), join(mirror.folder, 'restored')]
   const restoredDir = join(folder, relative(mirror.folder, mirror.dataDir))
   const shell = (script: string, DATA_DIR: string) =>
-    promisify(execFile)('sh', ['-ec', script], { env: { PATH: process.env.PATH, BACKUP, DATA_DIR } })
+    promisify(execFile)('sh', ['-ec', script], { env: { ...BASE_ENV, BACKUP, DATA_DIR } })
   await shell(BACK_UP, mirror.dataDir).catch((error) => expect(error.code).toBe(1))
   await shell(RESTORE, restoredDir)
   expect((await readdir(join(restoredDir, 'state'))).sort()).toEqual(['journals', 'records'])

@@ -10,6 +10,7 @@ import { stringify } from 'yaml'
 import { freePort } from '../fixtures/free-port.ts'
 import { startOrigin, type TestOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
+import { BASE_ENV } from '../programs.ts'
 import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
@@ -80,7 +81,7 @@ function adapt(command: string, { clone, port }: Place): string {
 }
 
 function environment({ home }: Place): NodeJS.ProcessEnv {
-  return { PATH: process.env.PATH, HOME: home, CHECKPOINT_DISABLE: '1' }
+  return { ...BASE_ENV, HOME: home, CHECKPOINT_DISABLE: '1' }
 }
 
 /** Runs a command in the clone until the mirror serves; disposing is Ctrl-C. */

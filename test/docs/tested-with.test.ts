@@ -11,7 +11,7 @@ const named = /^\| every CI run \| (.+) \|$/m.exec(read('docs/limits.md'))?.[1]?
 
 test('docs/limits.md names the clients that CI installs', () => {
   const products: Readonly<Record<string, string>> = { terraform: 'Terraform', opentofu: 'OpenTofu' }
-  const installed = [...read('test/install-clients.sh').matchAll(/\binstall (terraform|opentofu) =([\d.]+)/g)]
+  const installed = [...read('test/install-clients.sh').matchAll(/\binstall (terraform|opentofu) (\d+\.\d+)/g)]
   expect(installed.length).toBeGreaterThan(1)
   for (const [, program = '', version] of installed) expect(named).toContain(`${products[program]} ${version}`)
 })

@@ -6,6 +6,7 @@ import { silentLog } from '../../src/base/log.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { checkGitClient } from '../../src/doctor/git-client.ts'
 import { hasPrograms } from '../prerequisites.ts'
+import { BASE_ENV } from '../programs.ts'
 import { makeTempFolder } from '../server/store/temp-folder.ts'
 
 const HTTPS_RULE = '[url "https://localhost:8443/git/git.acme.example/"]\n\tinsteadOf = https://git.acme.example/\n'
@@ -53,7 +54,7 @@ test.runIf(hasPrograms('git')).for<[string, string, string, RegExp, string?]>([
   const context = {
     config: await loadConfig({ set, cwd: folder.path, env: {} }),
     env: {
-      PATH: process.env.PATH,
+      ...BASE_ENV,
       GIT_CONFIG_GLOBAL: file,
       GIT_CONFIG_NOSYSTEM: '1',
       HOME: folder.path,

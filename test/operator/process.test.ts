@@ -10,7 +10,7 @@ import { Job, JobWithItems } from '../../src/admin-api/jobs.ts'
 import { PackagePage } from '../../src/admin-api/stock.ts'
 import { WarmStarted } from '../../src/admin-api/warm.ts'
 import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
-import { PROGRAM } from '../programs.ts'
+import { PROGRAM, QUOTED_PROGRAM } from '../programs.ts'
 import { AdminStandIn } from './admin-stand-in.ts'
 import { cachedPackage, finishedJob, job } from './samples.ts'
 
@@ -31,10 +31,13 @@ beforeAll(async () => {
 })
 afterAll(() => api[Symbol.asyncDispose]())
 
-/** Runs a shell line in which `$program` is the program, `$options` are those for the stand-in. */
+/** Runs a shell line in which `terramirror` is the program, `$options` are those for the stand-in. */
 async function shell(line: string): Promise<{ code: number; stdout: string; stderr: string }> {
-  const env = { ...PROCESS_ENV, program: PROGRAM.join(' '), options: api.options.join(' ') }
-  const child = spawn('sh', ['-c', line], { env, stdio: ['ignore', 'pipe', 'pipe'] })
+  const env = { ...PROCESS_ENV, options: api.options.join(' ') }
+  const child = spawn('sh', ['-c', `terramirror() { ${QUOTED_PROGRAM} "$@"; }; ${line}`], {
+    env,
+    stdio: ['ignore', 'pipe', 'pipe'],
+  })
   const [stdout, stderr, [code]] = await Promise.all([text(child.stdout), text(child.stderr), once(child, 'close')])
   return { code: Number(code), stdout, stderr }
 }
@@ -42,24 +45,24 @@ async function shell(line: string): Promise<{ code: number; stdout: string; stde
 describe('standard output', () => {
   test.each(['', '--json'])('may be left early: list --all %s | head', async (json) => {
     const file = join(api.folder, 'code')
-    const { stdout, stderr } = await shell(`($program list --all ${json} $options; echo $? > ${file}) | head -n 2`)
+    const { stdout, stderr } = await shell(`(terramirror list --all ${json} $options; echo $? > ${file}) | head -n 2`)
     expect(stdout.split('\n')).toHaveLength(3)
     expect([stderr, await readFile(file, 'utf8')]).toEqual(['', '0\n'])
   })
 
   test('that cannot be written is a failure', async () => {
-    const { code, stderr } = await shell('$program list $options > /dev/full')
+    const { code, stderr } = await shell('terramirror list $options > /dev/full')
     expect([code, stderr]).toEqual([1, expect.stringContaining('cannot write the output (ENOSPC)')])
   })
 
   test('gets only the tar of an export, also under the name /dev/stdout', async () => {
     api.route('GET export', () => ({ body: 'a tar', headers: { 'terramirror-items': '1' } }))
-    expect((await shell('$program export /dev/stdout --quiet $options | cat')).stdout).toBe('"a tar"')
+    expect((await shell('terramirror export /dev/stdout --quiet $options | cat')).stdout).toBe('"a tar"')
   })
 
   test('that does not take an export is told in words', async () => {
     api.route('GET export', () => ({ body: 'a tar' }))
-    const { code, stderr } = await shell('$program export - --quiet $options > /dev/full')
+    const { code, stderr } = await shell('terramirror export - --quiet $options > /dev/full')
     expect([code, stderr]).toEqual([1, expect.stringMatching(/^terramirror: cannot write to standard output: .*\n$/)])
   })
 })
@@ -76,7 +79,7 @@ describe('the exit code', () => {
     ['purge hashicorp/aws $options', 2],
     ['lst', 2],
   ])('of %s is %d', async (line, expected) => {
-    const { code, stderr } = await shell(`$program ${line}`)
+    const { code, stderr } = await shell(`terramirror ${line}`)
     expect(code, stderr).toBe(expected)
     expect(stderr).not.toMatch(/^ +at /m)
   })
@@ -114,7 +117,8 @@ test('no command loads the server, and help loads no command', async () => {
     const hook = `data:text/javascript,${encodeURIComponent(watch)}`
     const run = promisify(execFile)(NODE, ['--import', hook, SOURCE, ...args], { env: PROCESS_ENV })
     const { stderr } = await run.catch((error: { stderr: string }) => error)
-    return stderr.split('\n').flatMap((url) => /\/src\/(.*)$/.exec(url)?.[1] ?? [])
+    const sources = new URL('../../src/', import.meta.url).href
+    return stderr.split('\n').flatMap((url) => (url.startsWith(sources) ? url.slice(sources.length) : []))
   }
   expect(await loads('--help')).not.toEqual(
     expect.arrayContaining([expect.stringMatching(/^(admin-api|operator\/(api|job|commands\/list))/)]),

@@ -2,7 +2,7 @@ import { spawn, spawnSync } from 'node:child_process'
 import { expect } from 'vitest'
 import { PROCESS_ENV } from '../fixtures/mirror-fixture.ts'
 import { requires } from '../prerequisites.ts'
-import { PROGRAM } from '../programs.ts'
+import { PROGRAM, quote } from '../programs.ts'
 
 /** True if `script` of util-linux can give a program a terminal. */
 export function terminalAvailable(): boolean {
@@ -48,8 +48,4 @@ export function runOnTerminal(args: readonly string[], env: Readonly<Record<stri
       await exitCode
     },
   }
-}
-
-function quote(word: string): string {
-  return `'${word.replaceAll("'", "'\\''")}'`
 }

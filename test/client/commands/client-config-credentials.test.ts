@@ -2,6 +2,7 @@ import { execFileSync } from 'node:child_process'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { runCommand } from '../../fixtures/run-command.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 
 function run(line: string, token = '') {
@@ -52,7 +53,7 @@ test('a job expands nothing but its token, into a private folder', async () => {
   const url = 'https://mirror.example.com/$(pwd)/$PATH/'
   const [script] = parse((await run(`--job gitlab --token --base-url ${url}`)).stdout).init.script
   const show = 'terraform() { stat -c %a "$(dirname "$TF_CLI_CONFIG_FILE")"; cat "$TF_CLI_CONFIG_FILE"; }\n'
-  const env = { PATH: process.env.PATH, TMPDIR: folder.path, TERRAMIRROR_TOKEN: 'abc' }
+  const env = { ...BASE_ENV, TMPDIR: folder.path, TERRAMIRROR_TOKEN: 'abc' }
   const { stdout } = await run(`--token abc --base-url ${url}`)
   expect(execFileSync('sh', ['-ec', show + script], { env, encoding: 'utf8' })).toBe(`700\n${stdout}`)
 })

@@ -3,6 +3,7 @@ import { expect } from 'vitest'
 import { parseAllDocuments } from 'yaml'
 import { ApiClient, hasStatus } from '../../../src/gateway/kubernetes/api-client.ts'
 import type { Resource } from '../../deploy/kubernetes.ts'
+import { sharedData } from '../../shared-data.ts'
 import { ADMIN_TOKEN, API_SERVER, authority } from './control-plane.ts'
 
 /* What the tests do in the cluster, as its administrator. */
@@ -19,7 +20,7 @@ export const admin = new ApiClient({
 
 /** The objects in a file of the Gateway API project, with its placeholders filled in. */
 export function readManifests(file: string): Resource[] {
-  const text = readFileSync(new URL(`../../../../shared/gateway/data/${file}.yaml`, import.meta.url), 'utf8')
+  const text = readFileSync(sharedData(`gateway/data/${file}.yaml`), 'utf8')
     .replaceAll('{GATEWAY_CLASS_NAME}', 'terramirror')
     .replaceAll('{GATEWAY_CONTROLLER_NAME}', 'terramirror.dev/gateway')
   return parseAllDocuments(text).flatMap((document) => document.toJS() ?? [])

@@ -18,13 +18,14 @@ tools=$PWD/build/cluster
 export PATH=$tools/bin:$PATH:/usr/sbin
 isolated=(unshare --net --pid --fork --kill-child --mount-proc)
 
-[ -d ../shared/gateway/data ] || missing "../shared/gateway/data is missing"
+data=$(node test/shared-data.ts gateway/data)
+[ -n "$data" ] || skip "the Gateway API manifests are missing"
 for program in ip nft kubectl terraform; do command -v $program >/dev/null || missing "$program is missing"; done
 "${isolated[@]}" nft add table probe 2>/dev/null || skip "namespaces with nftables are not permitted (they need root)"
 if [ ! -e "$tools/bin" ]; then
   command -v micromamba >/dev/null || missing "there is no micromamba to install Kubernetes"
   micromamba create --yes --quiet --prefix "$tools" --channel conda-forge --override-channels \
-    kubernetes-server=1.34 etcd=3.4 traefik=3.7 >/dev/null || missing "Kubernetes could not be installed"
+    kubernetes-server==1.34.3 etcd==3.4.16 traefik==3.7.1 >/dev/null || missing "Kubernetes could not be installed"
 fi
 
 exec "${isolated[@]}" bash -euc '

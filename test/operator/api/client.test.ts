@@ -67,10 +67,11 @@ describe('the token', () => {
 
   test.skipIf(isRoot)('a file that may not be read is told as such', async () => {
     await using folder = await makeTempFolder()
-    const file = join(folder.path, 'token')
+    const file = join(folder.path, 'admin-token')
     await writeFile(file, TOKEN)
     await chmod(file, 0)
-    expect((await run([...reach(), '--token-file', file])).stderr).toContain('permission denied for')
+    expect((await run([...reach(), '--token-file', file])).stderr).toContain('cannot be read (EACCES)')
+    expect((await run([...reach(), '--set', `stateDir=${folder.path}`])).stderr).toContain('permission denied for')
   })
 
   test('of this machine goes to no other machine', async () => {
@@ -94,8 +95,7 @@ describe('the certificate', () => {
   })
 
   test('of nobody that is trusted is refused, with what to do', async () => {
-    // Not the default, where `npm start` leaves a CA in the clone.
-    const { code, stderr } = await run([...open(), '--set', 'stateDir=/nonexistent'])
+    const { code, stderr } = await run(open())
     expect(code).toBe(1)
     expect(stderr).toMatch(
       /certificate of https:\/\/localhost:\d+\/ is not trusted \(.*\); trusted CAs: the public roots/,

@@ -5,7 +5,7 @@ import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { ModulePage, PackagePage } from '../../../src/admin-api/stock.ts'
 import { PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
-import { PROGRAM } from '../../programs.ts'
+import { QUOTED_PROGRAM } from '../../programs.ts'
 import { AdminStandIn } from '../admin-stand-in.ts'
 import { cachedModule, cachedPackage } from '../samples.ts'
 
@@ -19,7 +19,7 @@ beforeAll(async () => {
   api.answer('GET packages', PackagePage, { items, next: null })
   api.answer('GET modules', ModulePage, { items: [cachedModule()], next: null })
   const file = join(api.folder, 'terramirror')
-  await writeFile(file, `#!/bin/sh\nexec ${PROGRAM.join(' ')} "$@"\n`)
+  await writeFile(file, `#!/bin/sh\nexec ${QUOTED_PROGRAM} "$@"\n`)
   await chmod(file, 0o755)
 })
 afterAll(() => api[Symbol.asyncDispose]())

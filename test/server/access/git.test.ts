@@ -8,6 +8,7 @@ import { GitRepository } from '../../fixtures/git-source-fixture.ts'
 import { startMirror, type TestMirror } from '../../fixtures/mirror-fixture.ts'
 import { gitHttpBackend } from '../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { as, HOST, tokenOf, twoTeams } from './two-teams.ts'
 
 describe.runIf(gitHttpBackend())('git repositories of two teams', () => {
@@ -32,7 +33,7 @@ describe.runIf(gitHttpBackend())('git repositories of two teams', () => {
   afterAll(() => opened.disposeAsync())
 
   async function clone(name: string, team: string, base = mirror.url.replace('//', `//me:${tokenOf(name)}@`)) {
-    const env = { PATH: process.env.PATH, ...(await gitClientEnv(mirror, mirror.folder)) }
+    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, mirror.folder)) }
     const url = `${base}git/${HOST}/git/${team}/net.git`
     await promisify(execFile)('git', ['clone', url, randomUUID()], { cwd: mirror.folder, env })
   }

@@ -4,6 +4,7 @@ import { mkdtemp, readdir, readFile, readlink, rm, writeFile } from 'node:fs/pro
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { stringify } from 'yaml'
+import { PROCESS_ENV } from '../../fixtures/mirror-fixture.ts'
 import type { TestOrigin } from '../../fixtures/origin/origin.ts'
 import { CHAOS_MIRROR } from '../../programs.ts'
 import { type Answer, type Ask, Client } from './client.ts'
@@ -79,7 +80,7 @@ export class ChaosMirror implements AsyncDisposable {
       // Nothing is inherited: what is open must be the mirror's own.
       stdio: ['ignore', 'ignore', 'pipe', 'ipc'],
       // Compiled once for all lives.
-      env: { PATH: process.env.PATH, NODE_COMPILE_CACHE: join(tmpdir(), 'terramirror-test-cache') },
+      env: PROCESS_ENV,
     })
     this.#child = child
     this.#machine.follow(this.pid)

@@ -13,6 +13,7 @@ import { startOrigin, type TestOrigin } from '../../fixtures/origin/origin.ts'
 import { createTestAuthority } from '../../fixtures/tls-fixture.ts'
 import { startTlsFront } from '../../fixtures/tls-front.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
 
 /* These machines claim another CPU type than the mirror's and use the Node.js of their PATH, which saves a large download. */
 
@@ -276,7 +277,7 @@ test.runIf(hasPrograms('npm'))(
   async () => {
     await writeFile(join(home, 'ca.pem'), mirror.caPem)
     const flags = ['--global', '--prefix', home, '--cafile', 'ca.pem', '--registry', 'http://127.0.0.1:9', '--no-audit']
-    const npm = start('npm', ['install', ...flags, `${mirror.url}install/terramirror.tgz`], { PATH: process.env.PATH })
+    const npm = start('npm', ['install', ...flags, `${mirror.url}install/terramirror.tgz`], BASE_ENV)
     const { code, stderr } = await finish(npm)
     expect(code, stderr).toBe(0)
     expect(await readdir(join(home, 'lib/node_modules/terramirror/node_modules'))).toEqual(['eckey-utils', 'openpgp'])

@@ -25,7 +25,8 @@ afterEach(() => stack.disposeAsync())
 async function start(settings: { listen?: object } & Record<string, unknown> = {}): Promise<RunningServer> {
   const { listen, ...rest } = settings
   const file = join(folder, 'config.yaml')
-  await writeFile(file, stringify({ mode: 'sealed', ...rest, listen: { port: 0, tls: 'off', ...listen } }))
+  const admin = { listen: { port: 0 } }
+  await writeFile(file, stringify({ mode: 'sealed', admin, ...rest, listen: { port: 0, tls: 'off', ...listen } }))
   const config = await loadConfig({ file, set: [], cwd: folder, env: {} })
   const server = await startServer({ config, version: '0.0.0-test', log: silentLog() })
   stack.defer(() => server.close(0))

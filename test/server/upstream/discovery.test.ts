@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { setImmediate as turn } from 'node:timers/promises'
 import { pino } from 'pino'
 import { afterEach, describe, expect, test, vi } from 'vitest'
@@ -7,7 +7,7 @@ import { silentLog } from '../../../src/base/log.ts'
 import { Discovery, type DiscoveryOptions } from '../../../src/server/upstream/discovery.ts'
 import type { DiscoveryStore } from '../../../src/server/upstream/discovery-memory.ts'
 import { parseHostname } from '../../../src/terraform/protocol/hostname.ts'
-import { requires } from '../../prerequisites.ts'
+import { hasSharedData, sharedData } from '../../shared-data.ts'
 import { failure, hang, MemoryOriginClient, type Reply } from './memory-origin-client.ts'
 
 const HOST = parseHostname('registry.acme.example')
@@ -406,8 +406,8 @@ describe('memory', () => {
   })
 })
 
-const vectors = new URL('../../../../shared/vectors/responses/discovery.json', import.meta.url)
-const held = requires('../shared/vectors', existsSync(vectors))
+const vectors = sharedData('vectors/responses/discovery.json')
+const held = hasSharedData('vectors')
 
 test.skipIf(!held)('every real discovery document resolves as the clients do', async () => {
   const cases: { host: string; body: Record<string, unknown> | null }[] = JSON.parse(readFileSync(vectors, 'utf8'))

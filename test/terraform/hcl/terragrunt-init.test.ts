@@ -6,6 +6,7 @@ import { describe, expect, it } from 'vitest'
 import type { Needs } from '../../../src/terraform/hcl/needs.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 import { callsOf, type Files, interpolated, problemsOf, readNeeds, runsOf } from './read-needs.ts'
 
@@ -42,7 +43,7 @@ async function runTerragrunt(files: Files, client: string): Promise<Files> {
     await writeFile(at(path), text, { mode: 0o755 })
   }
   const env = {
-    PATH: process.env.PATH,
+    ...BASE_ENV,
     HOME: folder.path,
     OUT: at('out'),
     TG_TF_PATH: at('tofu'),

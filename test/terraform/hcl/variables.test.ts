@@ -10,6 +10,7 @@ import { findVariableArgument } from '../../../src/terraform/hcl/variable-argume
 import { DEFAULT_REGISTRIES } from '../../../src/terraform/protocol/default-registry.ts'
 import { findPrograms } from '../../clients.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 import { callsOf, type Files, interpolated, problemsOf, readNeeds, treeOf } from './read-needs.ts'
 
@@ -118,7 +119,7 @@ describe('a variable', () => {
       await mkdir(dirname(join(folder.path, name)), { recursive: true })
       await writeFile(join(folder.path, name), text)
     }
-    const env = { PATH: process.env.PATH, HOME: folder.path, ...environment }
+    const env = { ...BASE_ENV, HOME: folder.path, ...environment }
     await promisify(execFile)(findPrograms('tofu')[0] ?? '', ['init', '-input=false', '-no-color'], {
       cwd: folder.path,
       env,

@@ -9,6 +9,7 @@ import {
   type GitTarget,
 } from '../../../src/terraform/protocol/git-client-configuration.ts'
 import { hasPrograms } from '../../prerequisites.ts'
+import { BASE_ENV } from '../../programs.ts'
 import { makeTempFolder } from '../../server/store/temp-folder.ts'
 
 const hosts = { 'github.com': {}, 'git.acme.example:8443': {} }
@@ -52,7 +53,7 @@ test.runIf(hasPrograms('git')).each(GIT_TARGETS)(
         cwd: folder.path,
         encoding: 'utf8',
         env: {
-          PATH: process.env.PATH,
+          ...BASE_ENV,
           GIT_CONFIG_NOSYSTEM: '1',
           GIT_CONFIG_GLOBAL: file,
           ...variablesOf(target, text),

@@ -3,6 +3,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { parseModuleVersions } from '../../../src/terraform/protocol/module-versions.ts'
 import { parseModuleVersion, parseVersion, sortVersions } from '../../../src/terraform/protocol/versions/version.ts'
+import { sharedData } from '../../shared-data.ts'
 import { outcome, thrownBy } from './only-mirror-errors.ts'
 import { describeVectors, readJsonVector } from './vectors.ts'
 
@@ -105,7 +106,7 @@ describe('parseModuleVersions', () => {
 })
 
 describeVectors('every module file of the registry', () => {
-  const root = new URL('../../../../shared/vectors/opentofu-registry/modules/', import.meta.url)
+  const root = sharedData('vectors/opentofu-registry/modules/')
 
   it('lists every version except those that it reports', () => {
     const files = readdirSync(root, { recursive: true, encoding: 'utf8' }).filter((name) => /\.json(\.gz)?$/.test(name))

@@ -1,11 +1,11 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'
 import { describe, it } from 'vitest'
-import { requires } from '../../prerequisites.ts'
+import { hasSharedData, sharedData } from '../../shared-data.ts'
 
 /** The folder of the vectors, with the slash at its end. */
-export const VECTORS_ROOT = new URL('../../../../shared/vectors/', import.meta.url)
-const isThere = requires('../shared/vectors', existsSync(VECTORS_ROOT))
+export const VECTORS_ROOT = sharedData('vectors/')
+const isThere = hasSharedData('vectors')
 
 /** A suite over real public data; skipped, loudly, where the data is not there. */
 export function describeVectors(name: string, suite: () => void): void {

@@ -2,13 +2,14 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
+import { sharedData } from '../../shared-data.ts'
 
 /*
  * The slice of the data set of registry.opentofu.org in `vectors/opentofu-registry`, as its files have it. Free of
  * vitest, because a worker reads it too.
  */
 
-const root = new URL('../../../../shared/vectors/opentofu-registry/', import.meta.url)
+const root = sharedData('vectors/opentofu-registry/')
 
 /** One zip of a version. `h1` and `size` are there in the format of 2026 only. */
 export interface Target {

@@ -3,6 +3,7 @@ import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
 import { parse } from 'yaml'
+import { sharedData } from '../../shared-data.ts'
 import { describeVectors, readJsonVector, readVector } from '../protocol/vectors.ts'
 import { canonicalVersion } from './client-rules.ts'
 import type { Reply } from './data-origin.ts'
@@ -105,7 +106,7 @@ const NOT_ABOUT_PROVIDERS = ['recorded-exchanges.json', 'module-source-forms.jso
 
 describeVectors('every recorded answer of real registries has the outcome that it should', () => {
   test('the tables name every file, and no other', () => {
-    const folder = new URL(`../../../../shared/vectors/${FOLDER}`, import.meta.url)
+    const folder = sharedData(`vectors/${FOLDER}`)
     const files = readdirSync(folder, { recursive: true, withFileTypes: true })
       .filter((entry) => entry.isFile())
       .map((entry) => relative(fileURLToPath(folder), join(entry.parentPath, entry.name)))

@@ -2,6 +2,7 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, test } from 'vitest'
+import { sharedData } from '../../shared-data.ts'
 import { describeVectors } from '../protocol/vectors.ts'
 import { createRecordedSite } from './recorded-site.ts'
 import { startMirrorOver } from './registry-mirror.ts'
@@ -46,7 +47,7 @@ const SITES = [
   },
 ] as const
 
-const root = new URL('../../../../shared/vectors/static-registries/', import.meta.url)
+const root = sharedData('vectors/static-registries/')
 
 describeVectors('real registries made of static files', () => {
   test('the table names every file, and no other', () => {

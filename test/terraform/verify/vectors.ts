@@ -1,10 +1,10 @@
-import { existsSync, readFileSync } from 'node:fs'
-import { requires } from '../../prerequisites.ts'
+import { readFileSync } from 'node:fs'
+import { hasSharedData, sharedData } from '../../shared-data.ts'
 
-const root = new URL('../../../../shared/vectors/', import.meta.url)
+const root = sharedData('vectors/')
 
 /** True if the folder of real public data stands beside the project. */
-export const hasVectors = requires('../shared/vectors', existsSync(root))
+export const hasVectors = hasSharedData('vectors')
 
 /** A path of the vectors as a URL. */
 export function vector(path: string): URL {

@@ -10,11 +10,12 @@ import { createMirrorWorkspace, hashesIn } from '../../../fixtures/mirror-worksp
 import { startOrigin } from '../../../fixtures/origin/origin.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { requires } from '../../../prerequisites.ts'
+import { hasSharedData, sharedData } from '../../../shared-data.ts'
 
 const TIMEOUT_MS = 300_000
 /** It takes a minute or two of both cores: `npm run test:large`. */
 const HEAVY = process.env.HEAVY !== undefined
-const VECTORS = new URL('../../../../../shared/vectors/golden/h1-vectors.json', import.meta.url)
+const VECTORS = sharedData('vectors/golden/h1-vectors.json')
 const PROGRAM = 'terraform-provider-aws_v5.100.0_x5'
 const FOLDER = process.env.BIG_PROVIDER_DIR ?? '/opt/tf-plugins/registry.terraform.io/hashicorp/aws/5.100.0/linux_amd64'
 
@@ -60,7 +61,7 @@ test.skipIf(!HEAVY || terraformAvailable() === undefined || !filesAvailable())(
 
 function filesAvailable(): boolean {
   const provider = 'the AWS provider 5.100.0 for linux_amd64 in BIG_PROVIDER_DIR'
-  return requires('../shared/vectors', existsSync(VECTORS)) && requires(provider, existsSync(join(FOLDER, PROGRAM)))
+  return hasSharedData('vectors') && requires(provider, existsSync(join(FOLDER, PROGRAM)))
 }
 
 /** Level 1: the test is about the content, not about the size. */

@@ -16,7 +16,7 @@ import {
 } from '../../../fixtures/terraform-cli.ts'
 import { createTestAuthority, type TestAuthority } from '../../../fixtures/tls-fixture.ts'
 import { startTlsFront } from '../../../fixtures/tls-front.ts'
-import { PROGRAM } from '../../../programs.ts'
+import { BASE_ENV, QUOTED_PROGRAM } from '../../../programs.ts'
 
 const WIDGET = `${HOST}/acme/widget/1.0.0/${CURRENT_PLATFORM}`
 
@@ -48,7 +48,7 @@ describe.skipIf(terraformAvailable() === undefined)('how terraform comes to trus
     expect(await terraform.installed()).toEqual([WIDGET])
 
     const [exec = ''] = /^terramirror exec .*/m.exec(mirror.stdout) ?? []
-    const installed = `terramirror() { HOME=$PWD ${PROGRAM.join(' ')} "$@"; }`
+    const installed = `terramirror() { HOME=$PWD ${QUOTED_PROGRAM} "$@"; }`
     const withExec = await paste(`${installed}\nrm -r .terraform\n${exec}`, terraform.dir)
     expect(withExec).toMatchObject({ code: 0, output: expect.stringContaining('1 provider prepared') })
   })
@@ -147,7 +147,7 @@ function snippetOf(notice: string): string {
 
 async function paste(snippet: string, cwd: string): Promise<{ code: number; output: string }> {
   // Without CHECKPOINT_DISABLE the CLI asks the Internet for its newest version.
-  const env = { PATH: process.env.PATH, CHECKPOINT_DISABLE: '1' }
+  const env = { ...BASE_ENV, CHECKPOINT_DISABLE: '1' }
   const child = spawn('bash', ['-e', '-c', snippet], { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], timeout: 60_000 })
   const code = new Promise<number>((resolve) => child.once('close', (code) => resolve(code ?? -1)))
   const output = await Promise.all([text(child.stdout), text(child.stderr)])

@@ -16,6 +16,7 @@ import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { terraformAvailable } from '../../../fixtures/terraform-cli.ts'
 import { TestClock } from '../../../fixtures/test-clock.ts'
+import { BASE_ENV } from '../../../programs.ts'
 
 const ready = gitHttpBackend() !== undefined
 const LOGIN = 'x-access-token:planted'
@@ -75,7 +76,7 @@ async function clone(repository: string, { args = [], of = mirror }: { args?: st
   count += 1
   const folder = join(clients.path, `clone${count}`)
   await promisify(execFile)('git', ['clone', '--quiet', ...args, `https://${HOST}/git/${repository}.git`, folder], {
-    env: { PATH: process.env.PATH, ...(await gitClientEnv(of, clients.path)) },
+    env: { ...BASE_ENV, ...(await gitClientEnv(of, clients.path)) },
   })
   return await readFile(join(folder, 'main.tf'), 'utf8')
 }

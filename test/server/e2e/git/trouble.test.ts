@@ -14,6 +14,7 @@ import { HOST } from '../../../fixtures/mirror-workspace.ts'
 import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 import { mountSmallDisk } from '../../../fixtures/small-disk.ts'
 import { prefers } from '../../../prerequisites.ts'
+import { BASE_ENV } from '../../../programs.ts'
 import { as, tokenEntry, tokenOf } from '../../access/two-teams.ts'
 
 const ready = gitHttpBackend() !== undefined
@@ -115,7 +116,7 @@ describe.skipIf(!ready)('git clients', () => {
       const name = `typo${version}`
       await stage.publish(name)
       await using client = await GitRepository.make()
-      const env = { PATH: process.env.PATH, ...(await gitClientEnv(mirror, stage.folder.path)) }
+      const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, stage.folder.path)) }
       const args = [
         '-c',
         `protocol.version=${version}`,

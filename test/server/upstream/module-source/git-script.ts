@@ -1,7 +1,7 @@
 import { tmpdir } from 'node:os'
 
 /** For a git that needs no repository. */
-export const CONTEXT = { cwd: tmpdir(), env: { PATH: process.env.PATH ?? '' } }
+export const CONTEXT = { cwd: tmpdir(), env: { PATH: process.env.PATH ?? '', GIT_CONFIG_NOSYSTEM: '1' } }
 
 /** The arguments that make git run a shell script, as it runs ssh and its own programs. */
 export function script(text: string): string[] {

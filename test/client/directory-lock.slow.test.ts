@@ -27,7 +27,7 @@ describe('lockDirectory', () => {
 
   /** The process ends when its standard input does. */
   async function startHolder(prefix: readonly string[] = []) {
-    const script = `await (await import('${MODULE}')).lockDirectory(process.argv[1], new AbortController().signal)
+    const script = `await (await import("${MODULE}")).lockDirectory(process.argv[1], new AbortController().signal)
       console.log('locked'); process.stdin.resume()`
     const child = spawn('env', [...prefix, process.execPath, '--eval', script, directory])
     await once(child.stdout, 'data')
