@@ -1,4 +1,4 @@
-import { execSync } from 'node:child_process'
+import { spawnSync } from 'node:child_process'
 import { appendFileSync, existsSync, lstatSync, readdirSync, realpathSync, renameSync, unlinkSync } from 'node:fs'
 import { join } from 'node:path'
 
@@ -6,6 +6,8 @@ import { join } from 'node:path'
  * npm's `prepare` script: builds the program in a clone, and first installs the build tools if npm has not. It is
  * JavaScript, because it starts with the user's Node.js. See docs/internals/adr/0001-node-24-from-npm.md.
  */
+
+const OLDEST_NODE = 24
 
 const { npm_config_global: _global, npm_config_location: _location, ...env } = process.env
 
@@ -25,8 +27,8 @@ function undoGlobalLink() {
   return true
 }
 
-function run(step, command) {
-  const line = `terramirror: ${step}\n`
+function tell(message) {
+  const line = `terramirror: ${message}\n`
   if (env.npm_config_loglevel !== 'silent') process.stderr.write(line)
   // While it installs a dependency, npm hides the output of scripts.
   if (env.npm_command === 'install' && !process.stderr.isTTY && existsSync('/dev/tty')) {
@@ -36,18 +38,38 @@ function run(step, command) {
       // There is no terminal.
     }
   }
+}
+
+/** A command that fails has printed its own error, so a stack trace from here would only bury it. */
+function run(command) {
   // Standard output is for the result of `npm pack`.
-  execSync(command, { env, stdio: ['ignore', 2, 2] })
+  const { status } = spawnSync(command, { env, shell: true, stdio: ['ignore', 2, 2] })
+  if (status !== 0) process.exit(status ?? 1)
+}
+
+/** Checks the Node.js that npm scripts get, which may have been installed after this process started. */
+function checkNode() {
+  const { stdout } = spawnSync('node -p process.versions.node', { env, shell: true, encoding: 'utf8' })
+  if (!(Number.parseInt(stdout, 10) >= OLDEST_NODE)) {
+    const remedy = `install Node.js ${OLDEST_NODE} or newer from https://nodejs.org and run this command again`
+    process.stderr.write(`terramirror: Node.js ${process.versions.node} is too old on this system, so ${remedy}.\n`)
+    process.exit(1)
+  }
+  const nodeOfNpm = Number(/\bnode\/v(\d+)/.exec(env.npm_config_user_agent ?? '')?.[1])
+  if (nodeOfNpm < OLDEST_NODE && ['ci', 'install'].includes(env.npm_command))
+    tell(`you can ignore npm's EBADENGINE warnings, because Terramirror runs on its own Node.js ${OLDEST_NODE}`)
 }
 
 if (!undoGlobalLink()) {
   const options = '--ignore-scripts --loglevel=error --no-dry-run'
-  if (!existsSync('node_modules'))
-    run(
-      'installing the build tools, which can take a minute',
-      `npm ci ${options} --include=dev --include=optional --no-audit --no-fund`,
-    )
+  if (!existsSync('node_modules')) {
+    tell('installing the build tools, which can take a minute')
+    run(`npm ci ${options} --include=dev --include=optional --no-audit --no-fund`)
+  }
   // npm 10 removes the link to the Node.js that it has installed.
-  if (!existsSync('node_modules/.bin/node')) execSync(`npm rebuild ${options}`, { env })
-  run('building the program', 'npm run --silent build')
+  if (existsSync(`node_modules/node-linux-${process.arch}`) && !existsSync('node_modules/.bin/node'))
+    run(`npm rebuild ${options}`)
+  checkNode()
+  tell('building the program')
+  run('npm run --silent build')
 }

@@ -1,10 +1,10 @@
-import { execFile, execFileSync } from 'node:child_process'
+import { execFile, execFileSync, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { chmod, mkdtemp, realpath, rm, symlink } from 'node:fs/promises'
+import { chmod, mkdir, mkdtemp, realpath, rm, symlink, writeFile } from 'node:fs/promises'
 import { delimiter, dirname, join } from 'node:path'
 import { promisify } from 'node:util'
-import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { afterAll, beforeAll, describe, expect, inject, test } from 'vitest'
 import { PROJECT } from '../../packaging/bundle.ts'
 import { findPrograms } from '../clients.ts'
 import { spawnMirror } from '../fixtures/mirror-fixture.ts'
@@ -12,6 +12,7 @@ import { createMirrorWorkspace, HOST } from '../fixtures/mirror-workspace.ts'
 import { startOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires } from '../prerequisites.ts'
+import { BASE_ENV, quote } from '../programs.ts'
 
 /*
  * What npm makes of the project, and what people get who install that. npm asks the package registry, as `npm ci` does.
@@ -58,7 +59,7 @@ async function environmentWith(node: string): Promise<NodeJS.ProcessEnv> {
   if (existsSync(npm)) await symlink(npm, join(bin, 'npm'))
   // Without the folders that `npm test` puts before it.
   const path = (process.env.PATH ?? '').split(delimiter).filter((place) => !place.includes('node_modules'))
-  return { ...process.env, PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
+  return { ...inject('userEnvironment'), PATH: [bin, ...path].join(delimiter), npm_config_loglevel: 'error' }
 }
 
 /** Each git URL installs all dependencies and builds, which takes minutes, so only `npm run test:package` tries them. */
@@ -125,6 +126,40 @@ test.runIf(hasOldNode)(
   },
   10 * MINUTE,
 )
+
+describe.runIf(hasOldNode)('installing with Node.js 20', () => {
+  /** Runs our `prepare` script in a project whose only dependency is Node.js 24, and only on Linux. */
+  async function install({ os, build = 'true' }: { os: string; build?: string }) {
+    const cwd = await mkdtemp(join(folder, 'project-'))
+    const node = join(cwd, 'node')
+    await mkdir(node)
+    await writeFile(join(node, 'package.json'), JSON.stringify({ name: 'node', version: '24.0.0', bin: 'run' }))
+    await writeFile(join(node, 'run'), `#!/bin/sh\nexec ${quote(process.execPath)} "$@"\n`)
+    await mkdir(join(cwd, 'node_modules'))
+    const scripts = { prepare: `node ${quote(join(PROJECT, 'packaging/prepare.js'))}`, build }
+    const dependencies = os === 'linux' ? { node: 'file:node' } : {}
+    await writeFile(join(cwd, 'package.json'), JSON.stringify({ scripts, dependencies }))
+    const env = { ...BASE_ENV, PATH: (await environmentWith(INSTALLING_NODE)).PATH }
+    return spawnSync('npm', ['install', '--offline', '--no-update-notifier'], { cwd, env, encoding: 'utf8' })
+  }
+
+  test('says in one sentence what to do on a system for which we supply no Node.js 24', async () => {
+    const { status, stderr } = await install({ os: 'darwin' })
+    expect(status).toBe(1)
+    expect(stderr.replace(/^npm .*\n/gm, '')).toMatch(/^terramirror: Node\.js 20.* install Node\.js 24 or newer .*\n$/)
+  })
+
+  test('explains the engine warnings where we supply Node.js 24', async () => {
+    const stderr = expect.stringContaining("you can ignore npm's EBADENGINE warnings")
+    expect(await install({ os: 'linux' })).toMatchObject({ status: 0, stderr })
+  })
+
+  test('ends with the error of a failed build', async () => {
+    const { status, stderr } = await install({ os: 'linux', build: 'echo broken; exit 3' })
+    expect(status).toBe(3)
+    expect(stderr.replace(/^npm .*\n/gm, '')).toMatch(/\nbroken\n$/)
+  })
+})
 
 /** `npm pack` in a clone; tells the file. */
 async function packFile(env: NodeJS.ProcessEnv): Promise<string> {
