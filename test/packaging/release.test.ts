@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { globSync } from 'node:fs'
+import { globSync, readFileSync } from 'node:fs'
 import { expect, test } from 'vitest'
 import { PROJECT } from '../../packaging/bundle.ts'
 import { checkRelease } from '../../packaging/release.ts'
@@ -27,4 +27,11 @@ test.runIf(hasPrograms('actionlint'))('actionlint accepts the GitHub workflows',
   const [actionlint = ''] = findPrograms('actionlint')
   const files = globSync('.github/workflows/*.yml', { cwd: PROJECT })
   expect(spawnSync(actionlint, files, { cwd: PROJECT, encoding: 'utf8' })).toMatchObject({ status: 0, stdout: '' })
+})
+
+test('the workflows pin every action to a commit', () => {
+  for (const file of globSync('.github/workflows/*.yml', { cwd: PROJECT })) {
+    for (const [action] of readFileSync(`${PROJECT}${file}`, 'utf8').matchAll(/(?<=uses: )\w\S+/g))
+      expect(action).toMatch(/@[0-9a-f]{40}$/)
+  }
 })
