@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import { describe, expect, it } from 'vitest'
 import { type ErrorCode, type ErrorFields, MirrorError } from '../src/base/errors.ts'
 import { loadConfig } from '../src/config/load.ts'
-import { errorResponse } from '../src/server/http/error-response.ts'
+import { errorResponse } from '../src/server/http/responses/error-response.ts'
 import { startNotice } from '../src/server/startup/start-notice.ts'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
@@ -102,7 +102,7 @@ describe('what it points to', () => {
   it('exists, where messages, comments and deployment files name a page', () => {
     const files = globSync(['{src,deploy,packaging}/**/*.{ts,yaml,md}', 'config.example.yaml'], { cwd: ROOT })
     // That file lists the former pages.
-    for (const file of files.filter((name) => name !== 'src/server/http/manual.ts')) {
+    for (const file of files.filter((name) => name !== 'src/server/http/routes/manual.ts')) {
       const text = readFileSync(join(ROOT, file), 'utf8')
       for (const [link, page = '', anchor] of text.matchAll(/(docs\/[\w/-]+\.md)(?:#([\w-]+))?/g)) {
         expect(pages, `${file} names ${link}`).toContain(page)

@@ -1,4 +1,4 @@
-import type { HttpEnv } from '../http/exchange.ts'
+import type { HttpEnv } from '../http/requests/exchange.ts'
 
 /** What a request changes, for the audit log. The handler fills it in as soon as it is known. */
 export interface Change {

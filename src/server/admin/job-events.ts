@@ -2,7 +2,7 @@ import { ReadableStream } from 'node:stream/web'
 import type { Context } from 'hono'
 import type { Fixed } from '../../admin-api/common.ts'
 import type { JobEvent } from '../../admin-api/jobs.ts'
-import { exchangeOf } from '../http/exchange.ts'
+import { exchangeOf } from '../http/requests/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 
 /** Fronts and clients close a connection on which nothing comes. */

@@ -1,10 +1,10 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { View } from '../mirror/view.ts'
-import { acceptsOnlyH1 } from './client-program.ts'
-import { type HotDocuments, keyOf } from './hot-documents.ts'
-import { acceptedBy } from './rendered-document.ts'
-import { nextRequestId } from './request-id.ts'
+import { acceptsOnlyH1 } from './requests/client-program.ts'
+import { nextRequestId } from './requests/request-id.ts'
+import { type HotDocuments, keyOf } from './responses/hot-documents.ts'
+import { acceptedBy } from './responses/rendered-document.ts'
 
 /** As Node spells the names of headers. */
 const HOPS = HOPS_HEADER.toLowerCase()

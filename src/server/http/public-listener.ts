@@ -4,12 +4,12 @@ import { overloaded } from '../../base/concurrency/budget.ts'
 import type { MirrorError } from '../../base/errors.ts'
 import type { Caller, Gate } from '../access/gate.ts'
 import type { ConnectionFront } from './connection-front.ts'
-import { takeCredentials } from './credentials.ts'
-import { beginExchange, type Exchange, type HttpEnv } from './exchange.ts'
 import type { FrontPath } from './front-path.ts'
-import { INSTALLER_PATH } from './installer-routes.ts'
 import { createDispatch, type RequestListenerParts } from './request-listener.ts'
-import { isForwardedFrom, type TrustedProxies } from './trusted-proxies.ts'
+import { takeCredentials } from './requests/credentials.ts'
+import { beginExchange, type Exchange, type HttpEnv } from './requests/exchange.ts'
+import { isForwardedFrom, type TrustedProxies } from './requests/trusted-proxies.ts'
+import { INSTALLER_PATH } from './routes/installer-routes.ts'
 
 /** What clients and load balancers need before they have credentials. Installers also fetch the makers' keys without any. */
 const OPEN_PATH =

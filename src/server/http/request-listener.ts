@@ -2,12 +2,12 @@ import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http
 import { getRequestListener } from '@hono/node-server'
 import type { Hono } from 'hono'
 import { MirrorError } from '../../base/errors.ts'
-import { isGit } from './client-program.ts'
-import { errorResponse } from './error-response.ts'
-import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './exchange.ts'
-import { findHostility } from './hostile-target.ts'
-import type { RequestAccount } from './request-account.ts'
-import type { TrustedProxies } from './trusted-proxies.ts'
+import { isGit } from './requests/client-program.ts'
+import { beginExchange, type Exchange, exchangeOf, type HttpEnv } from './requests/exchange.ts'
+import { findHostility } from './requests/hostile-target.ts'
+import type { RequestAccount } from './requests/request-account.ts'
+import type { TrustedProxies } from './requests/trusted-proxies.ts'
+import { errorResponse } from './responses/error-response.ts'
 
 export interface RequestListenerParts {
   readonly account: Pick<RequestAccount, 'end'>

@@ -1,7 +1,7 @@
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { isProgramPresent } from '../../base/runtime/program-files.ts'
 import { openTlsIdentity, type TlsIdentity } from '../../base/tls/tls-identity.ts'
-import type { Lifecycle } from '../http/health-routes.ts'
+import type { Lifecycle } from '../http/routes/health-routes.ts'
 import { createHandshakeLog } from '../listener/handshake-log.ts'
 import { urlOf } from '../listener/listener.ts'
 import { showLiveValues } from '../metrics/live-values.ts'

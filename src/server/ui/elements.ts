@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { ErrorDocument } from '../http/error-response.ts'
+import type { ErrorDocument } from '../http/responses/error-response.ts'
 import type { Markup } from './code-block.ts'
 import { formatSentence } from './format.ts'
 

@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { html, raw } from 'hono/html'
-import type { HtmlPage } from '../http/page-routes.ts'
+import type { HtmlPage } from '../http/routes/page-routes.ts'
 import type { Markup } from './code-block.ts'
 import { CONTENT_STYLE } from './content-style.ts'
 import { SCRIPT } from './script.ts'

@@ -1,6 +1,6 @@
 import { html, raw } from 'hono/html'
-import type { Manual } from '../http/manual.ts'
-import type { HtmlPage } from '../http/page-routes.ts'
+import type { Manual } from '../http/routes/manual.ts'
+import type { HtmlPage } from '../http/routes/page-routes.ts'
 import type { Markup } from './code-block.ts'
 import { emptyState, heading } from './elements.ts'
 import { MAX_QUERY_LENGTH, type SearchResult, searchManual } from './manual-search.ts'

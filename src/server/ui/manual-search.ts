@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { ConcurrencyLimit } from '../../base/concurrency/concurrency-limit.ts'
-import type { Manual } from '../http/manual.ts'
+import type { Manual } from '../http/routes/manual.ts'
 import { type Section, splitSections } from './markdown.ts'
 
 export const MAX_QUERY_LENGTH = 200

@@ -1,6 +1,6 @@
 import { html } from 'hono/html'
 import type { GitHosts } from '../../terraform/protocol/git-rules.ts'
-import type { HtmlPage, Visitor } from '../http/page-routes.ts'
+import type { HtmlPage, Visitor } from '../http/routes/page-routes.ts'
 import { choiceStyle } from './choice.ts'
 import { CLIENT_CHOICE, clientSection, FORM_CHOICE, hostSection } from './client-section.ts'
 import type { Markup } from './code-block.ts'

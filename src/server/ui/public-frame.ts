@@ -1,5 +1,5 @@
 import { html } from 'hono/html'
-import type { HtmlPage, Pages, Visitor } from '../http/page-routes.ts'
+import type { HtmlPage, Pages, Visitor } from '../http/routes/page-routes.ts'
 import { codeBlock, type Markup } from './code-block.ts'
 import { errorNotice } from './elements.ts'
 import { brand, navigation, renderFrame } from './frame.ts'

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test, vi } from 'vitest'
 import { Budget } from '../../../src/base/concurrency/budget.ts'
-import { errorResponse } from '../../../src/server/http/error-response.ts'
+import { errorResponse } from '../../../src/server/http/responses/error-response.ts'
 
 beforeEach(() => void vi.useFakeTimers())
 afterEach(() => void vi.useRealTimers())

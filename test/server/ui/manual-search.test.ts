@@ -1,6 +1,6 @@
 import { setImmediate } from 'node:timers/promises'
 import { expect, test, vi } from 'vitest'
-import { Manual } from '../../../src/server/http/manual.ts'
+import { Manual } from '../../../src/server/http/routes/manual.ts'
 import { searchManual } from '../../../src/server/ui/manual-search.ts'
 
 const manual = await Manual.open(new URL('../../../', import.meta.url))

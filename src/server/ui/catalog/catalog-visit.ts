@@ -1,4 +1,4 @@
-import type { BrowseVisit } from '../../http/page-routes.ts'
+import type { BrowseVisit } from '../../http/routes/page-routes.ts'
 import type { CatalogKind } from '../../operations/catalog/cached-address.ts'
 import type { Catalog, Viewer } from '../../operations/catalog/catalog.ts'
 import type { Site } from '../public-frame.ts'

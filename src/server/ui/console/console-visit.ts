@@ -1,7 +1,7 @@
 import { html } from 'hono/html'
 import type { Operations } from '../../admin/operations.ts'
 import type { Operator } from '../../admin/operators.ts'
-import type { BrowseVisit, HtmlPage } from '../../http/page-routes.ts'
+import type { BrowseVisit, HtmlPage } from '../../http/routes/page-routes.ts'
 import type { Catalog } from '../../operations/catalog/catalog.ts'
 import type { Markup } from '../code-block.ts'
 import { CONTENT_STYLE } from '../content-style.ts'

@@ -1,0 +1,40 @@
+import type { IncomingMessage } from 'node:http'
+import type { Context } from 'hono'
+import { createDeadline } from '../../../base/concurrency/deadline.ts'
+import { MirrorError } from '../../../base/errors.ts'
+import { DOCUMENT_LIMIT_MS } from '../../../terraform/protocol/document-limit.ts'
+import { HOPS_HEADER, parseHops } from '../../../terraform/protocol/hops.ts'
+import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import type { Call } from '../../mirror/call.ts'
+import type { HttpEnv } from './exchange.ts'
+
+/** Clients have no time limit for the archive of a module. This is as long as fetching one may take. */
+const ARCHIVE_WITHIN_MS = 15 * 60_000
+
+/** The terms of a client's request. @throws MirrorError `MIRROR_LOOP` if the request has passed this mirror before */
+export function callOf(context: Context<HttpEnv>, instanceId: string): Call {
+  const hops = parseHops(context.req.header(HOPS_HEADER))
+  const isProbe = context.req.header(PROBE_HEADER) !== undefined
+  if (!hops.includes(instanceId)) return { deadline: createDeadline(DOCUMENT_LIMIT_MS), hops, isProbe }
+  throw new MirrorError(
+    'MIRROR_LOOP',
+    `the mirrors form a loop: ${[...hops, instanceId].join(' -> ')}; correct the origins of one of them`,
+    { hops },
+  )
+}
+
+/** As `callOf`, for the archive of a module. */
+export function archiveCallOf(context: Context<HttpEnv>, instanceId: string): Call {
+  return { ...callOf(context, instanceId), deadline: createDeadline(ARCHIVE_WITHIN_MS) }
+}
+
+/** Waits for something that may take minutes. Meanwhile the connection is not closed for its silence. */
+export async function waitInSilence<T>({ socket }: IncomingMessage, work: () => Promise<T>): Promise<T> {
+  const limitMs = socket.timeout ?? 0
+  socket.setTimeout(0)
+  try {
+    return await work()
+  } finally {
+    socket.setTimeout(limitMs)
+  }
+}

@@ -1,0 +1,48 @@
+import type { IncomingMessage } from 'node:http'
+import { parse } from 'hono/utils/cookie'
+import { REQUIRE_IDENTITY_HEADER } from '../../../terraform/protocol/client-profile.ts'
+import type { Credentials } from '../../access/gate.ts'
+
+/** Has the session of a browser that signed in to the catalog. */
+export const SESSION_COOKIE = 'terramirror-session'
+
+/** Only before the protocols: a reverse proxy that passes `/t/` must not expose anything else by that. */
+const PATH_TOKEN = /^\/t\/([^/?]+)(?=\/(?:providers|v1|git|releases|(?:[^/?]+\/)?\.well-known)\/)/
+/** No host, name or version begins with `~`. Git repositories may, but they have no links. */
+const LINK = /^(\/(?:providers|v1)\/[^?~]*\/)(~[^/?]*)\//
+
+/**
+ * Reads the credentials of a request, and removes those in its path from `incoming.url`. From here on, no route, message or
+ * cache key can contain them.
+ */
+export function takeCredentials(incoming: IncomingMessage): Credentials {
+  const { url = '', headers } = incoming
+  const [prefix = '', pathToken] = PATH_TOKEN.exec(url) ?? []
+  const rest = url.slice(prefix.length)
+  const [upToLink = '', before = '', link] = (rest.includes('/~') && LINK.exec(rest)) || []
+  incoming.url = before + rest.slice(upToLink.length)
+  // Other sites can make a browser send its cookies, so a session changes nothing.
+  const session =
+    headers.cookie && /^(?:GET|HEAD)$/.test(incoming.method ?? '')
+      ? parse(headers.cookie, SESSION_COOKIE)[SESSION_COOKIE]
+      : undefined
+  const requiredIdentity = headers[REQUIRE_IDENTITY_HEADER]?.toString()
+  return { token: readToken(headers.authorization), pathToken, link, session, requiredIdentity }
+}
+
+/** True if a request target may contain a token or a signed link. */
+export function mayHaveCredentials(url: string): boolean {
+  return url.startsWith('/t/') || url.includes('/~')
+}
+
+/** In Basic, the token is the password and the user name is free. Without a password, it is the user name. */
+function readToken(authorization: string | undefined): string | undefined {
+  if (authorization === undefined) return undefined
+  const space = authorization.indexOf(' ')
+  const scheme = authorization.slice(0, Math.max(0, space)).toLowerCase()
+  const value = authorization.slice(space + 1).trim()
+  if (scheme === 'bearer') return value
+  if (scheme !== 'basic') return undefined
+  const [user, ...password] = Buffer.from(value, 'base64').toString().split(':')
+  return password.join(':') || user || undefined
+}

@@ -1,0 +1,68 @@
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { HttpBindings } from '@hono/node-server'
+import type { Context } from 'hono'
+import { routePath } from 'hono/route'
+import type { MirrorError } from '../../../base/errors.ts'
+import type { Caller } from '../../access/gate.ts'
+import type { CacheOutcome } from '../../mirror/call.ts'
+import { nextRequestId } from './request-id.ts'
+
+/** What is known about a request while it is handled. It becomes one log line and one count in the metrics. */
+export interface Exchange {
+  /** The request id, as it stands in the response and in the log. */
+  readonly id: string
+  readonly startedAt: number
+  /** Address of the client, or of a proxy that is not trusted to name it. */
+  readonly client: string | undefined
+  /** Undefined on paths that are open to everyone, and at the admin listener. */
+  caller?: Caller | undefined
+  /** Set if the mirror has `auth`. */
+  auth?: { readonly hasPathToken: boolean } | undefined
+  /** Template of the route, never the path itself. */
+  route: string
+  /** Parsed parts of the request, safe to log. */
+  readonly fields: Record<string, string>
+  /** Bytes sent of an archive's body; other bodies are counted by their length. */
+  sentBytes: number
+  /** The client repeats this request after any 5xx, and does not show the last response. */
+  retriesServerErrors?: boolean
+  outcome?: CacheOutcome
+  /** See `CacheResult.staleForMs`. */
+  staleForMs?: number
+  error?: MirrorError | Error
+}
+
+/** The environment of every Hono app here: Node's own request and response. */
+export interface HttpEnv {
+  Bindings: HttpBindings
+}
+
+const exchanges = new WeakMap<IncomingMessage, Exchange>()
+
+/** Starts the account of a request, and sets the header with its id. */
+export function beginExchange(
+  incoming: IncomingMessage,
+  outgoing: ServerResponse,
+  client = incoming.socket.remoteAddress,
+): Exchange {
+  const startedAt = performance.now()
+  const exchange: Exchange = { id: nextRequestId(), startedAt, client, route: 'unknown', fields: {}, sentBytes: 0 }
+  exchanges.set(incoming, exchange)
+  outgoing.setHeader('X-Request-Id', exchange.id)
+  return exchange
+}
+
+/** The account of a request that a route has begun to handle: it is logged and counted under the template of that route. */
+export function accountForRoute<Env extends HttpEnv>(context: Context<Env>): Exchange {
+  const exchange = exchangeOf((context.env as HttpBindings).incoming)
+  // A parameter with an expression is shown without it: `:version{[^/]+\\.json}` as `:version.json`, `:path{.+}` as `:path`.
+  exchange.route = routePath(context).replace(/\{.*?(?:\\(\.\w+))?\}/, '$1')
+  return exchange
+}
+
+/** The account of a request that `beginExchange` has started. */
+export function exchangeOf(incoming: IncomingMessage): Exchange {
+  const exchange = exchanges.get(incoming)
+  if (exchange === undefined) throw new Error('this request did not pass the request listener')
+  return exchange
+}

@@ -1,0 +1,74 @@
+import type { IncomingMessage } from 'node:http'
+import { finished, PassThrough } from 'node:stream'
+import { createGunzip } from 'node:zlib'
+import { Budget, overloaded, type Share } from '../../../base/concurrency/budget.ts'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+
+const MIB = 1024 * 1024
+/** After decompression. Repositories with tens of thousands of refs make requests of megabytes. */
+const MAX_BYTES = 16 * MIB
+/** Requests up to this size never wait: they take no more memory than their connections. */
+const SMALL_BYTES = 64 * 1024
+/** A client that stops in the middle of a large request would keep the others waiting. */
+const READ_MS = 60_000
+
+/** A request in memory. Disposing returns its share of the total. */
+export interface GitRequestBody extends Disposable {
+  readonly bytes: Buffer
+}
+
+/** Reads the bodies of git's requests, within a total for all of them. */
+export class GitRequestBodies {
+  readonly #budget = new Budget({
+    name: 'large git requests',
+    total: 2 * MAX_BYTES,
+    maxWaitMs: 20_000,
+    maxWaiting: 100,
+  })
+
+  /**
+   * Large requests come compressed and without a length, so they wait, unread, until there is room for the largest size.
+   * After an error the rest is discarded, and the connection stays usable.
+   * @throws MirrorError `REQUEST_INVALID`, `OVERLOADED`
+   */
+  async read(incoming: IncomingMessage): Promise<GitRequestBody> {
+    if (Number(incoming.headers['content-length']) > MAX_BYTES) throw tooLarge()
+    const decoded = incoming.headers['content-encoding'] === 'gzip' ? createGunzip() : new PassThrough()
+    const ended = new AbortController()
+    const end = (error: Error): void => {
+      ended.abort(error)
+      decoded.destroy(error)
+    }
+    finished(incoming, (error) => error && end(error))
+    const limit = setTimeout(() => {
+      const isMirrorBehind = incoming.complete || decoded.writableNeedDrain
+      end(isMirrorBehind ? overloaded('large git requests') : new Error('the request arrives too slowly'))
+    }, READ_MS)
+    const pieces: Buffer[] = []
+    let length = 0
+    let share: Share | undefined
+    try {
+      for await (const piece of incoming.pipe(decoded)) {
+        length += piece.length
+        if (length > MAX_BYTES) throw tooLarge()
+        if (length > SMALL_BYTES) share ??= await this.#budget.acquire(MAX_BYTES, ended.signal)
+        pieces.push(piece)
+      }
+      share?.resize(length)
+      return { bytes: Buffer.concat(pieces.splice(0)), [Symbol.dispose]: () => share?.[Symbol.dispose]() }
+    } catch (error) {
+      share?.[Symbol.dispose]()
+      pieces.length = 0
+      incoming.unpipe(decoded).resume()
+      if (isMirrorError(error)) throw error
+      throw new MirrorError('REQUEST_INVALID', 'the git request is incomplete or damaged', { problems: [] }, error)
+    } finally {
+      clearTimeout(limit)
+    }
+  }
+}
+
+function tooLarge(): MirrorError<'REQUEST_INVALID'> {
+  const message = `the git request is too large: the limit is ${MAX_BYTES / MIB} MiB after decompression`
+  return new MirrorError('REQUEST_INVALID', message, { problems: [] })
+}

@@ -1,0 +1,58 @@
+import type { IncomingMessage } from 'node:http'
+import type { TLSSocket } from 'node:tls'
+import { type Hostname, splitHostname } from '../../../terraform/protocol/hostname.ts'
+import { forwardedHostOf, type TrustedProxies } from './trusted-proxies.ts'
+
+/** Headers that clients do not send, but most reverse proxies add. */
+const PROXY_HEADERS = ['x-forwarded-for', 'x-forwarded-proto', 'x-real-ip', 'forwarded', 'via']
+
+export interface OwnOriginParts {
+  /** The configured origins. A reload changes them. */
+  readonly origins: () => Readonly<Record<string, { readonly filesystem?: string }>>
+  readonly defaultOrigin: Hostname
+  readonly publicUrl: string | undefined
+  readonly proxies: () => TrustedProxies
+}
+
+/**
+ * The origin of a request whose path names none: the origin with the host name that the client requested, or else the default
+ * origin. In doubt it is the named origin, because a private name must never resolve to a public item.
+ *
+ * The result depends on headers and on the connection, so responses that use it must stay out of `HotDocuments`.
+ */
+export function findOwnOrigin(incoming: IncomingMessage, parts: OwnOriginParts): Hostname {
+  const { defaultOrigin, publicUrl } = parts
+  // Anyone may send this header, because anyone may also name an origin in the path.
+  const forwarded = forwardedHostOf(incoming.headers)
+  const isKnown = forwarded !== undefined || isDirect(incoming, parts)
+  const hosts = [forwarded, incoming.headers.host, isKnown ? undefined : URL.parse(publicUrl ?? '')?.host]
+  const origins = parts.origins()
+  return hosts.flatMap((host) => (host && findNamed(normalize(host), origins)) || [])[0] ?? defaultOrigin
+}
+
+/** Proxies drop and replace ports, so an in-house origin also has its name on every other port. */
+function findNamed(host: string, origins: ReturnType<OwnOriginParts['origins']>): Hostname | undefined {
+  const keys = Object.keys(origins).filter((key) => !key.startsWith('*.')) as Hostname[]
+  return (
+    keys.find((key) => key === host) ??
+    keys.find((key) => origins[key]?.filesystem !== undefined && nameOf(key) === nameOf(host))
+  )
+}
+
+/** False if a proxy may have replaced `Host`. By default, nginx does that without adding a header, but it sends no SNI. */
+function isDirect({ socket, headers }: IncomingMessage, { proxies }: OwnOriginParts): boolean {
+  const { servername } = socket as TLSSocket
+  if (!servername || nameOf(normalize(servername)) !== nameOf(normalize(headers.host ?? ''))) return false
+  return !proxies().has(socket.remoteAddress) && PROXY_HEADERS.every((name) => headers[name] === undefined)
+}
+
+function normalize(host: string): string {
+  return host
+    .toLowerCase()
+    .replace(/:443$/, '')
+    .replace(/\.(?=:|$)/, '')
+}
+
+function nameOf(host: string): string {
+  return splitHostname(host as Hostname).host
+}

@@ -1,0 +1,147 @@
+import type { IncomingMessage } from 'node:http'
+import { DENIALS, isMirrorError } from '../../../base/errors.ts'
+import { type Log, writeLine } from '../../../base/log.ts'
+import type { Metrics } from '../../metrics/metrics.ts'
+import type { CacheOutcome } from '../../mirror/call.ts'
+import type { Exchange } from './exchange.ts'
+
+export interface Ending {
+  readonly incoming: IncomingMessage
+  /** 0 if no status was sent. */
+  readonly status: number
+  /** Whether the whole response was sent. */
+  readonly complete: boolean
+}
+
+/** A response that is sent repeatedly. */
+export interface RepeatedResponse {
+  readonly route: string
+  readonly fields: Readonly<Record<string, string>>
+  readonly status: 200 | 304
+  readonly outcome: CacheOutcome
+  readonly bytes: number
+}
+
+/** Accounts for one GET that was served at once. */
+export type Tally = (requestId: string, client: string | undefined) => void
+
+/** Is told about requests, for the history that operators see. Methods never throw. */
+export interface RequestHistory {
+  ended(exchange: Exchange, ending: Ending): void
+  /** What to call for each client that gets a repeated response, at least once between two readings of the metrics. */
+  repeated(response: RepeatedResponse): ((client: string | undefined) => void) | undefined
+}
+
+/** The most requests that are counted here before the metrics get them. */
+const MAX_UNCOUNTED = 1_000
+
+/** Accounts for every request: one line in the log and one count in the metrics. */
+export class RequestAccount {
+  readonly #log: Log
+  readonly #clients: Metrics['clients']
+  readonly #access: Metrics['access']
+  readonly #history: RequestHistory | undefined
+  /** Each passes its count on to the metrics. */
+  readonly #uncounted = new Set<() => void>()
+
+  constructor({ log, metrics, history }: { log: Log; metrics: Metrics; history?: RequestHistory }) {
+    this.#history = history
+    this.#log = log
+    this.#clients = metrics.clients
+    this.#access = metrics.access
+    metrics.onRead(() => {
+      for (const hand of this.#uncounted) hand()
+    })
+  }
+
+  end(exchange: Exchange, { incoming, status, complete }: Ending): void {
+    const { route, fields, sentBytes, outcome, staleForMs, error } = exchange
+    const { provider } = fields
+    const seconds = secondsOf(exchange)
+    this.#clients.count({ route, status, outcome, bytes: sentBytes, seconds, provider, staleForMs, times: 1 })
+    if (isMirrorError(error) && error.is(...DENIALS)) this.#access.refused(error.code)
+    this.#history?.ended(exchange, { incoming, status, complete })
+    logRequest(this.#log, exchange, { incoming, status, complete })
+  }
+
+  /**
+   * Accounts for a response that will be sent many times, with the same log line as `end`, but in a tenth of the CPU
+   * time: everything that does not change is prepared here.
+   */
+  repeated(response: RepeatedResponse): Tally {
+    const { route, fields, status, outcome, bytes } = response
+    const known = JSON.stringify({ method: 'GET', route, ...fields, status, outcome, bytes, ms: 0, msg: 'request' })
+    const logged = this.#log.isLevelEnabled('info')
+    const record = this.#history?.repeated(response)
+    const recorded = new Set<string | undefined>()
+    let count = 0
+    const hand = (): void => {
+      this.#uncounted.delete(hand)
+      // They take microseconds, so all belong to the first bucket of the histogram.
+      this.#clients.count({ route, status, outcome, bytes, seconds: 0, provider: fields.provider, times: count })
+      count = 0
+      recorded.clear()
+    }
+    return (requestId, client) => {
+      if (record !== undefined && !recorded.has(client)) {
+        recorded.add(client)
+        record(client)
+      }
+      count += 1
+      if (count === 1) this.#uncounted.add(hand)
+      else if (count === MAX_UNCOUNTED) hand()
+      if (!logged) return
+      const clientField = client === undefined ? '' : `"client":"${client}",`
+      writeLine(
+        this.#log,
+        `{"level":"info","time":"${isoTime()}","requestId":"${requestId}",${clientField}${known.slice(1)}\n`,
+      )
+    }
+  }
+}
+
+/** How long a request has taken so far. */
+export function secondsOf({ startedAt }: Exchange): number {
+  return (performance.now() - startedAt) / 1_000
+}
+
+/** Writes the one line of a request that has ended. */
+export function logRequest(log: Log, exchange: Exchange, { incoming, status, complete }: Ending): void {
+  const { id, client, route, fields, sentBytes, outcome, error } = exchange
+  const line = {
+    requestId: id,
+    client,
+    method: incoming.method,
+    route,
+    // Requests that match no route are logged without their path, which may contain a token. The user agent helps to find
+    // the client.
+    ...(route.startsWith('/') ? {} : { userAgent: incoming.headers['user-agent']?.slice(0, 120) }),
+    ...fields,
+    status,
+    ...(outcome === undefined ? {} : { outcome }),
+    bytes: sentBytes,
+    ms: Math.round(secondsOf(exchange) * 1_000),
+    ...(complete ? {} : { aborted: true }),
+    ...(error === undefined ? {} : { err: error }),
+  }
+  log[levelOf(status, error)](line, 'request')
+}
+
+/** Bugs are errors, failures and rejections are warnings, the rest is information. */
+function levelOf(status: number, error: Error | undefined): 'info' | 'warn' | 'error' {
+  if (error !== undefined && !isMirrorError(error)) return 'error'
+  return status >= 400 || error !== undefined ? 'warn' : 'info'
+}
+
+let timeMs = 0
+let timeText = ''
+
+/** The current time, formatted once a millisecond. */
+function isoTime(): string {
+  const now = Date.now()
+  if (now !== timeMs) {
+    timeMs = now
+    timeText = new Date(now).toISOString()
+  }
+  return timeText
+}

@@ -1,0 +1,83 @@
+import { DENIALS, isMirrorError, type MirrorError } from '../../../base/errors.ts'
+import { nameOf, type TokenHolder } from '../../../base/token-holder.ts'
+import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
+import type { Activity } from '../../operations/activity/activity.ts'
+import type { Rejection } from '../../operations/activity/activity-record.ts'
+import { isGit } from './client-program.ts'
+import type { Exchange } from './exchange.ts'
+import type { Ending, RequestHistory } from './request-account.ts'
+
+type Fields = Readonly<Record<string, string>>
+
+/** What clients request for the version that they chose, even if they have its archive in a cache of their own. */
+const CHOSEN_VERSION = /\/:version(?:\.json|\/download\/:os\/:arch)$/
+const PROBE = PROBE_HEADER.toLowerCase()
+
+/**
+ * Turns requests into the history that operators see. A fetch is the download of an archive, or the request for its location.
+ * The download links of jobs with an OIDC token name only the identity, so any request for a version's metadata counts instead.
+ */
+export function createRequestHistory(activity: Activity, isIdentity: (caller: string) => boolean): RequestHistory {
+  const requestOf = (fields: Fields, client = '') => ({
+    item: itemOf(fields),
+    caller: fields.caller ?? client,
+    project: nameOf(fields),
+  })
+  const kindOf = ({ route, fields }: Pick<Exchange, 'route' | 'fields'>): 'fetched' | 'listed' | undefined => {
+    if (fields.repository !== undefined) return route.endsWith('/git-upload-pack') ? 'fetched' : 'listed'
+    if (fields.version === undefined) return itemOf(fields) === '' ? undefined : 'listed'
+    if (fields.subject !== undefined || CHOSEN_VERSION.test(route)) return 'fetched'
+    const isArchive = route.endsWith('/:filename') && !route.includes('/checksums/')
+    return isArchive && !isIdentity(fields.caller ?? '') ? 'fetched' : undefined
+  }
+  return {
+    ended(exchange, ending) {
+      const { error, fields, client, outcome, id: requestId } = exchange
+      const { status, complete, incoming } = ending
+      const isServed = complete && status >= 200 && status < 400 && outcome !== 'negative'
+      const kind = isServed && incoming.method !== 'HEAD' ? kindOf(exchange) : undefined
+      if (kind !== undefined) activity[kind](requestOf(fields, client))
+      // An error with a complete response only says why that was stale.
+      if (!isMirrorError(error) || isServed || !isNotable(error, fields, ending)) return
+      const { caller, holder } = error.fields as { caller?: string; holder?: TokenHolder }
+      const request = requestOf({ ...(caller && { caller }), ...holder, ...fields }, client)
+      const token = fields.ignoredToken && { token: `treated as anonymous, because ${fields.ignoredToken}` }
+      activity.rejected({ ...request, code: error.code, ...token, ...causeOf(error, holder), requestId })
+    },
+    repeated(response) {
+      const kind = activity.recordsCallers && response.outcome !== 'negative' ? kindOf(response) : undefined
+      return kind && ((client) => activity[kind](requestOf(response.fields, client)))
+    },
+  }
+}
+
+function itemOf({ provider, module, program, repository, version }: Fields): string {
+  if (repository !== undefined) return `git::https://${repository}`
+  return [provider ?? module ?? program, version].filter(Boolean).join(' ')
+}
+
+/**
+ * False for scanners, for clients that left, for the failures that `doctor` provokes, and for the first request of git and
+ * browsers, which never has credentials.
+ */
+function isNotable(error: MirrorError, fields: Fields, { incoming: { headers }, status }: Ending): boolean {
+  if (headers[PROBE] !== undefined) return false
+  if (error.code === 'CREDENTIALS_MISSING')
+    return !isGit(headers['user-agent']) && !headers.accept?.includes('text/html')
+  return status !== 0 && (itemOf(fields) !== '' || error.is(...DENIALS, 'OVERLOADED'))
+}
+
+/** Operators may know what callers are not told: the rule that hides an item, and the claim for which a token was rejected. */
+function causeOf(
+  { code, message, cause }: MirrorError,
+  holder: TokenHolder | undefined,
+): Pick<Rejection, 'message' | 'rule' | 'token'> {
+  if (cause instanceof HiddenByPolicy) return { message: `it is ${cause.message}`, rule: cause.rule }
+  const mismatch = code === 'TOKEN_REFUSED' && cause instanceof Error ? cause.message : ''
+  const subject = holder?.subject ? `subject ${holder.subject}` : ''
+  const token = [subject, mismatch.replaceAll(` for ${holder?.subject}`, '')].filter(Boolean).join(': ')
+  if (token === '') return { message }
+  // What follows the semicolon is advice for the caller.
+  return { message: message.replace(/;.*/s, ''), token }
+}

@@ -1,0 +1,32 @@
+import { isMirrorError, isNotFound } from '../../../base/errors.ts'
+import { nameOf } from '../../../base/token-holder.ts'
+import { PROBE_HEADER } from '../../../terraform/protocol/probe.ts'
+import type { Sources } from '../../mirror/upstreams.ts'
+import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
+import type { Wanted } from '../../operations/wanted/wanted.ts'
+import type { RequestHistory } from './request-account.ts'
+
+/** Extends a history, so that the requests that a sealed mirror rejected, and the misses that `exec` reported, also go on the wanted list. */
+export function withWants(history: RequestHistory, wanted: Wanted, sources: Sources): RequestHistory {
+  return {
+    ...history,
+    ended(exchange, ending) {
+      history.ended(exchange, ending)
+      const { error, fields, caller, client = '' } = exchange
+      if (!isMirrorError(error) || error.cause instanceof HiddenByPolicy || caller === undefined) return
+      const { provider, module, program, repository, constraint, version, platform } = fields
+      const name = provider ?? module ?? program ?? repository
+      if (name === undefined || ending.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
+      const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
+      const isReported = constraint !== undefined && (isNotFound(error) || error.code.startsWith('UPSTREAM_'))
+      if (!isRejected && !isReported) return
+      wanted.add(caller.view, {
+        address: repository === undefined ? name : `git::https://${name}`,
+        version: constraint ?? version,
+        platform,
+        caller: fields.caller ?? client,
+        project: nameOf(fields),
+      })
+    },
+  }
+}

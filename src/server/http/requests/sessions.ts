@@ -1,0 +1,74 @@
+import { createHmac, randomBytes, timingSafeEqual } from 'node:crypto'
+import { LRUCache } from 'lru-cache'
+import type { TokenHolder } from '../../../base/token-holder.ts'
+import type { SignedOwner } from '../../access/gate.ts'
+
+export const SESSION_MS = 12 * 3_600_000
+
+/** `EXPIRY.RANDOM[.HOLDER].SIGNATURE` */
+const COOKIE = /^((\d{1,15})\.[\w-]{22}(?:\.([\w-]+))?)\.([\w-]{43})$/
+
+/** The first key signs, and all are accepted. */
+type Keys = readonly (string | Buffer)[]
+
+/** A browser that is signed in. */
+export interface Session<Owner> {
+  /** The token or identity with which it signed in. */
+  readonly owner: Owner
+  /** Set for an identity. */
+  readonly holder: TokenHolder | undefined
+  /** Every form that changes something must send it. */
+  readonly csrfToken: string
+}
+
+/**
+ * Sessions as signed cookies, so that every replica of a fleet accepts them. The signature covers the fingerprint of the owner:
+ * a session ends when its token or identity is removed or replaced.
+ */
+export class Sessions {
+  readonly #keys: () => Keys
+  readonly #now: () => number
+  readonly #ended = new LRUCache<string, true>({ max: 10_000 })
+
+  constructor({ keys, now }: { keys: () => Keys; now: () => number }) {
+    this.#keys = keys
+    this.#now = now
+  }
+
+  /** Returns the value of the cookie. */
+  start({ name, fingerprint }: SignedOwner, holder?: TokenHolder): string {
+    const person = holder === undefined ? '' : `.${Buffer.from(JSON.stringify(holder)).toString('base64url')}`
+    const claim = `${this.#now() + SESSION_MS}.${randomBytes(16).toString('base64url')}${person}`
+    const [key] = this.#keys()
+    if (key === undefined) throw new Error('there is no key for sessions')
+    return `${claim}.${sign(key, claim, name, fingerprint)}`
+  }
+
+  /** Undefined unless the cookie is that of a running session of one of `owners`. */
+  find<Owner extends SignedOwner>(cookie: string, owners: readonly Owner[]): Session<Owner> | undefined {
+    const [, claim = '', endsAt, person, signature = ''] = COOKIE.exec(cookie) ?? []
+    if (!(this.#now() < Number(endsAt)) || this.#ended.has(cookie)) return undefined
+    for (const key of this.#keys()) {
+      const owner = owners.find(({ name, fingerprint }) => isSame(signature, sign(key, claim, name, fingerprint)))
+      if (owner === undefined) continue
+      const holder = person === undefined ? undefined : JSON.parse(Buffer.from(person, 'base64url').toString())
+      return { owner, holder, csrfToken: sign(key, 'csrf', cookie) }
+    }
+    return undefined
+  }
+
+  /** Other replicas do not learn of this. */
+  end(cookie: string): void {
+    this.#ended.set(cookie, true)
+  }
+}
+
+function sign(key: string | Buffer, ...parts: string[]): string {
+  return createHmac('sha256', key).update(JSON.stringify(parts)).digest('base64url')
+}
+
+/** Compares secrets in constant time. */
+export function isSame(given: string, expected: string): boolean {
+  const [a, b] = [Buffer.from(given), Buffer.from(expected)]
+  return a.length === b.length && timingSafeEqual(a, b)
+}

@@ -1,0 +1,107 @@
+import type { Context } from 'hono'
+import { getCookie } from 'hono/cookie'
+import { z } from 'zod'
+import { MirrorError } from '../../../base/errors.ts'
+import { parseJson } from '../../../base/json.ts'
+import type { BrowserLogin, SignedIn } from '../../access/gate.ts'
+import { accountForRoute, type HttpEnv } from './exchange.ts'
+
+/** Each attempt has its own cookie, named after its `state`, so that several tabs can sign in at once. */
+const PENDING_COOKIE = 'terramirror-sso-'
+/** More of these cookies could exceed a reverse proxy's limit for headers, which would block every page. */
+const MAX_PENDING = 8
+const PENDING_MS = 15 * 60_000
+/** A relative URL that stays in the current directory: it has no scheme, no leading slash and no dot segment. */
+const NEXT = /^(?!sign-|sso|callback)(?!.*(?:\.|%2e){2}(?:[/?]|$))[a-z][\w./%+~-]*(?:\?[!-~]*)?$/i
+const MAX_NEXT_LENGTH = 500
+
+const Pending = z.object({
+  state: z.string(),
+  nonce: z.string(),
+  verifier: z.string(),
+  redirectUri: z.url({ protocol: /^https?$/ }),
+  next: z.string(),
+})
+
+/**
+ * Sends a browser to the OIDC provider, which returns it to `callback` in `directory`. What `finishSignIn` needs stays in the
+ * browser, so that any replica can continue.
+ * @throws as `BrowserLogin.begin`
+ */
+export async function beginSignIn<Env extends HttpEnv>(
+  context: Context<Env>,
+  login: BrowserLogin,
+  directory: URL,
+): Promise<Response> {
+  const { url, pending } = await login.begin(new URL('callback', directory).href)
+  const value = Buffer.from(JSON.stringify({ ...pending, next: parseNext(context.req.query('next')) })).toString(
+    'base64url',
+  )
+  const isSecure = directory.protocol === 'https:'
+  // Browsers send the oldest cookies first.
+  const earlier = Object.keys(getCookie(context)).filter((name) => name.startsWith(PENDING_COOKIE))
+  for (const name of earlier.slice(0, 1 - MAX_PENDING)) setCookie(context, name, '', { lifetimeMs: 0, isSecure })
+  setCookie(context, PENDING_COOKIE + pending.state, value, { lifetimeMs: PENDING_MS, isSecure })
+  return redirect(context, url.href)
+}
+
+/**
+ * Who has signed in, and the page that they wanted. `isSecure` is whether the browser uses https.
+ * @throws MirrorError `SIGN_IN_FAILED`; as `BrowserLogin.finish`
+ */
+export async function finishSignIn<Env extends HttpEnv>(
+  context: Context<Env>,
+  login: BrowserLogin,
+): Promise<SignedIn & { next: string; isSecure: boolean }> {
+  const { fields } = accountForRoute(context)
+  const name = PENDING_COOKIE + context.req.query('state')
+  const cookie = /^[\w-]+$/.test(name) ? getCookie(context, name) : undefined
+  const { data: pending } = Pending.safeParse(parseJson(Buffer.from(cookie ?? '', 'base64url')))
+  if (pending === undefined) {
+    const message = 'this sign-in was not started in this browser, is already complete, or took too long; sign in again'
+    throw new MirrorError('SIGN_IN_FAILED', message, {})
+  }
+  const isSecure = pending.redirectUri.startsWith('https:')
+  setCookie(context, name, '', { lifetimeMs: 0, isSecure })
+  const signedIn = await login.finish(pending, new URL(context.req.url).search)
+  Object.assign(fields, { caller: signedIn.account.name }, signedIn.holder)
+  return { ...signedIn, next: parseNext(pending.next), isSecure }
+}
+
+/** False if a browser returns from a sign-in that is over, as it does after the back button or from a bookmark. */
+export function isPending(context: Context): boolean {
+  return PENDING_COOKIE + context.req.query('state') in getCookie(context)
+}
+
+/** A query with the page to open after signing in: this request's `next`, or else its own page. Empty if there is none. */
+export function nextQueryOf({ req }: Pick<Context, 'req'>): string {
+  const { pathname, search } = new URL(req.url)
+  const next = parseNext(pathname === '/sign-in' ? req.query('next') : pathname.slice(1) + search)
+  return next && `?${new URLSearchParams({ next })}`
+}
+
+/** The page to open after signing in. Empty, for the first page, if the text could lead anywhere else. */
+export function parseNext(text: string | null | undefined): string {
+  return text && text.length <= MAX_NEXT_LENGTH && NEXT.test(text) ? text : ''
+}
+
+/** Without `Path`, the cookie belongs to the directory of the request, under any prefix of a reverse proxy. */
+export function setCookie(
+  context: Pick<Context, 'header'>,
+  name: string,
+  value: string,
+  { lifetimeMs, isSecure }: { lifetimeMs: number; isSecure: boolean },
+): void {
+  const cookie = `${name}=${value}; Max-Age=${lifetimeMs / 1_000}; HttpOnly; SameSite=Lax${isSecure ? '; Secure' : ''}`
+  context.header('Set-Cookie', cookie, { append: true })
+}
+
+/** A redirect that no cache keeps. */
+export function redirect<Env extends HttpEnv>(
+  context: Context<Env>,
+  location: string,
+  status: 303 | 308 = 303,
+): Response {
+  accountForRoute(context)
+  return context.body(null, status, { Location: location, 'Cache-Control': 'no-store' })
+}

@@ -1,0 +1,143 @@
+import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
+import type { Context } from 'hono'
+import type { CacheResult } from '../../mirror/call.ts'
+import type { ArrivingArchive } from '../../mirror/providers/archive-progress.ts'
+import type { ArchiveFacts } from '../../mirror/providers/archives.ts'
+import type { OpenBlob } from '../../store/blob-store.ts'
+import { type ByteRange, parseByteRange } from '../requests/byte-range.ts'
+import { cacheControl } from '../requests/caller.ts'
+import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
+import { type BodySource, writeBlob } from './blob-body.ts'
+
+const ZIP = 'application/zip'
+
+/**
+ * Responds to HEAD for an archive from its facts alone. An uncached archive has no length yet, and gets no `Accept-Ranges`:
+ * Terraform 1.11.0 to 1.12.0 takes that header without a length for a complete empty file.
+ */
+export function headArchive(
+  context: Context<HttpEnv>,
+  { value, outcome }: CacheResult<ArchiveFacts>,
+  { mediaType, trustsBareRanges }: ArchiveRequestRules,
+): Response {
+  exchangeOf(context.env.incoming).outcome = outcome
+  // An ETag sent before the bytes are verified would let a client complete wrong bytes with a range of the right ones.
+  const tag = value.size === undefined && !trustsBareRanges ? {} : { ETag: entityTag(value.digest) }
+  const headers = { ...archiveHeaders(context, outcome, mediaType), ...tag }
+  if (matchesAny(context.req.header('if-none-match'), value.digest)) return new Response(null, { status: 304, headers })
+  if (value.size === undefined) return new Response(null, { headers })
+  const length = { 'Accept-Ranges': 'bytes', 'Content-Length': String(value.size) }
+  return new Response(null, { headers: { ...headers, ...length } })
+}
+
+/** How one kind of archive is served. */
+export interface ArchiveRequestRules {
+  /**
+   * False: a client may have received a part of wrong bytes, without an ETag. A range that could complete them is then
+   * served only with `If-Range`.
+   */
+  readonly trustsBareRanges: boolean
+  /** Default: that of a zip. */
+  readonly mediaType?: string
+}
+
+/** True if the request is for the whole archive, without conditions. */
+export function wantsWhole({ req }: Context<HttpEnv>): boolean {
+  return req.header('range') === undefined && req.header('if-none-match') === undefined
+}
+
+/** Sends an archive, or the requested range of it, past Hono to the socket. Disposes of the blob. */
+export async function sendArchive(
+  context: Context<HttpEnv>,
+  { value, outcome }: CacheResult<OpenBlob>,
+  rules: ArchiveRequestRules,
+): Promise<Response> {
+  await using blob = value
+  const { outgoing } = context.env
+  exchangeOf(context.env.incoming).outcome = outcome
+  const headers = {
+    ...archiveHeaders(context, outcome, rules.mediaType),
+    ETag: entityTag(blob.digest),
+    'Accept-Ranges': 'bytes',
+  }
+  const range = findRange(context, blob, rules)
+  if (matchesAny(context.req.header('if-none-match'), blob.digest)) return new Response(null, { status: 304, headers })
+  if (range === 'unsatisfiable') {
+    return new Response(null, { status: 416, headers: { ...headers, 'Content-Range': `bytes */${blob.size}` } })
+  }
+  const { start, end } = range ?? { start: 0, end: blob.size }
+  outgoing.writeHead(range === undefined ? 200 : 206, {
+    ...headers,
+    'Content-Length': end - start,
+    ...(range === undefined ? {} : { 'Content-Range': `bytes ${start}-${end - 1}/${blob.size}` }),
+  })
+  return await sendBody(context, blob, { start, end })
+}
+
+/**
+ * Sends an archive while it is being downloaded. It has no ETag and no Accept-Ranges: if the bytes turn out wrong, the
+ * client cannot complete them with a range of the right ones. Disposes of the archive.
+ */
+export async function sendArrivingArchive(
+  context: Context<HttpEnv>,
+  { value, outcome }: CacheResult<ArrivingArchive>,
+  mediaType?: string,
+): Promise<Response> {
+  await using archive = value
+  exchangeOf(context.env.incoming).outcome = outcome
+  const { size } = archive
+  context.env.outgoing.writeHead(200, {
+    ...archiveHeaders(context, outcome, mediaType),
+    ...(size === undefined ? {} : { 'Content-Length': size }),
+  })
+  return await sendBody(context, archive, { start: 0, end: size ?? Number.POSITIVE_INFINITY })
+}
+
+/** Sends the bytes after the headers, and accounts for them and for a failure. */
+export async function sendBody({ env }: Context<HttpEnv>, blob: BodySource, range: ByteRange): Promise<Response> {
+  const exchange = exchangeOf(env.incoming)
+  using client = blob.clients?.add((reason) => {
+    exchange.error = reason
+    env.outgoing.destroy()
+  })
+  const onSent = (bytes: number): void => {
+    client?.sent(bytes)
+    exchange.sentBytes += bytes
+  }
+  try {
+    await writeBlob(env.outgoing, blob, { ...range, onSent })
+  } catch (error) {
+    // The headers are sent and the connection is closed: only the log can be told. Hono would try to respond.
+    exchange.error = error instanceof Error ? error : new Error(String(error))
+  }
+  return RESPONSE_ALREADY_SENT
+}
+
+function archiveHeaders(context: Context<HttpEnv>, outcome: string, mediaType = ZIP): Record<string, string> {
+  return {
+    'Content-Type': mediaType,
+    'Cache-Control': cacheControl(context, 'file'),
+    'Terramirror-Cache': outcome,
+  }
+}
+
+function entityTag(digest: string): string {
+  return `"${digest}"`
+}
+
+/** The range to send; undefined for all. Ranges need no `If-Range`, because the bytes of a version never change. */
+function findRange(
+  { req }: Context<HttpEnv>,
+  { digest, size }: OpenBlob,
+  { trustsBareRanges }: ArchiveRequestRules,
+): ByteRange | 'unsatisfiable' | undefined {
+  const ifRange = req.header('if-range')
+  if (ifRange !== undefined && ifRange !== entityTag(digest)) return undefined
+  const range = parseByteRange(req.header('range'), size)
+  const isBare = ifRange === undefined && range !== undefined && range !== 'unsatisfiable' && range.start > 0
+  return isBare && !trustsBareRanges ? undefined : range
+}
+
+function matchesAny(ifNoneMatch: string | undefined, digest: string): boolean {
+  return ifNoneMatch?.trim() === '*' || ifNoneMatch?.includes(entityTag(digest)) === true
+}

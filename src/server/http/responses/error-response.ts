@@ -1,0 +1,194 @@
+import { type ErrorCode, isMirrorError, isRefusal, MirrorError } from '../../../base/errors.ts'
+import type { Caller } from '../../access/gate.ts'
+import { reasonPhrase } from './reason-phrase.ts'
+
+/** The HTTP status of each error code. No other file decides one. */
+const STATUS: Readonly<Record<ErrorCode, number>> = {
+  HOSTILE_INPUT: 400,
+  INVALID_ADDRESS: 404,
+  ORIGIN_NOT_ALLOWED: 404,
+  ROUTE_NOT_FOUND: 404,
+  METHOD_NOT_ALLOWED: 405,
+  CREDENTIALS_MISSING: 401,
+  TOKEN_UNKNOWN: 401,
+  TOKEN_EXPIRED: 401,
+  TOKEN_REVOKED: 401,
+  TOKEN_REFUSED: 401,
+  ISSUER_UNAVAILABLE: 503,
+  SIGN_IN_FAILED: 400,
+  LINK_INVALID: 403,
+  LINK_EXPIRED: 403,
+  PROVIDER_NOT_FOUND: 404,
+  MODULE_NOT_FOUND: 404,
+  VERSION_NOT_FOUND: 404,
+  PLATFORM_NOT_FOUND: 404,
+  NOT_CACHED: 404,
+  NO_PROVIDER_SERVICE: 404,
+  NO_MODULE_SERVICE: 404,
+  UPSTREAM_UNREACHABLE: 502,
+  UPSTREAM_TLS: 502,
+  UPSTREAM_TIMEOUT: 504,
+  UPSTREAM_STATUS: 502,
+  UPSTREAM_RATE_LIMITED: 503,
+  UPSTREAM_INVALID: 502,
+  UPSTREAM_TOO_LARGE: 502,
+  UPSTREAM_REFUSED: 502,
+  MODULE_SOURCE_REFUSED: 502,
+  MODULE_INVALID: 502,
+  GIT_UNAVAILABLE: 503,
+  MIRROR_LOOP: 508,
+  CHECKSUMS_INVALID: 502,
+  CHECKSUM_MISSING: 502,
+  CHECKSUM_MISMATCH: 502,
+  SIGNATURE_INVALID: 502,
+  SIGNATURE_MISSING: 502,
+  SIGNATURE_REQUIRED: 502,
+  KEY_UNREADABLE: 502,
+  ORIGIN_KEY_UNUSABLE: 502,
+  ARCHIVE_UNSAFE: 502,
+  RELEASE_CHANGED: 502,
+  REQUEST_INVALID: 400,
+  UNAUTHORIZED: 401,
+  ROLE_INSUFFICIENT: 403,
+  CONFIGURATION_FILE_INVALID: 400,
+  CONSTRAINT_INVALID: 400,
+  ITEM_NOT_FOUND: 404,
+  JOB_CANCELLED: 409,
+  TOO_MANY_JOBS: 503,
+  ACCEPT_REQUIRED: 409,
+  VERSION_EXISTS: 409,
+  STORAGE_FULL: 507,
+  STORAGE_FAILED: 500,
+  BUCKET_UNAVAILABLE: 503,
+  BUCKET_REFUSED: 503,
+  BUCKET_RECORD_INVALID: 503,
+  ITEM_PURGED: 503,
+  CONFIGURATION: 500,
+  MODULE_PENDING: 503,
+  OVERLOADED: 503,
+  PROGRAM_MISSING: 503,
+  SHUTTING_DOWN: 503,
+}
+
+/** For a rejection, where the client would repeat its request after any 5xx and hide the cause. */
+const REFUSAL_TO_RETRYING_CLIENT = 422
+
+/** Terraform sleeps for the whole of Retry-After, however long it is. */
+const MAX_RETRY_AFTER_S = 3
+
+/** The response to a failed request. */
+export interface ErrorResponse {
+  readonly status: number
+  /** Follows the status in the first line of the response. Clients print it, and nothing else of a failed response. */
+  readonly reasonPhrase: string
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string
+}
+
+/** True if the error means "not found here", so that clients may try another source. */
+export function isAbsence(error: unknown): error is MirrorError {
+  return isMirrorError(error) && STATUS[error.code] === 404
+}
+
+/** What a rejection says, as JSON. */
+export interface ErrorDocument {
+  /** What happened, why, and what to do, for people. */
+  readonly error: string
+  /** A code of `errors.ts`, or `UNEXPECTED`. */
+  readonly code: string
+  readonly problems?: string[]
+  readonly hint?: string
+  readonly base_url?: string
+  readonly upstream_url?: string
+  readonly upstream_status?: number
+  readonly expired_at?: string
+  readonly request_id: string
+}
+
+/** The document for any error. That of a bug does not have its text, which may contain anything. */
+export function errorDocument(error: unknown, requestId: string): ErrorDocument {
+  if (!isMirrorError(error)) {
+    const message = "an unexpected error; search the mirror's log for this request id"
+    return { error: message, code: 'UNEXPECTED', request_id: requestId }
+  }
+  const fields: Record<string, unknown> = { ...error.fields }
+  const { problems, hint, baseUrl, upstreamUrl, upstreamStatus, expiredAt } = fields
+  return {
+    error: error.message,
+    code: error.code,
+    ...(Array.isArray(problems) ? { problems } : {}),
+    ...(typeof hint === 'string' ? { hint } : {}),
+    ...(typeof baseUrl === 'string' ? { base_url: baseUrl } : {}),
+    ...(typeof upstreamUrl === 'string' && upstreamUrl !== '' ? { upstream_url: upstreamUrl } : {}),
+    ...(typeof upstreamStatus === 'number' ? { upstream_status: upstreamStatus } : {}),
+    ...(typeof expiredAt === 'string' ? { expired_at: expiredAt } : {}),
+    request_id: requestId,
+  }
+}
+
+export interface ErrorRecipient {
+  readonly caller?: Caller | undefined
+  /** The client repeats its request after any 5xx. */
+  readonly retriesServerErrors?: boolean
+  /** The client prints a body of plain text, but no JSON. */
+  readonly printsText?: boolean
+}
+
+/** The response for any error; a bug is a 500. */
+export function errorResponse(
+  error: unknown,
+  requestId: string,
+  { caller, retriesServerErrors = false, printsText = false }: ErrorRecipient = {},
+): ErrorResponse {
+  const document = errorDocument(caller?.view.filter?.isEnforced ? withoutTotals(error) : error, requestId)
+  const body = printsText ? `terramirror: ${document.error}\n` : JSON.stringify(document)
+  const status = statusOf(error, retriesServerErrors)
+  const cause = isMirrorError(error) ? document.error : `request ${requestId}`
+  return {
+    status,
+    reasonPhrase: reasonPhrase(status, `${document.code}: ${cause}`),
+    headers: {
+      'Content-Type': printsText ? 'text/plain; charset=utf-8' : 'application/json',
+      'Content-Length': String(Buffer.byteLength(body)),
+      'Cache-Control': 'no-store',
+      ...(status === 401 ? { 'WWW-Authenticate': challengesFor(document.code) } : {}),
+      ...(status === 405 ? { Allow: allowedMethods(error) } : {}),
+      ...(status === 503 ? { 'Retry-After': String(retryAfterSeconds(error)) } : {}),
+      ...(status === 404 ? { 'Terramirror-Cache': 'negative' } : {}),
+    },
+    body,
+  }
+}
+
+/** The totals of the cache would show what other teams have fetched. */
+function withoutTotals(error: unknown): unknown {
+  if (!isMirrorError(error) || !error.is('STORAGE_FULL')) return error
+  const message = 'this mirror has no space left; its operator can find the details in the log under this request id'
+  return new MirrorError('STORAGE_FULL', message, error.fields)
+}
+
+function statusOf(error: unknown, retriesServerErrors: boolean): number {
+  if (!isMirrorError(error)) return 500
+  return retriesServerErrors && isRefusal(error) ? REFUSAL_TO_RETRYING_CLIENT : STATUS[error.code]
+}
+
+/** Basic makes browsers and git prompt for a password. The admin API does not accept it. */
+function challengesFor(code: string): string {
+  return `${code === 'UNAUTHORIZED' ? '' : 'Basic realm="Terramirror", '}Bearer realm="Terramirror"`
+}
+
+function allowedMethods(error: unknown): string {
+  const allowed = isMirrorError(error) && error.is('METHOD_NOT_ALLOWED') ? error.fields.allow : undefined
+  return allowed ?? 'GET, HEAD'
+}
+
+function retryAfterSeconds(error: unknown): number {
+  const wantedMs = !isMirrorError(error)
+    ? 1_000
+    : error.is('UPSTREAM_RATE_LIMITED')
+      ? error.fields.retryAfterMs
+      : error.is('MODULE_PENDING')
+        ? 2_000
+        : 1_000
+  return Math.min(MAX_RETRY_AFTER_S, Math.max(1, Math.ceil(wantedMs / 1_000)))
+}

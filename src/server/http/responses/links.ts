@@ -1,0 +1,87 @@
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { escapeSubfolder } from '../../../terraform/protocol/module-source.ts'
+import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
+import type { ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import type { DownloadLinks } from '../../../terraform/protocol/provider-registry.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import type { SignedLink } from '../../access/gate.ts'
+import type { ModulePointer } from '../../mirror/modules/module-archives.ts'
+
+/*
+ * Every URL that this mirror sends is made here. It is relative to the document that contains it, so that it also works
+ * behind a path prefix. `completeLink` makes it absolute for clients that reach the mirror under its public name.
+ * For an authenticated caller, links to files have one more segment behind the version, with the signature. It is never in a
+ * query, because the clients' module getters rewrite queries.
+ */
+
+/** Path of the network mirror's base URL. */
+export const NETWORK_MIRROR_BASE = '/providers/'
+/** Path of the module registry's base URLs, one below it for each origin. */
+export const MODULE_REGISTRY_BASE = '/v1/modules/'
+/** Path of the provider registry's base URLs, one below it for each origin. */
+export const PROVIDER_REGISTRY_BASE = '/v1/providers/'
+
+/**
+ * Where `VERSION.json` points for an archive: only unreserved characters and percent encoding,
+ * because proxies and clients disagree about all others.
+ * Version and platform have their own segments; the file name is for people and is never parsed.
+ */
+export function archiveLink(
+  address: ProviderAddress,
+  version: Version,
+  platform: Platform,
+  signed?: SignedLink,
+): string {
+  return [version, ...segmentOf(signed), ...archiveSegments(address, version, platform)]
+    .map(encodeURIComponent)
+    .join('/')
+}
+
+/**
+ * Where the document `VERSION/download/OS/ARCH` points to. SHA256SUMS and signature are named by digest: even if the
+ * release changes between two requests, a client gets the files that belong to its document, or a 404. A file that the
+ * origin names but does not have is a 404 too.
+ */
+export function downloadLinks(
+  { address, version, platform }: { address: ProviderAddress; version: Version; platform: Platform },
+  { sums = 'none', signature = 'none' }: { sums?: string; signature?: string },
+  signed?: SignedLink,
+): DownloadLinks {
+  const name = `terraform-provider-${address.type}_${version}_SHA256SUMS`
+  const link = (...segments: string[]): string =>
+    ['..', '..', ...segmentOf(signed), ...segments.map(encodeURIComponent)].join('/')
+  return {
+    archive: link('archives', ...archiveSegments(address, version, platform)),
+    sums: link('checksums', sums, name),
+    signature: link('checksums', signature, `${name}.sig`),
+  }
+}
+
+/**
+ * What `X-Terraform-Get` says for a module: its archive, by the digest that clients then check themselves, and the directory
+ * in it. While the archive is being fetched, it has no digest. Clients tell the format by the end of the file name.
+ */
+export function moduleLocation({ digest, subfolder }: ModulePointer, signed?: SignedLink): string {
+  const base = ['.', ...segmentOf(signed)].join('/')
+  const directory = subfolder === '' ? '' : `//${escapeSubfolder(subfolder)}`
+  if (digest === undefined) return `${base}/archive/module.tar.gz${directory}`
+  return `${base}/archives/${digest}/module.tar.gz${directory}?checksum=sha256:${digest}`
+}
+
+/** Where a service discovery document points for the services of an origin; `base` leads to the root of the mirror. */
+export function discoveryLinks(
+  origin: Hostname,
+  base: string,
+): { readonly providers: string; readonly modules: string } {
+  const name = encodeURIComponent(origin)
+  return { providers: `${base}v1/providers/${name}/`, modules: `${base}v1/modules/${name}/` }
+}
+
+function archiveSegments(address: ProviderAddress, version: Version, platform: Platform): string[] {
+  const name = `terraform-provider-${address.type}_${version}_${formatPlatform(platform)}.zip`
+  return [formatPlatform(platform), name]
+}
+
+function segmentOf(signed: SignedLink | undefined): string[] {
+  return signed === undefined ? [] : [signed.segment]
+}

@@ -1,0 +1,156 @@
+import { once } from 'node:events'
+import type { IncomingMessage } from 'node:http'
+import { setImmediate } from 'node:timers/promises'
+import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
+import { type Context, Hono } from 'hono'
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
+import { REVALIDATE_HEADER } from '../../../terraform/protocol/git-rules.ts'
+import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { Repositories } from '../../mirror/repositories/repositories.ts'
+import { cacheControl, viewOf } from '../requests/caller.ts'
+import { waitInSilence } from '../requests/client-call.ts'
+import { accountForRoute, type Exchange, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
+import { GitRequestBodies } from '../requests/git-request-body.ts'
+import { errorResponse } from '../responses/error-response.ts'
+
+export const GIT_BASE = '/git/'
+
+/** How long one response may take. */
+const MAX_RESPONSE_MS = 60 * 60_000
+/** How long a client may read nothing of a response; Node may wait up to twice as long. Git sends something every few seconds. */
+const MAX_STALL_MS = 60_000
+
+/**
+ * Git's smart protocol over HTTP, for reading only: `info/refs`, then `git-upload-pack`. Errors are plain text, because git
+ * prints that, and Terraform prints what git does.
+ */
+export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STALL_MS): Hono<HttpEnv> {
+  const routes = new Hono<HttpEnv>()
+  const bodies = new GitRequestBodies()
+
+  // The jobs of a pipeline send their requests at the same moment. Taking all of them in one turn would delay documents.
+  routes.use((_context, next) => nextTurn().then(next))
+
+  routes.get('/:host/:path{.+}/info/refs', async (context) => {
+    const exchange = accountForRoute(context)
+    if (context.req.query('service') !== 'git-upload-pack')
+      throw new MirrorError(
+        'METHOD_NOT_ALLOWED',
+        "repositories are read-only, and served only over git's smart HTTP protocol",
+        {
+          method: context.req.query('service') ?? 'a plain file',
+        },
+      )
+    const { incoming } = context.env
+    const address = await waitInSilence(incoming, () => repositories.find(viewOf(context), addressOf(context)))
+    const revalidate = context.req.header(REVALIDATE_HEADER) === 'true'
+    exchange.outcome = await waitInSilence(incoming, () => repositories.refresh(address, { revalidate }))
+    // All clients that waited for one fetch continue at the same moment.
+    await nextTurn()
+    return await answer(context, repositories, { address, body: undefined, maxStallMs })
+  })
+
+  routes.post('/:host/:path{.+}/git-upload-pack', async (context) => {
+    accountForRoute(context)
+    const address = await repositories.find(viewOf(context), addressOf(context))
+    using body = await bodies.read(context.env.incoming)
+    return await answer(context, repositories, { address, body: body.bytes, maxStallMs })
+  })
+
+  routes.onError((error, context) => {
+    const exchange = exchangeOf(context.env.incoming)
+    exchange.error = askForToken(error, exchange)
+    const { status, reasonPhrase, headers, body } = errorResponse(exchange.error, exchange.id, {
+      ...exchange,
+      printsText: true,
+    })
+    if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
+    context.env.outgoing.statusMessage = reasonPhrase
+    const code = isMirrorError(exchange.error) ? { [ERROR_CODE_HEADER]: exchange.error.code } : {}
+    return new Response(body, { status, headers: { ...headers, ...code } })
+  })
+
+  return routes
+}
+
+/** True for the only POST that the public listener accepts. */
+export function isGitRequest({ method, url = '' }: IncomingMessage): boolean {
+  return method === 'POST' && url.startsWith(GIT_BASE) && url.endsWith('/git-upload-pack')
+}
+
+function addressOf(context: Context<HttpEnv>): RepositoryAddress {
+  const { host = '', path = '' } = context.req.param() as Record<string, string>
+  const address = parseRepositoryAddress(host, path)
+  exchangeOf(context.env.incoming).fields.repository = `${address.host}/${address.path}`
+  return address
+}
+
+async function answer(
+  context: Context<HttpEnv>,
+  repositories: Repositories,
+  { address, body, maxStallMs }: { address: RepositoryAddress; body: Buffer | undefined; maxStallMs: number },
+): Promise<Response> {
+  const { incoming, outgoing } = context.env
+  const exchange = exchangeOf(incoming)
+  const stop = new AbortController()
+  const { signal } = stop
+  // Not `AbortSignal.timeout`, which would keep some memory of each request for the whole time.
+  const limit = setTimeout(() => stop.abort(new Error('the response takes too long')), MAX_RESPONSE_MS).unref()
+  const onClose = (): void => stop.abort(new Error('the client disconnected'))
+  // It may have left while it waited for a fetch.
+  if (outgoing.destroyed) onClose()
+  else outgoing.once('close', onClose)
+  const given = context.req.header('git-protocol')
+  const protocol = given !== undefined && /^version=[012]$/.test(given) ? given : undefined
+  try {
+    await repositories.answer(viewOf(context), address, { body, protocol, signal }, async (pieces) => {
+      // Node closes the connection then, and sets the usual limit again for the next request.
+      outgoing.setTimeout(maxStallMs)
+      outgoing.writeHead(200, {
+        'Content-Type': `application/x-git-upload-pack-${body === undefined ? 'advertisement' : 'result'}`,
+        'Cache-Control': cacheControl(context, 'document'),
+        ...(exchange.outcome === undefined ? {} : { 'Terramirror-Cache': exchange.outcome }),
+      })
+      if (body === undefined && protocol !== 'version=2') outgoing.write('001e# service=git-upload-pack\n0000')
+      for await (const piece of pieces) {
+        await nextTurn()
+        exchange.sentBytes += piece.length
+        if (!outgoing.write(piece)) await once(outgoing, 'drain', { signal })
+      }
+      outgoing.end()
+    })
+  } catch (error) {
+    if (!outgoing.headersSent) throw error
+    // Half a pack must not look whole.
+    exchange.error = error instanceof Error ? error : new Error(String(error))
+    outgoing.destroy()
+  } finally {
+    clearTimeout(limit)
+    outgoing.off('close', onClose)
+  }
+  return RESPONSE_ALREADY_SENT
+}
+
+/** Git prints nothing of a failed POST but its status. So hosts report a missing commit inside a successful response. */
+function errorPacket(text: string): Response {
+  const packet = `ERR ${text.trimEnd()}`
+  const length = (Buffer.byteLength(packet) + 4).toString(16).padStart(4, '0')
+  const headers = { 'Content-Type': 'application/x-git-upload-pack-result', 'Cache-Control': 'no-store' }
+  return new Response(length + packet, { headers })
+}
+
+/** Git sends its token only after a 401. So anonymous callers get one for all that they cannot have, whether it exists or not. */
+function askForToken(error: Error, { auth, caller }: Exchange): Error {
+  const isAnonymous = auth !== undefined && caller?.fields.caller === undefined
+  if (!isAnonymous || !isMirrorError(error) || !error.is('ORIGIN_NOT_ALLOWED')) return error
+  return new MirrorError('CREDENTIALS_MISSING', 'this mirror does not serve that repository without a valid token', {})
+}
+
+let lastTurn: Promise<void> = Promise.resolve()
+
+/** Lets one caller continue in each turn of the event loop, so that other requests run between steps that block it. */
+function nextTurn(): Promise<void> {
+  lastTurn = lastTurn.then(() => setImmediate())
+  return lastTurn
+}

@@ -1,0 +1,110 @@
+import { type Context, Hono } from 'hono'
+import { assertItemVersion } from '../../../terraform/protocol/item-address.ts'
+import {
+  formatModuleAddress,
+  type ModuleAddress,
+  parseModuleAddress,
+} from '../../../terraform/protocol/module-address.ts'
+import { moduleVersionsDocument } from '../../../terraform/protocol/module-registry.ts'
+import { assertSha256 } from '../../../terraform/protocol/package-hash.ts'
+import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import { completeLink } from '../requests/base-url.ts'
+import { cacheControl, signLink, viewOf } from '../requests/caller.ts'
+import { archiveCallOf, callOf, waitInSilence } from '../requests/client-call.ts'
+import { accountForRoute, exchangeOf, type HttpEnv } from '../requests/exchange.ts'
+import { headArchive, sendArchive } from '../responses/archive-response.ts'
+import { sendDocument } from '../responses/document-response.ts'
+import { moduleLocation } from '../responses/links.ts'
+
+const MEDIA_TYPE = 'application/gzip'
+/** Modules are sent when they are whole. */
+const RULES = { trustsBareRanges: true, mediaType: MEDIA_TYPE }
+
+/**
+ * The module registry protocol, below its base path and the origin's host: `versions`, `download`, and the archive that
+ * its location points to. Locations carry the digest once it is known, so that clients check what they get.
+ */
+export function createModuleRegistryRoutes(parts: {
+  modules: Modules
+  instanceId: string
+  publicUrl: string | undefined
+}): Hono<HttpEnv> {
+  const { modules, instanceId, publicUrl } = parts
+  const routes = new Hono<HttpEnv>()
+
+  routes.get('/:hostname/:namespace/:name/:system/versions', async (context) => {
+    accountForRoute(context)
+    const result = await modules.describeVersions(
+      viewOf(context),
+      moduleAddressOf(context),
+      callOf(context, instanceId),
+    )
+    return sendDocument(context, { ...result, value: moduleVersionsDocument(result.value) })
+  })
+
+  routes.get('/:hostname/:namespace/:name/:system/:version/download', async (context) => {
+    const exchange = accountForRoute(context)
+    const id = moduleIdOf(context)
+    const { value, outcome, reason } = await modules.locate(viewOf(context), id, callOf(context, instanceId))
+    const signed = signLink(context, scopeOf(id, value.digest))
+    exchange.outcome = outcome
+    if (reason !== undefined) exchange.error = reason
+    return context.body(null, 204, {
+      'X-Terraform-Get': completeLink(context, publicUrl, moduleLocation(value, signed)),
+      'Cache-Control': cacheControl(context, 'document'),
+      'Terramirror-Cache': outcome,
+    })
+  })
+
+  routes.get('/:hostname/:namespace/:name/:system/:version/archives/:digest/:filename', async (context) => {
+    accountForRoute(context)
+    const id = moduleIdOf(context)
+    const digest = assertSha256(context.req.param('digest'))
+    const view = viewOf(context, scopeOf(id, digest))
+    if (context.req.method === 'HEAD')
+      return headArchive(context, await modules.describeArchive(view, id, digest), RULES)
+    const call = archiveCallOf(context, instanceId)
+    const open = () => modules.openArchive(view, id, digest, call)
+    return sendArchive(context, await waitInSilence(context.env.incoming, open), RULES)
+  })
+
+  // Clients are sent here while the archive is being fetched.
+  routes.get('/:hostname/:namespace/:name/:system/:version/archive/:filename', async (context) => {
+    accountForRoute(context)
+    const id = moduleIdOf(context)
+    const view = viewOf(context, scopeOf(id, undefined))
+    if (context.req.method !== 'HEAD') {
+      const call = archiveCallOf(context, instanceId)
+      const open = () => modules.openLatestArchive(view, id, call)
+      return sendArchive(context, await waitInSilence(context.env.incoming, open), RULES)
+    }
+    const record = await modules.find(view, id)
+    const headers = { 'Content-Type': MEDIA_TYPE, 'Cache-Control': cacheControl(context, 'document') }
+    if (record === undefined) return new Response(null, { headers })
+    return headArchive(context, await modules.describeArchive(view, id, record.state.digest), RULES)
+  })
+
+  return routes
+}
+
+/** What a link is signed for: one archive, or the one that is being fetched. */
+function scopeOf(id: ModuleId, digest: string | undefined): string {
+  return `${formatModuleName(id)} ${digest ?? 'latest'}`
+}
+
+/** The module that the path names. Only what did parse gets into the log. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS` */
+function moduleAddressOf(context: Context<HttpEnv>): ModuleAddress {
+  const { hostname = '', namespace = '', name = '', system = '' } = context.req.param() as Record<string, string>
+  const address = parseModuleAddress({ hostname, namespace, name, targetSystem: system })
+  exchangeOf(context.env.incoming).fields.module = formatModuleAddress(address)
+  return address
+}
+
+/** In whatever spelling the version is requested. @throws MirrorError as `moduleAddressOf` */
+function moduleIdOf(context: Context<HttpEnv>): ModuleId {
+  const address = moduleAddressOf(context)
+  const version = assertItemVersion('module', context.req.param('version') ?? '')
+  exchangeOf(context.env.incoming).fields.version = version
+  return { address, version }
+}

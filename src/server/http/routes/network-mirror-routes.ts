@@ -1,0 +1,93 @@
+import { Hono } from 'hono'
+import { settledWithin } from '../../../base/concurrency/deadline.ts'
+import { indexDocument, versionDocument } from '../../../terraform/protocol/network-mirror.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import { formatReleaseName, type ReleaseId } from '../../cache/item-name.ts'
+import { alsoWhile, type Call } from '../../mirror/call.ts'
+import type { Providers } from '../../mirror/providers/providers.ts'
+import type { View } from '../../mirror/view.ts'
+import { signLink, viewOf } from '../requests/caller.ts'
+import { callOf } from '../requests/client-call.ts'
+import { acceptsOnlyH1, isOpenTofu } from '../requests/client-program.ts'
+import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
+import { type ProviderRouteParts, providerAddressOf, releaseIdOf } from '../requests/provider-request.ts'
+import { sendDocument } from '../responses/document-response.ts'
+import { isAbsence } from '../responses/error-response.ts'
+import type { HotDocuments } from '../responses/hot-documents.ts'
+import { archiveLink } from '../responses/links.ts'
+import { giveHeadStart } from './head-start.ts'
+import { answerPackageArchive } from './package-archive.ts'
+
+/** Clients do not say their platform. Most run on the first one, or on the same machine as the mirror. */
+const LIKELY_PLATFORMS = ['linux_amd64', process.arch === 'arm64' ? 'linux_arm64' : 'linux_amd64']
+/** Left for the document itself. */
+const RESERVE_MS = 500
+
+/** The provider network mirror protocol, below its base path: `index.json`, `VERSION.json` and the archives. */
+export function createNetworkMirrorRoutes(
+  parts: ProviderRouteParts & { readonly documents: HotDocuments },
+): Hono<HttpEnv> {
+  const { providers, documents, instanceId } = parts
+  const routes = new Hono<HttpEnv>()
+
+  routes.get('/:hostname/:namespace/:type/index.json', async (context) => {
+    accountForRoute(context)
+    const view = viewOf(context)
+    const address = providerAddressOf(context)
+    const call = callOf(context, instanceId)
+    const result = await providers.listVersions(view, address, call)
+    if (isOpenTofu(context.req.header('user-agent'))) {
+      await giveHeadStart(result.value, call, (version) => providers.listPackages(view, { address, version }, call))
+    }
+    return sendDocument(context, { ...result, value: indexDocument(result.value) }, documents)
+  })
+
+  routes.get('/:hostname/:namespace/:type/:version{[^/]+\\.json}', async (context) => {
+    const exchange = accountForRoute(context)
+    const view = viewOf(context)
+    try {
+      const { address, version } = releaseIdOf(context, '.json')
+      const call = callOf(context, instanceId)
+      if (acceptsOnlyH1(context.req.header('user-agent'))) await ensureH1(providers, view, { address, version }, call)
+      const result = await providers.listPackages(view, { address, version }, call)
+      const signed = signLink(context, formatReleaseName({ address, version }))
+      const packages = result.value.map((listed) => ({
+        ...listed,
+        url: archiveLink(address, version, listed.platform, signed),
+      }))
+      return sendDocument(
+        context,
+        { ...alsoWhile(result, signed?.isCurrent), value: versionDocument(packages) },
+        documents,
+      )
+    } catch (error) {
+      // A client with several sources queries all of them for the version that it chose, and takes a 404 here for fatal;
+      // an empty document sends it on to the next source.
+      if (!isAbsence(error)) throw error
+      exchange.error = error
+      return sendDocument(context, { value: versionDocument([]), outcome: 'negative' }, documents)
+    }
+  })
+
+  routes.get('/:hostname/:namespace/:type/:version/:platform/:filename', async (context) => {
+    accountForRoute(context)
+    return answerPackageArchive(context, parts)
+  })
+
+  return routes
+}
+
+/**
+ * Caches the archives of a release for the platforms that are most likely requested, because `h1:` hashes are computed from
+ * archives. Waits as long as the client can; what takes longer continues. A failure shows when the document is requested.
+ */
+async function ensureH1(providers: Providers, view: View, id: ReleaseId, call: Call): Promise<void> {
+  const { value: packages } = await providers.listPackages(view, id, call)
+  const missing = packages.filter(({ hashes }) => !hashes.some((hash) => hash.startsWith('h1:')))
+  const likely = missing.filter(({ platform }) => LIKELY_PLATFORMS.includes(formatPlatform(platform)))
+  const work = likely.map(async ({ platform }) => {
+    const { value: archive } = await providers.getArchive(view, { ...id, platform }, { call })
+    await providers.hashArchive(archive)
+  })
+  await settledWithin(Promise.allSettled(work), call.deadline.remainingMs() - RESERVE_MS)
+}

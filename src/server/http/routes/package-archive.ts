@@ -1,0 +1,31 @@
+import type { Context } from 'hono'
+import { formatReleaseName, type PackageId } from '../../cache/item-name.ts'
+import { ArrivingArchive } from '../../mirror/providers/archive-progress.ts'
+import { viewOf } from '../requests/caller.ts'
+import { callOf, waitInSilence } from '../requests/client-call.ts'
+import { isOpenTofu } from '../requests/client-program.ts'
+import { exchangeOf, type HttpEnv } from '../requests/exchange.ts'
+import { type ProviderRouteParts, packageIdOf } from '../requests/provider-request.ts'
+import { headArchive, sendArchive, sendArrivingArchive, wantsWhole } from '../responses/archive-response.ts'
+
+/** Serves GET and HEAD for the archive of one package, in any protocol. @throws MirrorError as `Providers.openArchive` */
+export async function answerPackageArchive(
+  context: Context<HttpEnv>,
+  { providers, instanceId, delivery }: ProviderRouteParts,
+  id: PackageId = packageIdOf(context),
+  mediaType?: string,
+): Promise<Response> {
+  const { incoming } = context.env
+  exchangeOf(incoming).retriesServerErrors = isOpenTofu(context.req.header('user-agent'))
+  const view = viewOf(context, formatReleaseName(id))
+  const call = callOf(context, instanceId)
+  const rules = { trustsBareRanges: delivery === 'verified', ...(mediaType && { mediaType }) }
+  if (context.req.method === 'HEAD') return headArchive(context, await providers.describeArchive(view, id, call), rules)
+  if (!wantsWhole(context))
+    return sendArchive(context, await waitInSilence(incoming, () => providers.openArchive(view, id, call)), rules)
+  // To a client of HTTP/1.0 a response without a length ends where the connection does, well or badly.
+  const sized = incoming.httpVersion === '1.0'
+  const { value, ...result } = await waitInSilence(incoming, () => providers.followArchive(view, id, call, { sized }))
+  if (value instanceof ArrivingArchive) return sendArrivingArchive(context, { ...result, value }, mediaType)
+  return sendArchive(context, { ...result, value }, rules)
+}

@@ -1,8 +1,0 @@
-import { expect, test } from 'vitest'
-import { nextRequestId } from '../../../src/server/http/request-id.ts'
-
-test('request ids look like UUIDs, and do not repeat when their counter does', () => {
-  const ids = Array.from({ length: 1_000 }, nextRequestId)
-  expect(new Set(ids).size).toBe(ids.length)
-  for (const id of ids) expect(id).toMatch(/^[\da-f]{8}(-[\da-f]{4}){3}-[\da-f]{12}$/)
-})

@@ -1,0 +1,183 @@
+import { once } from 'node:events'
+import { Agent, createServer, request, type Server } from 'node:http'
+import { type AddressInfo, connect, type Socket } from 'node:net'
+import { text } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
+import { Hono } from 'hono'
+import { expect, it, onTestFinished } from 'vitest'
+import { createPublicListener } from '../../../../src/server/http/public-listener.ts'
+import type { HttpEnv } from '../../../../src/server/http/requests/exchange.ts'
+import { createGitRoutes, GIT_BASE } from '../../../../src/server/http/routes/git-routes.ts'
+import type { Repositories } from '../../../../src/server/mirror/repositories/repositories.ts'
+import { openToAll } from '../open-gate.ts'
+
+const REFS = 'GET /git/git.example.test/acme/net.git/info/refs?service=git-upload-pack HTTP/1.1\r\nHost: x\r\n\r\n'
+const PACK = 'POST /git/git.example.test/acme/net.git/git-upload-pack HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n'
+const CLIENTS = 5
+
+async function serve(repositories: Partial<Repositories>, maxStallMs?: number): Promise<Server> {
+  const find: Repositories['find'] = async (_view, address) => address
+  const app = new Hono<HttpEnv>().route(
+    GIT_BASE,
+    createGitRoutes({ find, ...repositories } as Repositories, maxStallMs),
+  )
+  const listener = createPublicListener(app, {
+    ...openToAll,
+    account: { end: () => undefined },
+    findRefusal: () => undefined,
+  })
+  const server = createServer(listener)
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  onTestFinished(() => server.close().closeAllConnections())
+  return server
+}
+
+/** A connection that the server has accepted. Nobody reads from it. */
+async function connectTo(server: Server): Promise<{ client: Socket; accepted: Socket }> {
+  const client = connect((server.address() as AddressInfo).port, '127.0.0.1').on('error', () => undefined)
+  onTestFinished(() => void client.destroy())
+  const [[accepted]] = await Promise.all([once(server, 'connection'), once(client, 'connect')])
+  return { client, accepted }
+}
+
+/** Returns a function that tells the number of this turn of the event loop. */
+function countTurns(): () => number {
+  let turn = 0
+  let next = setImmediate(function count() {
+    turn++
+    next = setImmediate(count)
+  })
+  onTestFinished(() => clearImmediate(next))
+  return () => turn
+}
+
+async function* endless(): AsyncGenerator<Buffer> {
+  for (;;) yield Buffer.alloc(65_536)
+}
+
+it('the connection of a client that takes nothing more of its pack is closed', async () => {
+  const ended = Promise.withResolvers<string>()
+  const answer: Repositories['answer'] = (_view, _address, _request, send) =>
+    send(endless()).catch(() => ended.resolve('ended'))
+  const { client } = await connectTo(await serve({ answer }, 200))
+  client.write(PACK)
+  expect(await ended.promise).toBe('ended')
+})
+
+it('a client that leaves during the fetch does not keep its repository in use', async () => {
+  const fetch = Promise.withResolvers<'miss'>()
+  const state = { isFetching: false, hasEnded: false }
+  const server = await serve({
+    refresh: () => {
+      state.isFetching = true
+      return fetch.promise
+    },
+    answer: (_view, _address, _request, send) =>
+      send(endless()).finally(() => {
+        state.hasEnded = true
+      }),
+  })
+  const { client, accepted } = await connectTo(server)
+  client.write(REFS)
+  await expect.poll(() => state.isFetching).toBe(true)
+  client.destroy()
+  await once(accepted, 'close')
+  fetch.resolve('miss')
+  await expect.poll(() => state.hasEnded).toBe(true)
+})
+
+it('clients that clone at once take turns in the event loop at every step, so that documents come in between', async () => {
+  const turn = countTurns()
+  const turns: number[] = []
+  const fetch = Promise.withResolvers<'miss'>()
+  const pieces = async function* () {
+    for (const piece of ['a', 'b', 'c']) {
+      turns.push(turn())
+      yield Buffer.from(piece)
+    }
+  }
+  const server = await serve({
+    refresh: () => {
+      if (turns.push(turn()) === CLIENTS) fetch.resolve('miss')
+      return fetch.promise
+    },
+    answer: (_view, _address, _request, send) => send(pieces()),
+  })
+  const clients: Socket[] = []
+  while (clients.length < CLIENTS) clients.push((await connectTo(server)).client)
+  for (const client of clients) client.write(REFS)
+  await expect.poll(() => turns.length).toBe(CLIENTS * 4)
+  expect(new Set(turns).size).toBe(CLIENTS * 4)
+})
+
+const MIB = 1024 * 1024
+
+async function post(server: Server, body: Buffer, { agent = new Agent(), encoding = 'gzip' } = {}) {
+  const { port } = server.address() as AddressInfo
+  const path = '/git/git.example.test/acme/net.git/git-upload-pack'
+  const sent = request({
+    host: '127.0.0.1',
+    port,
+    path,
+    method: 'POST',
+    agent,
+    headers: { 'content-encoding': encoding },
+  })
+  // The server may reject a body and close the connection while the rest is still being written.
+  sent.on('error', () => undefined).on('socket', (socket) => socket.on('error', () => undefined))
+  const [response] = await once(sent.end(body), 'response')
+  return { status: response.statusCode, headers: response.headers, text: await text(response) }
+}
+
+async function* done(): AsyncGenerator<Buffer> {
+  yield Buffer.from('done')
+}
+
+it('large requests share 32 MiB, a flood of them gets 503, and small ones pass meanwhile', async () => {
+  const release = Promise.withResolvers<void>()
+  const held = { now: 0, peak: 0 }
+  const server = await serve({
+    answer: async (_view, _address, { body: { length } = [] }, send) => {
+      held.now += length
+      held.peak = Math.max(held.peak, held.now)
+      if (length > MIB) await release.promise
+      await send(done())
+      held.now -= length
+    },
+  })
+  const large = gzipSync(Buffer.alloc(15 * MIB))
+  const admitted = Array.from({ length: 3 }, () => post(server, large))
+  await expect.poll(() => held.now).toBe(30 * MIB)
+  const medium = gzipSync(Buffer.alloc(100_000))
+  const flood = Array.from({ length: 105 }, () => post(server, medium))
+  expect(await Promise.race(flood)).toMatchObject({
+    status: 503,
+    headers: { 'retry-after': '1' },
+    text: expect.stringContaining('limit for large git requests'),
+  })
+  expect(await post(server, gzipSync('0000'))).toMatchObject({ status: 200 })
+  release.resolve()
+  const statuses = (await Promise.all([...admitted, ...flood])).map(({ status }) => status)
+  expect(statuses.filter((status) => status === 200).length).toBeGreaterThanOrEqual(102)
+  expect(held.peak).toBeLessThanOrEqual(32 * MIB)
+})
+
+it.each([
+  ['too large', 'identity', () => Buffer.alloc(17 * MIB), /16 MiB/],
+  ['too large after decompression', 'gzip', () => gzipSync(Buffer.alloc(17 * MIB)), /16 MiB/],
+  ['cut off', 'gzip', () => gzipSync(Buffer.alloc(MIB)).subarray(0, -20), /damaged/],
+])(
+  'a request that is %s is rejected with the reason, and keeps no share of the total',
+  async (_, encoding, create, says) => {
+    const server = await serve({ answer: (_view, _address, _request, send) => send(done()) })
+    const agent = new Agent({ keepAlive: true, maxSockets: 1 })
+    onTestFinished(() => agent.destroy())
+    const body = create()
+    for (let round = 0; round < 2; round++)
+      expect(await post(server, body, { agent, encoding })).toMatchObject({
+        status: 400,
+        text: expect.stringMatching(says),
+      })
+    expect(await post(server, gzipSync(Buffer.alloc(MIB)), { agent })).toMatchObject({ status: 200 })
+  },
+)
