@@ -11,7 +11,7 @@ process.env.NODE_COMPILE_CACHE ??= fileURLToPath(new URL('node_modules/.cache/co
 
 const SLOW_DIRECTORIES = [
   '*/e2e',
-  'server/{chaos,conformance,fleet,monitoring,upgrade}',
+  'server/{chaos,conformance,fleet,interleavings,monitoring,upgrade}',
   'terraform/{client-behavior,registry-data}',
   '{bench,deploy,docs,fixtures,packaging}',
 ]
@@ -26,6 +26,7 @@ const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 
 /** Vitest starts with the largest files. These are small, but take about a minute or more. */
 const LONG = [
+  ...['single-mirror', 'two-replicas', 'one-replica'].map((name) => `test/server/interleavings/${name}.test.ts`),
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/chaos/chaos.test.ts',

@@ -1,0 +1,102 @@
+import { afterAll, beforeAll, expect, test, vi } from 'vitest'
+import { findPoints, play, type Schedule } from './schedule.ts'
+import { prepareExports, type Step } from './steps.ts'
+import type { Setup } from './world.ts'
+
+const IS_COMPLETE = process.env.HEAVY !== undefined
+
+interface Cases {
+  readonly states: readonly Step[][]
+  /** Each is held beside each, and crashes. */
+  readonly operations: readonly Step[]
+  /** These run beside each operation too. */
+  readonly sequences: readonly Step[][]
+}
+
+const REGISTRY: Cases = {
+  states: [
+    [],
+    ['fetch'],
+    ['fetch', 'restart'],
+    ['fetch', 'pin'],
+    ['fetch another platform', 'pin', 'expire'],
+    ['fetch', 'republish'],
+    ['fetch', 'evict'],
+    ['republish'],
+  ],
+  operations: [
+    'fetch',
+    'fetch another platform',
+    'fetch a twin',
+    'pin',
+    'purge',
+    'forget',
+    'refresh',
+    'accept',
+    'evict',
+    'sweep',
+    'import',
+    'import a directory',
+  ],
+  sequences: [
+    ['pin', 'fetch'],
+    ['republish', 'accept'],
+    ['forget', 'republish', 'fetch'],
+    ['import', 'evict'],
+  ],
+}
+
+const IN_HOUSE: Cases = {
+  states: [[], ['fetch', 'pin']],
+  operations: ['fetch', 'fetch a twin', 'accept', 'purge', 'import', 'unpublish', 'unpublish and forget'],
+  sequences: [],
+}
+
+/**
+ * Defines a test for each operation in each state. It holds the operation at one point after another, and runs each
+ * other operation meanwhile. `npm run test:large` runs every schedule, and other runs one in `sampleEvery`.
+ */
+export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: number }): void {
+  const isPossible = (step: Step): boolean => setup.kind === 'provider' || !/platform|directory/.test(step)
+  const cases = setup.isInHouse ? IN_HOUSE : REGISTRY
+  const operations = cases.operations.filter(isPossible)
+  const others: Schedule['beside'][] = ['crash', ...operations.map((step) => [step]), ...cases.sequences]
+  if (setup.replicas) others.push(['sync'])
+  const states = cases.states.map((steps) => steps.filter(isPossible))
+  const stride = IS_COMPLETE ? 1 : sampleEvery
+  const tests = states.flatMap((before) =>
+    operations.map((held) => [before.join(', ') || 'the start', held, before] as const),
+  )
+
+  beforeAll(prepareExports)
+  afterAll(() => void vi.restoreAllMocks())
+
+  test.each(tests)(
+    'after %s, %s keeps the invariants whatever happens beside it',
+    { timeout: 900_000 },
+    async (_, held, before) => {
+      const points = await findPoints({ setup, before, held })
+      const schedules = others.flatMap((beside) =>
+        points.flatMap((point, holdAt) => (isWorthHolding(point, { setup, beside }) ? { point, holdAt, beside } : [])),
+      )
+      // Each state starts at another point, so that together they cover more of each pair of operations.
+      const start = Math.floor((Math.min(stride, schedules.length) * states.indexOf(before)) / states.length)
+      const faults: Record<string, string> = {}
+      for (const { point, holdAt, beside } of schedules.filter((_, index) => index % stride === start)) {
+        for (const promise of await play({ setup, before, held, holdAt, beside })) {
+          faults[`${promise}: broken by ${beside}`] = `point ${holdAt}, ${point}`
+        }
+      }
+      expect(faults).toEqual({})
+    },
+  )
+}
+
+function isWorthHolding(point: string, { setup, beside }: Pick<Schedule, 'setup' | 'beside'>): boolean {
+  const isWrite = /^after \w+\.(put|delete|commit|write|upload|append|replace|remove)/.test(point)
+  // Only writes outlast a crash.
+  if (beside === 'crash') return isWrite
+  if (setup.replicas === undefined) return true
+  // Replicas notice each other only through what they share. The single mirror covers the reads of a disk.
+  return /^after (bucket|origin|tombstones|files)\./.test(point) || (isWrite && setup.replicas === 1)
+}

@@ -1,0 +1,108 @@
+import { MirrorError } from '../../../src/base/errors.ts'
+import type { InHouseOrigin } from '../../../src/server/in-house/origin.ts'
+import { PublishedIndex } from '../../../src/server/in-house/published-index.ts'
+import { type Tombstone, type TombstoneStore, Tombstones } from '../../../src/server/in-house/tombstones.ts'
+import type { ModuleUpstream } from '../../../src/server/upstream/module-upstream.ts'
+import type { ProviderUpstream } from '../../../src/server/upstream/provider-upstream.ts'
+import { widget } from '../mirror/parts-fixture.ts'
+import { ScriptedModuleUpstream } from '../mirror/scripted-module-upstream.ts'
+import { ScriptedUpstream } from '../mirror/scripted-upstream.ts'
+
+export const HOST = widget.hostname
+export const VERSION = '1.0.0'
+/** A version with the same bytes as `VERSION`, so that both share their blobs. */
+export const TWIN = '2.0.0'
+
+export type Watch = <T extends object>(label: string, target: T, methods: readonly (keyof T)[]) => T
+
+/** One provider and one module, either at a registry or in an in-house directory. */
+export class Origin {
+  generation = 0
+  readonly tombstones = new Map<string, Tombstone>()
+  readonly #providers = new ScriptedUpstream()
+  readonly #modules = new ScriptedModuleUpstream()
+  /** True once `unpublish` has deleted the files of `VERSION`. */
+  isDeleted = false
+
+  constructor() {
+    this.#providers.claim = withLinks
+  }
+
+  /** Publishes both versions, with other bytes each time. */
+  async publish(): Promise<void> {
+    const generation = ++this.generation
+    const bytes = (platform: string) => Buffer.from(`${platform} of generation ${generation}`)
+    for (const version of [VERSION, TWIN]) {
+      await this.#providers.publish(version, { platforms: ['linux_amd64', 'linux_arm64'], bytes })
+    }
+    this.#modules.text = `# generation ${generation}\n`
+  }
+
+  asRegistry(watch: Watch, isHidden = async () => false): { providers: ProviderUpstream; modules: ModuleUpstream } {
+    const [providers, modules] = [this.#providers, this.#modules]
+    const list = async <T extends { versions: readonly { version: string }[] }>(all: T): Promise<T> =>
+      (await isHidden()) ? { ...all, versions: all.versions.filter(({ version }) => version !== VERSION) } : all
+    const unlessHidden = async <T>(name: string, read: () => Promise<T>): Promise<T> => {
+      if (!name.includes(VERSION) || !(await isHidden())) return await read()
+      throw new MirrorError('VERSION_NOT_FOUND', 'it is not published', { address: HOST, version: VERSION })
+    }
+    const provider: ProviderUpstream = {
+      versions: async (...request) => list(await providers.versions(...request)),
+      details: async () => ({}),
+      release: (query, request) => unlessHidden(query.spelling, () => providers.release(query, request)),
+      openArchive: (file, request) => unlessHidden(file.archiveUrl, () => providers.openArchive(file, request)),
+    }
+    const module: ModuleUpstream = {
+      versions: async () => list(await modules.versions()),
+      details: async () => ({}),
+      locate(_, spelling) {
+        modules.location = `https://files.example.test/${spelling}.tar.gz//sub`
+        return modules.locate()
+      },
+      open: (location, request) => unlessHidden(String(location.source.url), () => modules.open(location, request)),
+      currentCommit: async () => undefined,
+    }
+    return {
+      providers: watch('origin', provider, ['versions', 'release', 'openArchive']),
+      modules: watch('origin', module, ['versions', 'locate', 'open']),
+    }
+  }
+
+  asInHouse(watch: Watch): InHouseOrigin {
+    const store: TombstoneStore = {
+      list: async () => [...this.tombstones.values()],
+      put: async (tombstone) => void this.tombstones.set(tombstone.item, tombstone),
+      delete: async ({ item }) => void this.tombstones.delete(item),
+    }
+    const tombstones = new Tombstones(watch('tombstones', store, ['list', 'put', 'delete']))
+    const files = {
+      find: async () => ({ places: this.isDeleted ? [] : [VERSION], digests: [] }),
+      remove: async () => {
+        this.isDeleted = true
+        return { removed: [], remaining: [] }
+      },
+    }
+    return {
+      ...this.asRegistry(watch, async () => this.isDeleted || (await tombstones.recent()).size > 0),
+      moduleHosts: [HOST],
+      directoryHosts: [HOST],
+      index: new PublishedIndex(async () => ({ items: [], warnings: [] })),
+      tombstones,
+      removers: [watch('files', files, ['find', 'remove'])],
+      keys: { describe: () => undefined },
+      assertMounted: async () => undefined,
+      publish: () => Promise.reject(new Error('these tests publish at the origin')),
+      start: async () => undefined,
+    }
+  }
+}
+
+/** An export needs the complete download metadata. */
+const withLinks: ScriptedUpstream['claim'] = ({ platforms, checksums }) => ({
+  checksums,
+  platforms: platforms.map((each) => {
+    if (each.kind !== 'published') return each
+    const links = { download_url: each.archiveUrl, shasums_url: checksums[0]?.sumsUrl ?? '' }
+    return { ...each, document: { ...each.document, ...links, shasum: each.shasum ?? '', protocols: ['5.0'] } }
+  }),
+})

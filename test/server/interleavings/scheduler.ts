@@ -1,0 +1,64 @@
+import { setImmediate } from 'node:timers/promises'
+
+/** Streams take a few turns of the event loop between two calls. */
+const QUIET_TURNS = 6
+
+/** A process, whose calls have no effect once it has crashed. */
+export interface Caller {
+  hasCrashed: boolean
+}
+
+/** Sees every call that leaves a mirror, and can hold one. All callees are in memory, so the order is repeatable. */
+export class Scheduler {
+  /** The moments before and after each call since the last `holdAt`, as `before records.put(KEY)`. */
+  points: string[] = []
+  #hold: { index: number; resumed: Promise<void> } | undefined
+
+  /** Holds the call that reaches this point, counted from now, until the result is called. */
+  holdAt(index: number): () => void {
+    const { promise: resumed, resolve } = Promise.withResolvers<void>()
+    this.points = []
+    this.#hold = { index, resumed }
+    return resolve
+  }
+
+  /** Waits until all work has ended, is held, or waits for something that is held. */
+  async settle(): Promise<void> {
+    for (let turns = 0; turns < QUIET_TURNS; turns++) {
+      const before = this.points.length
+      await setImmediate()
+      if (this.points.length > before) turns = 0
+    }
+  }
+
+  /** `target`, with a point before and after each call of `methods`. */
+  watch<T extends object>(caller: Caller, label: string, target: T, methods: readonly (keyof T)[]): T {
+    return new Proxy(target, {
+      get: (_, key) => {
+        const member = Reflect.get(target, key)
+        if (typeof member !== 'function') return member
+        if (!methods.includes(key as keyof T)) return (...args: unknown[]) => member.apply(target, args)
+        return async (...args: unknown[]) => {
+          const name = `${label}.${String(key)}(${describeKey(args[0])})`
+          await this.#pass(caller, `before ${name}`)
+          try {
+            return await member.apply(target, args)
+          } finally {
+            await this.#pass(caller, `after ${name}`)
+          }
+        }
+      },
+    })
+  }
+
+  async #pass(caller: Caller, name: string): Promise<void> {
+    const index = this.points.push(name) - 1
+    if (index === this.#hold?.index) await this.#hold.resumed
+    if (caller.hasCrashed) throw new Error('this process has crashed')
+  }
+}
+
+function describeKey(key: unknown): string {
+  const text = Array.isArray(key) ? key.join('/') : key
+  return typeof text === 'string' ? text.replace(/([0-9a-f]{6})[0-9a-f]{58}/, '$1') : ''
+}
