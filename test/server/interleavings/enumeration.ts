@@ -82,7 +82,8 @@ export function testInterleavings(setup: Setup, { sampleEvery }: { sampleEvery: 
       // Each state starts at another point, so that together they cover more of each pair of operations.
       const start = Math.floor((Math.min(stride, schedules.length) * states.indexOf(before)) / states.length)
       const faults: Record<string, string> = {}
-      for (const { point, holdAt, beside } of schedules.filter((_, index) => index % stride === start)) {
+      const chosen = schedules.filter((each, index) => index % stride === start || needsHold(each))
+      for (const { point, holdAt, beside } of chosen) {
         for (const promise of await play({ setup, before, held, holdAt, beside })) {
           faults[`${promise}: broken by ${beside}`] = `point ${holdAt}, ${point}`
         }
@@ -99,4 +100,9 @@ function isWorthHolding(point: string, { setup, beside }: Pick<Schedule, 'setup'
   if (setup.replicas === undefined) return true
   // Replicas notice each other only through what they share. The single mirror covers the reads of a disk.
   return /^after (bucket|origin|tombstones|files)\./.test(point) || (isWrite && setup.replicas === 1)
+}
+
+/** Only its hold protects a blob that has no record yet, so no sample leaves out a sweep at that moment. */
+function needsHold({ point, beside }: { point: string; beside: Schedule['beside'] }): boolean {
+  return beside[0] === 'sweep' && /^after (blobs\.put|inventory\.append)/.test(point)
 }

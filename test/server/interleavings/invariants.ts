@@ -80,6 +80,11 @@ export async function checkBucket(replica: Replica, world: World, check: Check):
   check(own === digest, 'a replica has only what the fleet has')
 }
 
+export async function checkUploaded({ mirror: { sharedStore } }: Replica, world: World, check: Check): Promise<void> {
+  const { digest, isStored } = (sharedStore && (await readShared(sharedStore, versionOf(world)))) ?? {}
+  check(!digest || isStored, 'what a replica has fetched reaches the bucket')
+}
+
 /** No digest if the bucket has no record of the item, or if it was purged. */
 async function readShared(
   { records }: NonNullable<Replica['mirror']['sharedStore']>,

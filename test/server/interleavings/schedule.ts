@@ -1,5 +1,5 @@
 import { isMirrorError } from '../../../src/base/errors.ts'
-import { type Check, checkBucket, checkDisk, checkMemory, checkNoOrphans } from './invariants.ts'
+import { type Check, checkBucket, checkDisk, checkMemory, checkNoOrphans, checkUploaded } from './invariants.ts'
 import type { Disk, Replica } from './replica.ts'
 import { ITEMS, STEPS, type Step } from './steps.ts'
 import { type Setup, World } from './world.ts'
@@ -116,6 +116,8 @@ class Run {
     const world = this.#world
     await world.converge()
     await this.checkDisks()
+    // After a crash, an upload resumes when the version is next used.
+    if (raced.length > 0) await checkUploaded(world.first, world, this.#check)
     const isPurged = raced.some((step) => /^(purge|forget)/.test(step)) && !this.#has(/^pin/)
     const isFetched = raced.some((step) => /^(fetch$|import|accept)/.test(step))
     const isUnpublished = world.origin.tombstones.size > 0 || (world.origin.isDeleted && !this.#has(/^import/))
