@@ -39,7 +39,8 @@ await new Command('npm run test:upgrade --')
 
 async function compareReleases(names: readonly string[], { from, to }: { from: string; to?: string }): Promise<void> {
   const unknown = names.find((start) => !SCRIPTS.some(({ name }) => name.startsWith(start)))
-  if (unknown !== undefined) throw wrongUse(`No script begins with ${unknown}. They are in test/upgrade/scripts.`)
+  if (unknown !== undefined)
+    throw wrongUse(`No script begins with ${unknown}. They are: ${SCRIPTS.map(({ name }) => name).join(', ')}.`)
   const scripts = SCRIPTS.filter(({ name }) => names.length === 0 || names.some((start) => name.startsWith(start)))
   const commit = resolveCommit(from)
   if (!includes(commit, OLDEST_RELEASE)) throw wrongUse(`The scripts need ${OLDEST_RELEASE} or a later release.`)
@@ -93,7 +94,10 @@ async function check(script: Script, commit: string, builds: Builds): Promise<Ve
   const reasons = new Set(differences.map((text) => `Corrected: ${explain(text)?.reason}`))
   return {
     result: 'passed',
-    lines: [...reasons, ...(surprises.length > 0 ? [`Still broken, as in ${brokenIn}.`] : [])],
+    lines: [
+      ...reasons,
+      ...(surprises.length > 0 ? [`Unchanged, but it worked before ${brokenIn} and still fails.`] : []),
+    ],
   }
 }
 

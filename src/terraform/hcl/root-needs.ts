@@ -27,11 +27,11 @@ export async function readRoot(directory: Directory, reading: Reading): Promise<
   await readUnit(directory, reading)
 }
 
-const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 } }
+const INFRASTRUCTURE = { resource: { labels: 2 }, module: { labels: 1 }, output: { labels: 1 } }
 
 /**
- * The directories whose `terragrunt.hcl` the units below them include, and that have no resources or modules of their
- * own. Probably nobody runs `init` there, even if a lock file or a backend suggests it.
+ * The directories whose `terragrunt.hcl` the units below them include, and that have no resources, modules or
+ * outputs. Probably nobody runs `init` there, even if a lock file or a backend suggests it.
  */
 export async function findSharedParents(tree: Directory['tree'], roots: readonly Reading[]): Promise<Set<string>> {
   const parents = new Set(roots.flatMap(({ needs }) => [...needs.parents]))

@@ -87,6 +87,7 @@ describe.each(['.', 'env'])('a terragrunt.hcl in %s that units include', (direct
 
   test.each<[string, Files]>([
     ['it has resources of its own', { 'main.tf': 'resource "terraform_data" "a" {}' }],
+    ['it has outputs for other units', { 'outputs.tf': 'output "a" {\n  value = 1\n}\n' }],
     ['a unit needs the same version', below('app', lock('0.1.0'))],
   ])('still fails over a withdrawn version if %s', async (_, files) => {
     const job = await warm(below(directory, { ...PARENT, ...lock('0.1.0'), ...files }))

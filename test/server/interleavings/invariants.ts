@@ -37,6 +37,7 @@ export async function checkDisk({ disk }: Replica, world: World, check: Check): 
     }
   }
   for (const digest of items.values()) check(await disk.blobs.stat(digest), 'every archive record has its blob')
+  check(!disk.hadRecordWithoutBlob, 'a blob is stored before its record')
   return items
 }
 

@@ -35,6 +35,17 @@ export class Disk {
   readonly blobs = new MemoryBlobStore()
   readonly metadata = new MemoryMetadataCache()
   readonly state = new MemoryStateStore()
+  /** A later request would repair such a record before the end of a schedule, so it is noticed when it is written. */
+  hadRecordWithoutBlob = false
+
+  constructor() {
+    const put = this.records.put.bind(this.records)
+    this.records.put = async (key, record) => {
+      const { digest } = Object(key[0] === 'modules' ? Object(record).state : record)
+      if (digest !== undefined && !(await this.blobs.stat(digest))) this.hadRecordWithoutBlob = true
+      await put(key, record)
+    }
+  }
 }
 
 export interface Surroundings {
