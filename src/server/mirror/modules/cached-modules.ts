@@ -130,7 +130,7 @@ export class CachedModules {
     const name = formatModuleName(id)
     using taking = new DisposableStack()
     taking.use(await this.#locks.lock(anySpelling(id)))
-    let cached = await this.read(id)
+    let cached = this.#known.peek(name) ?? (await this.read(id))
     const recalled = cached ?? (await this.#read(formerKey(id)))
     const lock = taking.move()
     const write = (next: ModuleRecord | undefined) =>

@@ -54,11 +54,13 @@ export async function fetchArchive(
   fetch: ArchiveFetch,
   parts: ArchiveFetchParts,
 ): Promise<ArchiveRecord> {
-  const { sources, releases, fleet, log } = parts
+  const { sources, releases, holds, fleet, log } = parts
   if (!sources.canFetch(id.address.hostname)) throw notCached(formatPackageName(id))
   await fleet.prepare(id, fetch.signal)
   const published = await resolve(id, fetch, parts)
   fetch.refusals.assertNone(id, published.digest)
+  // So that a second attempt finds the bytes that the first one has verified.
+  await using _hold = await holds.hold(published.digest, 'recording')
   const first = await attempt(id, published, fetch, parts)
   if (first.record !== undefined) return first.record
 

@@ -7,6 +7,7 @@ import type { RecordKey } from '../../../../src/server/store/record-store.ts'
 import { parsePlatform } from '../../../../src/terraform/protocol/platform.ts'
 import { MemoryBlobStore } from '../../store/memory/memory-blob-store.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
+import { writeTo } from '../locked-writes.ts'
 import {
   createParts,
   failureOf,
@@ -469,4 +470,11 @@ describe('an archive that is evicted at the wrong moment', () => {
     blobs.vanish = 100
     expect(await failureOf(parts.archives.open(linux, newCall()))).toMatchObject({ code: 'STORAGE_FAILED' })
   })
+})
+
+it('an archive whose version is forgotten during its download is not downloaded twice', async () => {
+  const parts = await published()
+  parts.upstream.beforeArchive = () => writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })
+  expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
+  expect(parts.upstream.count('archive')).toBe(1)
 })
