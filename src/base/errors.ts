@@ -5,9 +5,9 @@ import type { TokenHolder } from './token-holder.ts'
  * Every error that Terramirror raises on purpose, as one closed union of codes.
  *
  * An error says what happened and why in words for people (`message`), carries the facts as typed `fields`, and keeps
- * what it was caused by as `cause`. It knows nothing of HTTP: `server/http/responses/error-response.ts` is the one place that maps a
- * code to a status. URLs in messages and fields are redacted before they come here (`redactUrl`): no query, no
- * user-info, no fragment.
+ * what it was caused by as `cause`. It knows nothing of HTTP: `server/http/responses/error-response.ts` is the one
+ * place that maps a code to a status. URLs in messages and fields are redacted before they come here (`redactUrl`): no
+ * query, no user-info, no fragment.
  */
 
 /** What each code carries with its message. */

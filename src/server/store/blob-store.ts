@@ -84,7 +84,7 @@ export interface BlobStore {
   localFile(digest: string): Promise<(AsyncDisposable & { readonly path: string }) | undefined>
   /** Moves a damaged blob to the quarantine. @throws MirrorError `STORAGE_FAILED` */
   setAside(digest: string): Promise<void>
-  /** Deletes a blob, if it exists. Use cases call `BlobHolds.deleteIfUnused` instead. @throws MirrorError `STORAGE_FAILED` */
+  /** Deletes a blob, if it exists. Only `BlobHolds` calls it. @throws MirrorError `STORAGE_FAILED` */
   delete(digest: string): Promise<void>
   /** All blobs, or those whose digest starts with `prefix`, in any order. */
   list(prefix?: string): AsyncIterable<BlobStat>

@@ -73,7 +73,8 @@ export async function fetchArchive(
     await releases.refresh(id, metadataCall(fetch))
   }
   const second = await attempt(id, await resolve(id, fetch, parts), { ...fetch, previous: first }, parts)
-  return second.record ?? Promise.reject(releaseKeepsChanging(id))
+  if (second.record === undefined) throw releaseKeepsChanging(id)
+  return second.record
 }
 
 /**

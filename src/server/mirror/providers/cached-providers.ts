@@ -68,7 +68,7 @@ export class CachedProviders {
     this.#trust.delete(formatProviderAddress(address))
   }
 
-  /** Waits until no one else may write a version. The caller disposes of the result. @throws MirrorError `STORAGE_FAILED` */
+  /** Waits until no one else may write a version. The caller disposes of the result. */
   async lock(id: ReleaseId): Promise<LockedVersion> {
     using lock = new DisposableStack()
     lock.use(await this.#locks.lock(formatReleaseName(id)))

@@ -478,3 +478,13 @@ it('an archive whose version is forgotten during its download is not downloaded 
   expect((await open(parts)).text).toBe('1.0.0 linux_amd64 generation 1')
   expect(parts.upstream.count('archive')).toBe(1)
 })
+
+it('an archive whose version is forgotten during both attempts fails, and leaves no file', async () => {
+  const parts: TestParts = await published({
+    findUnsafety: async () => void (await writeTo(parts.cachedProviders).deleteVersion(widgetV1, { forget: true })),
+  })
+  const remove = parts.blobs.delete.bind(parts.blobs)
+  parts.blobs.delete = (digest) => settle().then(() => remove(digest))
+  expect(await failureOf(open(parts))).toMatchObject({ code: 'UPSTREAM_INVALID' })
+  expect(await parts.blobs.stat(parts.upstream.digest('1.0.0', 'linux_amd64'))).toBeUndefined()
+})
