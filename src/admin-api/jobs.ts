@@ -24,12 +24,12 @@ export type JobItem = z.infer<typeof JobItem>
 export const NotCovered = z.object({
   /** A path in the request, or in a module: `registry.terraform.io/a/b/c 1.0.0 //main.tf`. */
   file: z.string(),
-  line: z.int().nonnegative().exactOptional(),
+  line: z.int().nonnegative().optional(),
   reason: z.string(),
   /** What to do. */
   remedy: z.string(),
   /** The item that failed, if there is one. */
-  item: z.string().exactOptional(),
+  item: z.string().optional(),
 })
 export type NotCovered = z.infer<typeof NotCovered>
 
@@ -42,7 +42,7 @@ export const Coverage = z.object({
   /** How many of the failed items only optional roots and files need. The command exits with 0 despite them. */
   optionalFailures: z.int(),
   /** Like `notCovered`, for what probably nobody needs. They do not fail `--strict`. */
-  warnings: z.array(NotCovered).exactOptional(),
+  warnings: z.array(NotCovered).optional(),
 })
 export type Coverage = z.infer<typeof Coverage>
 

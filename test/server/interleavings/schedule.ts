@@ -116,8 +116,8 @@ class Run {
     const world = this.#world
     await world.converge()
     await this.checkDisks()
-    // After a crash, an upload resumes when the version is next used.
-    if (raced.length > 0) await checkUploaded(world.first, world, this.#check)
+    // After a crash, an upload resumes when the version is next used. An unpublished version must not be uploaded.
+    if (raced.length > 0 && world.origin.tombstones.size === 0) await checkUploaded(world.first, world, this.#check)
     const isPurged = raced.some((step) => /^(purge|forget)/.test(step)) && !this.#has(/^pin/)
     const isFetched = raced.some((step) => /^(fetch$|import|accept)/.test(step))
     const isUnpublished = world.origin.tombstones.size > 0 || (world.origin.isDeleted && !this.#has(/^import/))
