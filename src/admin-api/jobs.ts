@@ -24,12 +24,12 @@ export type JobItem = z.infer<typeof JobItem>
 export const NotCovered = z.object({
   /** A path in the request, or in a module: `registry.terraform.io/a/b/c 1.0.0 //main.tf`. */
   file: z.string(),
-  line: z.int().nonnegative().optional(),
+  line: z.int().nonnegative().exactOptional(),
   reason: z.string(),
   /** What to do. */
   remedy: z.string(),
   /** The item that failed, if there is one. */
-  item: z.string().optional(),
+  item: z.string().exactOptional(),
 })
 export type NotCovered = z.infer<typeof NotCovered>
 

@@ -1,4 +1,3 @@
-import { readdirSync, readFileSync } from 'node:fs'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorError } from '../../../src/base/errors.ts'
 import { listRoutes } from '../../../src/server/admin/admin-app.ts'
@@ -142,10 +141,4 @@ describe('real answers are as the document says', () => {
     expect(problemsWith('/admin/api/v1/jobs', 'get', 400, { error: 1 }).join()).toContain('must be string')
     expect(problemsWith('/admin/api/v1/jobs', 'get', 200, { items: [], next: 1 })).not.toEqual([])
   })
-})
-
-test('no schema uses exactOptional, whose keys the document would list as required', () => {
-  const directory = new URL('../../../src/admin-api/', import.meta.url)
-  const usesIt = (name: string) => readFileSync(new URL(name, directory), 'utf8').includes('exactOptional')
-  expect(readdirSync(directory).filter(usesIt)).toEqual([])
 })

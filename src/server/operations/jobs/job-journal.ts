@@ -24,10 +24,10 @@ const jobItem: z.ZodType<JobItem> = z.object({
 /** An entry of a coverage report, as it is stored. */
 export const NotCoveredRecord = z.object({
   file: z.string(),
-  line: count.optional(),
+  line: count.exactOptional(),
   reason: z.string(),
   remedy: z.string(),
-  item: z.string().optional(),
+  item: z.string().exactOptional(),
 })
 const coverage = z.object({
   roots: z.array(z.object({ path: z.string(), clients: z.array(z.enum(['terraform', 'tofu'])) })),
