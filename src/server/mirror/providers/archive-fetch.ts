@@ -46,7 +46,7 @@ export interface ArchiveFetch {
 
 /**
  * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
- * The caller serves it, and ends `progress`.
+ * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so their retry starts anew.
  * @throws MirrorError as `Archives.open`
  */
 export async function fetchArchive(
@@ -66,6 +66,7 @@ export async function fetchArchive(
 
   // A signed URL may have expired, or the release was replaced. Without an error, the new one is already recorded.
   if (first.error !== undefined) {
+    fetch.progress.abandon(first.error)
     log.warn(
       { archive: formatPackageName(id), err: first.error },
       'an archive does not match its metadata; fetching both again',
@@ -124,7 +125,6 @@ async function attempt(
   try {
     return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
   } catch (error) {
-    progress.abandon(error)
     if (previous === undefined && !signal.aborted && mayBeOutdated(error)) return { error }
     if (isMirrorError(error) && isFinal(error, previous?.error)) refusals.add(id, published.digest, error)
     if (isRefusal(error)) parts.observer.judged(error.code)

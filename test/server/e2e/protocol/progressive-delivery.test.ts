@@ -240,6 +240,18 @@ describe('a download that fails after its first bytes were handed out', () => {
     expect(sha256((await ask(mirror)).body)).toBe(archive.sha256)
   })
 
+  test('a client that retries at once gets a new download, however slow the cleanup of the failed one is', async () => {
+    const disk = new FullDisk('commit')
+    await using mirror = await startProgressive({
+      wrapBlobs: (blobs) => ({ ...disk.wrap(blobs), delete: (digest) => delay(300).then(() => blobs.delete(digest)) }),
+    })
+    origin.fault({ kind: 'archive', times: 1 }, { ...SLOWLY })
+    disk.full = true
+    await assertTorn([await open(mirror)])
+    disk.full = false
+    await assertWhole(await open(mirror))
+  })
+
   async function assertTorn(downloads: readonly Download[]): Promise<void> {
     for (const { status, end } of downloads) {
       expect(status).toBe(200)
