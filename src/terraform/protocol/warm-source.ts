@@ -112,6 +112,21 @@ export function parseWarmList(text: string, file: string): WarmSources {
   return { providers, modules }
 }
 
+/** The ref of a call that names none. */
+export const DEFAULT_REF = 'HEAD'
+
+/** The directory of a call, if it can be part of a word in a list. `warm` rejects a whole list for one invalid line. */
+export function findListableDirectory(directory = ''): string | undefined {
+  const isName = (part: string): boolean => /^(?!\.\.?$)[\p{L}\p{M}\p{N}._~+=,()-]+$/u.test(part)
+  return directory.length <= 200 && directory.split('/').every(isName) ? directory : undefined
+}
+
+/** The line for a call of a registry module or a repository. `version` may be a constraint or a ref. */
+export function formatModuleLine(address: string, directory: string | undefined, version = DEFAULT_REF): string {
+  const source = findListableDirectory(directory) === undefined ? address : `${address}//${directory}`
+  return version === DEFAULT_REF ? `module ${source}` : `module ${source} ${version}`
+}
+
 function quote(input: string): string {
   return JSON.stringify(redactInput(input))
 }

@@ -2,7 +2,7 @@ import { z } from 'zod'
 import { findKind } from '../../../terraform/protocol/item-address.ts'
 import { findProgram } from '../../../terraform/protocol/programs.ts'
 import { isRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import { LATEST } from '../warm/wanted-version.ts'
+import { formatModuleLine } from '../../../terraform/protocol/warm-source.ts'
 
 const KEEP_MS = 90 * 86_400_000
 const MAX_OF_PROJECT = 200
@@ -12,11 +12,13 @@ export const MAX_WANTS = 2_000
 export const Want = z.object({
   /** The full address of a provider, module or program, or the name of a repository. */
   address: z.string(),
-  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a ref or `latest`. */
+  /** A constraint or `latest`, limited to what the caller's policy allows. For a repository, a ref, unless `isVague`. */
   version: z.string(),
   /** True if only the version list was requested, so the version is a guess. */
   isVague: z.boolean(),
   platform: z.string().optional(),
+  /** The called directory of a module or repository, unless it is the top. */
+  directory: z.string().optional(),
   /** As in the history. */
   caller: z.string(),
   project: z.string(),
@@ -30,14 +32,14 @@ export const WantedRecord = z.object({ wants: z.array(Want) })
 export type WantedRecord = z.infer<typeof WantedRecord>
 
 /** The line for `warm --from-file`. */
-export function formatWant({ address, version, platform }: Pick<Want, 'address' | 'version' | 'platform'>): string {
-  if (isRepositoryName(address) && version === LATEST.text) return `module ${address}`
-  if (isRepositoryName(address) || findKind(address) === 'module') return `module ${address} ${version}`
+export function formatWant({ address, version, isVague, platform, directory }: Want): string {
+  if (isRepositoryName(address)) return formatModuleLine(address, directory, isVague ? undefined : version)
+  if (findKind(address) === 'module') return formatModuleLine(address, directory, version)
   return [findProgram(address)?.name ?? address, version, platform].filter(Boolean).join(' ')
 }
 
-export function keyOf(want: Want): string {
-  return JSON.stringify([want.address, want.version, want.platform, want.isVague, want.caller, want.project])
+export function keyOf({ address, version, platform, directory, isVague, caller, project }: Want): string {
+  return JSON.stringify([address, version, platform, directory, isVague, caller, project])
 }
 
 /**

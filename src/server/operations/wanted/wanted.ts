@@ -10,6 +10,7 @@ import {
   lowestMatching,
   satisfies,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { DEFAULT_REF, findListableDirectory } from '../../../terraform/protocol/warm-source.ts'
 import type { View } from '../../mirror/view.ts'
 import { addressOf } from '../activity/name-query.ts'
 import { LATEST, parseWantedVersion } from '../warm/wanted-version.ts'
@@ -52,16 +53,27 @@ export class Wanted {
     if (!parts.recordsCallers) void this.#save()
   }
 
-  /** Ignores what `warm` cannot fetch, and what the caller's policy would deny even if it were cached. */
-  add(view: View, request: Omit<Want, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined }): void {
+  /**
+   * Returns the line of the entry. Ignores what `warm` cannot fetch, and what the caller's policy would deny even if it were cached.
+   * The version of a repository is a ref: `DEFAULT_REF` for the default branch, since a tag may be called `latest`.
+   */
+  add(
+    view: View,
+    request: Omit<Want, 'version' | 'isVague' | 'lastAt'> & { version: string | undefined },
+  ): string | undefined {
     const { isInHouse, now } = this.#parts
-    const version = findAllowedVersion(view, request.address, request.version ?? LATEST.text)
-    if (version === undefined || isInHouse(request.address)) return
-    const want = { ...request, version, isVague: request.version === undefined, lastAt: now() }
-    if (formatWant(want).length > MAX_LINE_LENGTH) return
+    const { address } = request
+    const directory = findListableDirectory(request.directory)
+    const named = request.version ?? (directory && (isRepositoryName(address) ? DEFAULT_REF : LATEST.text))
+    const version = findAllowedVersion(view, address, named ?? LATEST.text)
+    if (version === undefined || isInHouse(address)) return undefined
+    const want = { ...request, version, directory, isVague: named === undefined, lastAt: now() }
+    const line = formatWant(want)
+    if (line.length > MAX_LINE_LENGTH) return undefined
     this.#pending.push(want)
     if (this.#pending.length > 2 * MAX_WANTS) this.#pending = mergeWants(this.#pending, now())
     this.#saveSoon()
+    return line
   }
 
   /** What is still missing, sorted by line. Forgets what has arrived. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
