@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import { bytes, digest, Problem, page, time } from './common.ts'
+import { WarmedRef } from './jobs.ts'
 
 /** `DELETE /packages/…` and `DELETE /modules/…`: what was removed. Pinned items stay, and are named. */
 export const PurgeResult = z.object({ removed: z.array(z.string()), pinned: z.array(z.string()), bytes })
@@ -47,7 +48,7 @@ export const PinRequest = z.strictObject({
   lockFiles: z.array(z.string().max(1_000_000)).max(1_000).prefault([]),
   /** Names of items as `GET /packages` gives them, or without platform, without version, without host: the default origin's. */
   items: z.array(z.string().max(600)).max(10_000).prefault([]),
-  /** Ids of jobs: everything that they fetched or found. */
+  /** Ids of jobs: everything that they fetched or found. If one is incomplete, nothing is removed from the set. */
   jobs: z.array(z.string().max(64)).max(1_000).prefault([]),
 })
 export type PinRequest = z.infer<typeof PinRequest>
@@ -58,6 +59,10 @@ export const PinSet = z.object({
   updatedAt: time,
   /** As given: an item without platform or version stands for all of it. */
   items: z.array(z.string()),
+  /** The commits that its jobs found for git refs. `export` delivers these. */
+  refs: z.array(WarmedRef).optional(),
+  /** Why the last job that was pinned did not provide all that was requested. It only added to the set. */
+  incomplete: z.string().optional(),
   /** How many cached packages and modules it covers now, and their size. */
   held: z.int(),
   bytes,

@@ -5,6 +5,20 @@ import { bytes, page, pageQuery, time } from './common.ts'
 export const JobOutcome = z.enum(['done', 'held', 'notPublished', 'refused', 'failed'])
 export type JobOutcome = z.infer<typeof JobOutcome>
 
+/** The commit that a git ref had when it was warmed. */
+export const WarmedRef = z.object({
+  /** As `git::https://github.com/acme/net`. */
+  repository: z.string(),
+  /** The full name of a branch or tag, such as `refs/heads/main`, or the ID of the commit. */
+  ref: z.string(),
+  commit: z.string(),
+  /** When the origin was last seen with it. */
+  seenAt: time.optional(),
+  /** True if a source called it as the default branch. */
+  isDefault: z.boolean().optional(),
+})
+export type WarmedRef = z.infer<typeof WarmedRef>
+
 /** One thing that a job does. */
 export const JobItem = z.object({
   /** As `registry.terraform.io/hashicorp/aws 5.100.0 linux_amd64`, or a module's `registry.terraform.io/a/b/c 1.0.0`. */
@@ -17,6 +31,8 @@ export const JobItem = z.object({
   /** So far. */
   bytes,
   totalBytes: bytes.optional(),
+  /** Of a git repository, once the job is done. */
+  refs: z.array(WarmedRef).optional(),
 })
 export type JobItem = z.infer<typeof JobItem>
 

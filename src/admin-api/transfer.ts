@@ -24,5 +24,20 @@ export const ExportQuery = z.strictObject({
 export const ImportedItem = JobItem.pick({ item: true, reason: true, code: true }).extend({ outcome: JobOutcome })
 export type ImportedItem = z.infer<typeof ImportedItem>
 
-/** `POST /import`: everything that came, in its order. */
-export const ImportResult = z.object({ items: z.array(ImportedItem), next: z.null() })
+/** Why a root that worked before a transfer may fail after it. */
+export const TransferGap = z.object({
+  reason: z.string(),
+  /** The line that was added to the wanted list, if another transfer can close the gap. */
+  wanted: z.string().optional(),
+})
+export type TransferGap = z.infer<typeof TransferGap>
+
+/** `POST /import`: everything that came, in its order, and what that changes for clients. */
+export const ImportResult = z.object({
+  items: z.array(ImportedItem),
+  next: z.null(),
+  /** Sentences, such as one for each branch that moved. */
+  changes: z.array(z.string()).optional(),
+  gaps: z.array(TransferGap).optional(),
+})
+export type ImportResult = z.infer<typeof ImportResult>

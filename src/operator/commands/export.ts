@@ -44,6 +44,7 @@ interface Options extends AdminOptions {
   readonly since?: string
   readonly replica: boolean
   readonly quiet: boolean
+  readonly strict: boolean
 }
 
 /** `terramirror export`: writes what is cached to one file for another mirror. */
@@ -63,6 +64,7 @@ export function defineExport(command: Command): void {
           .default('export'),
       )
       .option('--replica', 'in a fleet: only what this replica has, not the whole bucket', false)
+      .option('--strict', 'write nothing and exit with 1 if anything is left out or has a gap', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
@@ -70,7 +72,7 @@ export function defineExport(command: Command): void {
 }
 
 async function exportTo(command: Command, file: string, options: Options & { words: string[] }): Promise<void> {
-  const { words, pins, since, quiet, json, replica } = options
+  const { words, pins, since, quiet, json, replica, strict } = options
   // Older mirrors know no layout, and none is needed for an export.
   const layout = options.layout === 'mirror' ? 'mirror' : undefined
   const isPiped = STANDARD_OUTPUT.includes(file)
@@ -81,7 +83,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
   const client = await openAdminClient(command, options)
   const prefix = await findPrefix(client, words, { inFleet: !replica, published: true })
   const query = { scope: replica ? 'replica' : 'fleet', prefix, pins, since, layout }
-  const { items, bytes, sha256 } = await receive(client, { query, write, quiet })
+  const { items, bytes, sha256 } = await receive(client, { query, write, quiet, strict })
   if (json) return await printJson({ file, items, bytes, ...(layout ? {} : { sha256 }) })
   const summary = layout
     ? `exported ${pluralize(items, 'archive')} to ${file}, ${prettyBytes(bytes)}`
@@ -91,7 +93,7 @@ async function exportTo(command: Command, file: string, options: Options & { wor
 
 function receive(
   client: AdminClient,
-  { query, write, quiet }: { query: Query; write: Write; quiet: boolean },
+  { query, write, quiet, strict }: { query: Query; write: Write; quiet: boolean; strict: boolean },
 ): Promise<{ items: number; bytes: number; sha256: string }> {
   // A response that is not read to its end would keep the process waiting for it.
   const leaving = new AbortController()
@@ -103,6 +105,7 @@ function receive(
     const warning = headers['terramirror-warning']
     if (typeof warning === 'string') note(unescapeText(warning).trimEnd())
     if (items === 0) throw nothingFits(query)
+    if (strict) assertNoGaps(headers['terramirror-gaps'], client)
     const measured = async function* () {
       for await (const piece of watch(body, total)) {
         hash.update(piece)
@@ -127,6 +130,15 @@ async function download(client: AdminClient, { scope, ...query }: Query, signal:
     }
     return await client.download({ path: ['export'], query }, signal)
   }
+}
+
+function assertNoGaps(gaps: unknown, client: AdminClient): void {
+  if (gaps === '0') return
+  const reason =
+    gaps === undefined
+      ? `the mirror at ${client.name} is too old to look for gaps; upgrade it`
+      : `the export has ${pluralize(Number(gaps), 'gap')}; warm what is missing`
+  throw new CommandError(`no file was written, because ${reason}, or leave out --strict`)
 }
 
 function nothingFits({ prefix = '', pins, since }: Query): CommandError {

@@ -3,9 +3,10 @@ import { stat } from 'node:fs/promises'
 import { Readable } from 'node:stream'
 import type { Command } from 'commander'
 import { JobOutcome } from '../../admin-api/jobs.ts'
-import { type ImportedItem, ImportResult } from '../../admin-api/transfer.ts'
+import { type ImportedItem, ImportResult, type TransferGap } from '../../admin-api/transfer.ts'
+import { WantedList } from '../../admin-api/wanted.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { print, printJson } from '../../command-line/terminal/output.ts'
+import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { collect, readTextFile } from '../../command-line/text-files.ts'
 import { withProgress } from '../../command-line/transfer-progress.ts'
 import type { AdminClient } from '../api/client.ts'
@@ -28,6 +29,7 @@ To resume an interrupted import, run it again.`
 interface Options extends AdminOptions {
   readonly lockFile: readonly string[]
   readonly quiet: boolean
+  readonly strict: boolean
 }
 
 /** `terramirror import`: takes in what another mirror has exported. */
@@ -36,6 +38,7 @@ export function defineImport(command: Command): void {
     command
       .argument('<file...>', 'a file from "terramirror export", - for standard input, or a directory')
       .option('--lock-file <file>', 'a lock file to verify the archives of a directory; repeatable', collect, [])
+      .option('--strict', 'exit with 1 if a root that worked may now lack something', false)
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
@@ -46,10 +49,42 @@ async function importAll(command: Command, files: readonly string[], options: Op
   const lockFiles = await Promise.all(options.lockFile.map(readTextFile))
   const uploads = await Promise.all(files.map((file) => openUpload(file, lockFiles)))
   const client = await openAdminClient(command, options)
-  const items: ImportedItem[] = []
-  for (const upload of uploads) items.push(...(await send(client, upload, options)))
-  await (options.json ? printJson({ items, next: null }) : print(formatResult(items)))
-  if (items.some(({ outcome }) => isBad(outcome))) process.exitCode = 1
+  const results: ImportResult[] = []
+  for (const upload of uploads) {
+    const result = await send(client, upload, options).catch((error: unknown) => {
+      // The earlier files are imported, and the mirror reports their changes only once.
+      for (const each of results) for (const line of describeChanges(each)) note(line)
+      throw error
+    })
+    results.push(result)
+  }
+  const items = results.flatMap((result) => result.items)
+  const report = { changes: results.flatMap(({ changes = [] }) => changes), gaps: await findOpenGaps(client, results) }
+  await (options.json
+    ? printJson({ items, next: null, ...report })
+    : print(formatResult(items, describeChanges(report))))
+  if (options.strict && results.some(({ gaps }) => gaps === undefined))
+    throw new CommandError(
+      `the mirror at ${client.name} is too old to look for gaps; upgrade it, or leave out --strict`,
+    )
+  if (items.some(({ outcome }) => isBad(outcome)) || (options.strict && report.gaps.length > 0)) process.exitCode = 1
+}
+
+/** A later file can bring what an earlier one lacked. */
+async function findOpenGaps(client: AdminClient, results: readonly ImportResult[]): Promise<TransferGap[]> {
+  const gaps = [...new Map(results.flatMap(({ gaps = [] }) => gaps).map((gap) => [gap.reason, gap])).values()]
+  if (results.length === 1 || gaps.length === 0) return gaps
+  const { items } = await client.request({ path: ['wanted'], schema: WantedList })
+  return gaps.filter(({ wanted }) => wanted === undefined || items.some(({ line }) => line === wanted))
+}
+
+function describeChanges({ changes = [], gaps = [] }: Pick<ImportResult, 'changes' | 'gaps'>): string[] {
+  const advice = 'Roots that worked may now fail. "terramirror wanted" lists what the next transfer must bring.'
+  return [
+    ...changes,
+    ...gaps.map(({ reason }) => `gap: ${reason}`),
+    ...(gaps.some(({ wanted }) => wanted) ? [advice] : []),
+  ]
 }
 
 interface Upload {
@@ -80,7 +115,7 @@ async function send(
   client: AdminClient,
   { file, layout, open, size, length }: Upload,
   { quiet }: Options,
-): Promise<ImportedItem[]> {
+): Promise<ImportResult> {
   const source = open()
   const ifInterrupted = 'the items that arrived completely are cached'
   // Older mirrors know no layout, and none is needed for an export.
@@ -88,7 +123,7 @@ async function send(
   return await withProgress({ what: 'importing', quiet, ifInterrupted }, async (watch, signal) => {
     const watched = Readable.from(watch(source, size), { objectMode: false })
     try {
-      return (await client.upload(request, { source: watched, size: length, signal })).items
+      return await client.upload(request, { source: watched, size: length, signal })
     } catch (error) {
       // Else it looks as if the mirror had closed the connection.
       if (source.errored !== null) {
@@ -104,7 +139,7 @@ async function send(
   })
 }
 
-function formatResult(items: readonly ImportedItem[]): string {
+function formatResult(items: readonly ImportedItem[], changes: readonly string[]): string {
   const counts = Object.fromEntries(JobOutcome.options.map((outcome) => [outcome, 0])) as Record<JobOutcome, number>
   for (const { outcome } of items) counts[outcome] += 1
   const alike = Map.groupBy(
@@ -116,5 +151,5 @@ function formatResult(items: readonly ImportedItem[]): string {
     const item = others.length === 0 ? first?.item : `${first?.item} and ${others.length} more`
     return first === undefined ? '' : formatItemResult('import', { ...first, item: String(item) })
   })
-  return [...notes, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
+  return [...notes, ...changes, formatOutcomes({ kind: 'import', state: 'done', outcomes: counts }), ''].join('\n')
 }

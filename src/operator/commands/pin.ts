@@ -22,7 +22,10 @@ const columns = [
   { title: 'NAME', cell: ({ name }: PinSet) => name },
   { title: 'CACHED', align: 'right' as const, cell: ({ held }: PinSet) => String(held) },
   { title: 'SIZE', align: 'right' as const, cell: ({ bytes }: PinSet) => prettyBytes(bytes) },
-  { title: 'UPDATED', cell: ({ updatedAt }: PinSet) => formatAge(updatedAt) },
+  {
+    title: 'UPDATED',
+    cell: ({ updatedAt, incomplete }: PinSet) => formatAge(updatedAt) + (incomplete ? ', incomplete' : ''),
+  },
 ]
 
 /** `terramirror pin`: named sets of things that eviction and purge leave alone. */
@@ -67,6 +70,7 @@ async function setPins(
   const client = await openAdminClient(command, options)
   const set = await client.request({ method: 'PUT', path: ['pins', name], body, schema: PinSet })
   await (json ? printJson(set) : print(`pinned as ${set.name}: ${describe(set)}\n`))
+  noteIncomplete(set)
   if (set.held === 0) note('none of these items is cached yet; they are protected once they are cached')
 }
 
@@ -80,7 +84,9 @@ function defineShow(command: Command): void {
       ['name', set.name],
       ['updated', `${set.updatedAt} (${formatAge(set.updatedAt)})`],
       ['includes', describe(set)],
+      ['incomplete', set.incomplete],
       ['items', set.items],
+      ['git refs', set.refs?.map(({ repository, ref, commit }) => `${repository} ${ref} ${commit}`)],
     ])
     await (options.json ? printJson(set) : print(facts))
   })
@@ -107,6 +113,15 @@ function defineDelete(command: Command): void {
     if (options.json) return printJson({ deleted: name })
     note(`${name} is deleted; its items may be evicted now`)
   })
+}
+
+/** Warns that a set was only added to. */
+export function noteIncomplete({ name, incomplete, refs }: PinSet): void {
+  if (incomplete === undefined) return
+  const branches = refs === undefined ? '' : ' If an item failed, its git refs keep their earlier commits.'
+  note(
+    `the pin set ${name} is incomplete, because ${incomplete}. Items were only added, and nothing was removed.${branches}`,
+  )
 }
 
 function describe({ held, bytes, items }: PinSet): string {

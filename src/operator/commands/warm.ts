@@ -14,6 +14,7 @@ import { formatItemResult } from '../job/progress-text.ts'
 import { printResult, printStarted } from '../job/result.ts'
 import { watchJob } from '../job/watch.ts'
 import { readWarmRequest, type WarmSelection } from '../warm/warm-request.ts'
+import { noteIncomplete } from './pin.ts'
 
 /** The sizes may have to be requested from many origins. */
 const PLAN_LIMIT_MS = 1_200_000
@@ -82,7 +83,7 @@ export function defineWarm(command: Command): void {
       .option('--no-follow-modules', 'do not fetch the dependencies of modules')
       .option('--dry-run', 'only list what would be fetched; stops after one minute', false)
       .option('--detach', 'print the job ID without waiting', false)
-      .option('--pin <name>', 'when the job is done, pin its items under this name')
+      .option('--pin <name>', 'when the job is done, pin its items and git commits under this name')
       .option('-q, --quiet', 'do not show progress', false),
     EXAMPLES,
     NOTES,
@@ -118,6 +119,7 @@ async function warm(command: Command, words: readonly string[], options: Options
     return note(`the pin set ${pin} was not changed, because the job is ${finished.job.state}`)
   const set = await client.request({ method: 'PUT', path: ['pins', pin], body: { jobs: [job.id] }, schema: PinSet })
   note(`pinned as ${set.name}: ${set.held} cached, ${prettyBytes(set.bytes)}`)
+  noteIncomplete(set)
 }
 
 /** Lists what is cached now, with full addresses: they show which registry it came from. */

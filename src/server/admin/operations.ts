@@ -31,6 +31,7 @@ import type { PublishedPage } from '../operations/published.ts'
 import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
 import type { FleetPage, StockQuery } from '../operations/stock.ts'
 import type { ExportSelection, PreparedExport } from '../operations/transfer/export.ts'
+import type { TransferReport } from '../operations/transfer/transfer-report.ts'
 
 /*
  * What an operator can do, as the admin app needs it: the use cases of `mirror`, put together in `src/server/startup/admin-operations.ts`.
@@ -99,6 +100,7 @@ export interface Operations {
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     get(name: string): Awaitable<PinSet>
     put(name: string, request: PinRequest): Promise<Fixed<PinSet>>
+    edit(name: string, change: (items: readonly string[]) => string[]): Promise<void>
     /** @throws MirrorError `ITEM_NOT_FOUND` */
     delete(name: string): Promise<void>
   }
@@ -120,7 +122,7 @@ export interface Operations {
       archive: AsyncIterable<Uint8Array>,
       signal: AbortSignal,
       options: { readonly layout: 'export' | 'mirror' },
-    ): Promise<Fixed<ImportedItem[]>>
+    ): Promise<TransferReport & { readonly items: ImportedItem[] }>
   }
   /**
    * Calls `authorize` with each further address under which the item would be served.

@@ -3,12 +3,12 @@ import { ReadableStream } from 'node:stream/web'
 import type { OpenAPIHono } from '@hono/zod-openapi'
 import type { Context } from 'hono'
 import { z } from 'zod'
-import { ExportQuery, type ImportedItem, ImportQuery, ImportResult } from '../../admin-api/transfer.ts'
+import { ExportQuery, ImportQuery, ImportResult } from '../../admin-api/transfer.ts'
 import { exchangeOf } from '../http/requests/exchange.ts'
 import type { AdminEnv } from './admin-env.ts'
 import type { Operations } from './operations.ts'
 import { requestInvalid } from './request-problems.ts'
-import { createRoute, createRoutes, failure, jsonResponse, plain } from './route.ts'
+import { createRoute, createRoutes, failure, jsonResponse } from './route.ts'
 
 const TAR = 'application/x-tar'
 /** Reverse proxies often allow only 4 kB of headers. */
@@ -34,10 +34,14 @@ const exporting = createRoute({
         'Terramirror-Bytes': z
           .string()
           .meta({ description: 'The size of their archives; the tar is a little larger.' }),
+        'Terramirror-Gaps': z
+          .string()
+          .optional()
+          .meta({ description: 'How many of the warnings can make a root fail at the other mirror.' }),
         'Terramirror-Warning': z
           .string()
           .optional()
-          .meta({ description: 'Which items are left out and why, percent-encoded.' }),
+          .meta({ description: 'What is left out, and what changes for clients. One line each, percent-encoded.' }),
       }),
     },
     default: failure,
@@ -72,15 +76,16 @@ export function createTransferRoutes(parts: Pick<Operations, 'export' | 'import'
         'Content-Type': TAR,
         'Terramirror-Items': String(prepared.items),
         'Terramirror-Bytes': String(prepared.bytes),
+        'Terramirror-Gaps': String(prepared.gaps),
         ...(prepared.warnings.length > 0 && { 'Terramirror-Warning': formatWarnings(prepared.warnings) }),
       },
     })
   })
   routes.openapi(importing, async (context) => {
     const { incoming } = context.env
-    const items = await parts.import.take(bodyOf(incoming), context.req.raw.signal, context.req.valid('query'))
-    context.var.change.target = `${items.length} items`
-    return context.json({ items: plain<ImportedItem[]>(items), next: null }, 200)
+    const result = await parts.import.take(bodyOf(incoming), context.req.raw.signal, context.req.valid('query'))
+    context.var.change.target = `${result.items.length} items`
+    return context.json({ ...result, next: null }, 200)
   })
   return routes
 }

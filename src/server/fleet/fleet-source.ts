@@ -102,6 +102,8 @@ export class FleetSource implements RepositorySource {
   async fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy> {
     const { store, sources } = this.#parts
     const update = { ...request, address, seen: await this.#readFor(address, request, signal), signal }
+    // The next bundle must keep the commits that were just pinned at another replica.
+    if (request.by === 'operator') await store.waits.patiently(() => this.syncPins(), signal)
     const updated = await (sources.isSealed(address.host) ? this.#fetchSealed(update) : this.#fetchOnline(update))
     if (request.by === 'operator') await this.#share(update)
     else store.waits.later('upload a git bundle', this.#bundles.publish(address, { ...update, maxAgeMs: BUNDLE_MS }))
@@ -148,9 +150,9 @@ export class FleetSource implements RepositorySource {
       if (!signal.aborted) await this.#takeBundle(update)
       throw error
     })
-    // Another replica may have saved a release that the origin has lost since.
-    const lacksRelease = updated.moved.some(({ cached }) => cached === undefined)
-    if (lacksRelease && (await this.#takeBundle(update))) return { ...(await askOrigin()), isChanged: true }
+    // Another replica may have saved a release or a pinned commit that the origin has lost since.
+    const lacksCommit = updated.lacksPinned || updated.moved.some(({ cached }) => cached === undefined)
+    if (lacksCommit && (await this.#takeBundle(update))) return { ...(await askOrigin()), isChanged: true }
     return { ...updated, isChanged: updated.isChanged || isRestored }
   }
 

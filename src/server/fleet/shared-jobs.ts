@@ -3,7 +3,7 @@ import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { isFinal, type Job, type JobEvent, type JobItem } from '../operations/jobs/job.ts'
-import { isHere, type JobItemQuery, type JobPage } from '../operations/jobs/job-items.ts'
+import type { JobItemQuery, JobPage } from '../operations/jobs/job-items.ts'
 import { jobIdOf, readJob, type StoredJob, writeEnd } from '../operations/jobs/job-journal.ts'
 import type { JobKind } from '../operations/jobs/job-kind.ts'
 import { Jobs, type JobsParts, pageOfJobs } from '../operations/jobs/jobs.ts'
@@ -90,8 +90,8 @@ export class SharedJobs {
     return this.#findOwn(id) ? await this.#local.items(id, query) : (await this.#directory.items(id)).page(query)
   }
 
-  async itemsOf(id: string): Promise<string[]> {
-    return [...(await this.#directory.items(id)).all()].filter(isHere).map(({ item }) => item)
+  async itemsOf(id: string): Promise<JobItem[]> {
+    return [...(await this.#directory.items(id)).all()]
   }
 
   async *events(id: string, leaving: AbortSignal): AsyncIterable<JobEvent> {

@@ -1,15 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
-import { z } from 'zod'
 import { SerialByKey } from '../../base/concurrency/serial-by-key.ts'
-import { createPinnedSet, type PinnedSet, type PinnedSets } from '../cache/pins/pinned-sets.ts'
+import { createPinnedSet, type PinChange, PinnedSet } from '../cache/pins/pinned-set.ts'
+import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
 import type { ChangeFollower } from '../store/bucket/change-feed.ts'
 import type { SharedStore } from '../store/bucket/shared-store.ts'
 import { skipInvalid } from '../store/bucket/signed-records.ts'
 
 /** Null after an operator deleted the set. */
-const SharedSet: z.ZodType<PinnedSet | null> = z
-  .object({ name: z.string(), updatedAt: z.string(), items: z.array(z.string()) })
-  .nullable()
+const SharedSet = PinnedSet.nullable()
+type SharedChange = (shared: PinnedSet | null | undefined) => typeof shared
 
 /** The sets of pins of all replicas. They are written to the bucket first. Every method throws MirrorError `BUCKET_*`, `STORAGE_*`. */
 export class SharedPins implements ChangeFollower {
@@ -26,9 +25,13 @@ export class SharedPins implements ChangeFollower {
   }
 
   /** As `PinnedSets.put`. */
-  async put(name: string, items: Iterable<string>): Promise<PinnedSet> {
-    const set = createPinnedSet(name, items, this.#store.bucket.now())
-    await this.#replace(name, set)
+  async put(name: string, change: PinChange): Promise<PinnedSet> {
+    const now = this.#store.bucket.now()
+    let set = createPinnedSet(name, change(this.#sets.get(name)), now)
+    await this.#replace(name, (shared) => {
+      if (shared !== undefined) set = createPinnedSet(name, change(shared ?? undefined), now)
+      return set
+    })
     return set
   }
 
@@ -36,7 +39,7 @@ export class SharedPins implements ChangeFollower {
   async delete(name: string): Promise<boolean> {
     await this.changed(name).catch(skipInvalid)
     if (this.#sets.get(name) === undefined) return false
-    await this.#replace(name, null)
+    await this.#replace(name, () => null)
     return true
   }
 
@@ -80,15 +83,11 @@ export class SharedPins implements ChangeFollower {
     return new Map((await this.#store.records.list(['pins'])).map(({ key, etag }) => [key[1] ?? '', etag]))
   }
 
-  async #replace(name: string, set: PinnedSet | null): Promise<void> {
-    await this.#store.changes.announcing('pins', [name], () => this.#update(name, () => set, { repair: true }))
+  async #replace(name: string, change: SharedChange): Promise<void> {
+    await this.#store.changes.announcing('pins', [name], () => this.#update(name, change, { repair: true }))
   }
 
-  #update(
-    name: string,
-    change: (shared: PinnedSet | null | undefined) => typeof shared,
-    options: { repair: boolean },
-  ): Promise<void> {
+  #update(name: string, change: SharedChange, options: { repair: boolean }): Promise<void> {
     return this.#serial.run(name, async () => {
       const set = await this.#store.records.update(['pins', name], SharedSet, change, options)
       if (set === null) await this.#sets.delete(name)

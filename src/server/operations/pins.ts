@@ -10,7 +10,10 @@ import { isRepositoryName } from '../../terraform/protocol/repository-address.ts
 import type { Version } from '../../terraform/protocol/versions/version.ts'
 import type { CachedItem } from '../cache/inventory/cached-item.ts'
 import { parsePinnedItem } from '../cache/pins/pinned-item.ts'
-import type { PinnedSet, PinnedSets } from '../cache/pins/pinned-sets.ts'
+import { oldestFirst, type PinChange, type PinnedSet } from '../cache/pins/pinned-set.ts'
+import type { PinnedSets } from '../cache/pins/pinned-sets.ts'
+import type { Job, JobItem } from './jobs/job.ts'
+import { isHere } from './jobs/job-items.ts'
 import type { RepositoryOperations } from './repositories/repository-operations.ts'
 
 /** Requests get a turn after this many items. */
@@ -25,7 +28,7 @@ export interface PinsParts {
   readonly inventory: { all(): Iterable<Pick<CachedItem, 'name' | 'size'>>; whenComplete(): Promise<void> }
   /** Undefined if no git repositories are served. */
   readonly repositories?: Pick<RepositoryOperations, 'all'> | undefined
-  readonly jobs: { itemsOf(id: string): Promise<readonly string[]> }
+  readonly jobs: { get(id: string): Job | Promise<Job>; itemsOf(id: string): Promise<readonly JobItem[]> }
   readonly defaultHost: Hostname
   readonly readLockFile: (
     text: string,
@@ -66,23 +69,41 @@ export class Pins {
   }
 
   /**
-   * Creates or replaces a set.
+   * Creates or replaces a set. If a job is incomplete, this only adds to the set, and marks the set as incomplete.
    * @throws MirrorError `REQUEST_INVALID` with every invalid name, and for an empty set;
    *   `CONFIGURATION_FILE_INVALID`, `ITEM_NOT_FOUND` for a job, `STORAGE_*`
    */
   async put(name: string, request: Fixed<PinRequest>): Promise<Fixed<PinSet>> {
-    const items = [
-      ...readItems(request.items, this.#parts.defaultHost),
-      ...(await this.#lockedItems(request.lockFiles)),
-    ]
-    for (const job of request.jobs) for (const item of await this.#parts.jobs.itemsOf(job)) items.push(item)
+    const { jobs, defaultHost } = this.#parts
+    const named = [...readItems(request.items, defaultHost), ...(await this.#lockedItems(request.lockFiles))]
+    const results: JobSummary[] = []
+    for (const id of request.jobs) results.push(summarize(await jobs.get(id), await jobs.itemsOf(id)))
+    const cached = results.flatMap((result) => result.cached)
+    const items = [...named, ...cached.map(({ item }) => item)]
     if (items.length === 0) throw invalid(['the lock files, items and jobs of this request name nothing to pin'])
-    return await this.#withStockOf(await (this.#parts.fleet ?? this.#parts.sets).put(name, items))
+    const refs = oldestFirst(cached.flatMap((item) => item.refs ?? []))
+    const incomplete = results.find((result) => result.incomplete !== undefined)?.incomplete
+    return await this.#change(name, (before) => {
+      if (incomplete === undefined || before === undefined) return { items, refs, incomplete }
+      const earlier = before.refs ?? []
+      // What failed may be just what the new commit of a branch needs, so the earlier commit stays.
+      const merged = results.some(({ hasFailed }) => hasFailed) ? [...refs, ...earlier] : [...earlier, ...refs]
+      return { items: [...before.items, ...items], refs: merged, incomplete }
+    })
+  }
+
+  /** Changes the items of a set, which may be new, and keeps all else. @throws MirrorError `INVALID_ADDRESS`, `STORAGE_*` */
+  async edit(name: string, change: (items: readonly string[]) => string[]): Promise<void> {
+    await this.#change(name, (before) => ({ ...before, items: change(before?.items ?? []) }))
   }
 
   /** Deletes a set, so that its items may be evicted. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
   async delete(name: string): Promise<void> {
     if (!(await (this.#parts.fleet ?? this.#parts.sets).delete(name))) throw unknownSet(name)
+  }
+
+  async #change(name: string, change: PinChange): Promise<Fixed<PinSet>> {
+    return await this.#withStockOf(await (this.#parts.fleet ?? this.#parts.sets).put(name, change))
   }
 
   async #lockedItems(texts: readonly string[]): Promise<string[]> {
@@ -116,6 +137,26 @@ export class Pins {
     }
     return sets.map((set) => ({ ...set, held: 0, bytes: 0, ...counts.get(set.name) }))
   }
+}
+
+interface JobSummary {
+  readonly cached: readonly JobItem[]
+  /** Why the job did not provide all that was requested. */
+  readonly incomplete?: string
+  /** False for gaps that a site can live with, such as a source that is not mirrored. Its branches must still move. */
+  readonly hasFailed: boolean
+}
+
+function summarize({ id, state, coverage }: Job, items: readonly JobItem[]): JobSummary {
+  const cached = items.filter(isHere)
+  if (state !== 'done') return { cached, incomplete: `job ${id} did not finish`, hasFailed: true }
+  const { optionalFailures = 0, notCoveredCount = 0 } = coverage ?? {}
+  const failed = items.filter((item) => !isHere(item))
+  if (failed.length <= optionalFailures && notCoveredCount === 0) return { cached, hasFailed: false }
+  const hasFailed =
+    failed.filter(({ code }) => code !== 'MODULE_SOURCE_REFUSED').length > optionalFailures ||
+    failed.some(({ code }) => code?.startsWith('UPSTREAM_'))
+  return { cached, incomplete: `job ${id} did not cover everything`, hasFailed }
 }
 
 /** @throws MirrorError `REQUEST_INVALID` with every invalid name */

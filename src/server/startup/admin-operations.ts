@@ -1,6 +1,4 @@
-import { unpackTar } from '../../base/files/tar.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
-import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { Operations } from '../admin/operations.ts'
 import { createPublish } from '../in-house/publishing.ts'
@@ -23,15 +21,12 @@ import { pageWithPublished } from '../operations/published.ts'
 import { NO_REPOSITORIES } from '../operations/repositories/repository-operations.ts'
 import { Statistics } from '../operations/statistics.ts'
 import { Stock } from '../operations/stock.ts'
-import { Export } from '../operations/transfer/export.ts'
-import { Import } from '../operations/transfer/import.ts'
-import { damagedTar, MirrorDirectoryImport } from '../operations/transfer/mirror-directory-import.ts'
 import type { Wanted } from '../operations/wanted/wanted.ts'
 import { Warm } from '../operations/warm/warm.ts'
-import { packDirectory, unpackDirectory } from '../store/disk/directory-archive.ts'
 import type { Mirror } from './assemble-mirror.ts'
 import { findOriginConfig } from './origin-upstreams.ts'
 import type { ReloadResult } from './reload.ts'
+import { createTransfer } from './transfer.ts'
 import { openWanted } from './wanted.ts'
 
 /** How long a listing waits for an in-house origin. Commands wait a minute. */
@@ -71,6 +66,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
   const activity = startActivity(mirror)
   const policyReview = createPolicyReview(mirror)
   const restoration = new Restoration(parts)
+  const wanted = openWanted(mirror)
   const stock = new Stock(parts)
   const warm = createWarm(mirror, policyReview)
   const localRefresh = new Refresh(parts)
@@ -122,7 +118,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
     repositories,
     statistics: { read: async () => ({ ...(await statistics.read()), reload: lastReload() }) },
     activity,
-    wanted: openWanted(mirror),
+    wanted,
     origins: { list: () => origins.list(inventory.all()) },
     pins: new Pins({ ...parts, sets: pins, fleet: fleet?.pins, jobs, readLockFile }),
     purge: fleet?.sharePurge(localPurge) ?? localPurge,
@@ -130,16 +126,7 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       refresh: (request, options) =>
         isRepositoryName(request.address) ? repositories.refresh(request, options) : refresh.refresh(request, options),
     },
-    export: new Export({
-      ...parts,
-      fleet: fleet?.stock,
-      listPublished: inHouse.listPublished,
-      restoration,
-      findReleaseDate: (id) => mirror.access.findReleaseDate(id),
-      pack: packDirectory,
-    }),
-    // Created for each import, because a reload changes its limits.
-    import: { take: (...request) => createImport(mirror).take(...request) },
+    ...createTransfer(mirror, { wanted, restoration }),
     publish: createPublish({ ...parts, policyReview }),
     unpublish: unpublishing,
     explain: {
@@ -214,26 +201,4 @@ function createWarm(mirror: Mirror, policyReview: PolicyReview): Warm {
     clientView: () => access.views.get(undefined),
     findHiding: async (name, how) => config.policy && (await policyReview.findHiding(name, how)),
   })
-}
-
-/** Imports an export, or a directory that `providers mirror` wrote. */
-function createImport(mirror: Mirror): Operations['import'] {
-  const { config, inHouse, access, git, view, shutdown } = mirror
-  const parts = { ...mirror, assertImportable: (item: ItemVersion) => inHouse.assertImportable(item) }
-  const exports = new Import({
-    ...parts,
-    repositories: git?.operations,
-    noteReleaseDate: (...date) => access.noteReleaseDate(...date),
-    lacksReleaseDate: (id) => access.lacksReleaseDate(id),
-    unpack: unpackDirectory,
-  })
-  const maxArchiveBytes = config.archives.maxArchiveSize
-  const directories = new MirrorDirectoryImport({ ...parts, readLockFile, maxArchiveBytes })
-  return {
-    take: (archive, leaving, { layout }) => {
-      const signal = AbortSignal.any([leaving, shutdown])
-      if (layout === 'export') return exports.take(view, archive, signal)
-      return directories.take(view, unpackTar(archive, damagedTar), signal)
-    },
-  }
 }

@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
+import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
 import { FrozenTags } from '../mirror/repositories/frozen-tags.ts'
 import { Renames } from '../mirror/repositories/renames.ts'
@@ -61,6 +62,7 @@ function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
     },
     mayFollow: (from, to) =>
       isIncluded(parts, to) && [...access.views.values()].every((view) => hides(view, from) || !hides(view, to)),
+    pinnedOf: (address) => parts.pins.refsOf(formatRepositoryAddress(address)).map(({ commit }) => commit),
     shutdown: parts.shutdown,
     keepsDamaged: (host) => !parts.sources.canFetch(host),
   })

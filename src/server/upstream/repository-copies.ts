@@ -39,6 +39,8 @@ export interface UpdatedCopy {
   readonly followed: readonly MovedTag[]
   /** For an import: the branches and tags that stay, because the bundle has them in an older state. */
   readonly ahead?: readonly string[]
+  /** True if neither the copy nor its remote has a pinned commit. */
+  readonly lacksPinned?: boolean
 }
 
 /** All branches and tags of a repository as one file. Unlike a directory, it cannot carry configuration or hooks. */
@@ -50,7 +52,29 @@ export interface Bundle {
   readonly head?: string | undefined
   /** When the origin was seen with these refs, in milliseconds since 1970. Bundles of older releases have no date. */
   readonly seenAt?: number | undefined
+  /** Replaces `seenAt` for single refs, by their full names. */
+  readonly refDates?: Readonly<Record<string, number>> | undefined
 }
+
+/** What a ref of a module source stands for in a copy. */
+export interface ResolvedRef {
+  /** The full name of a branch or tag, or else the ID of the commit. */
+  readonly ref: string
+  readonly commit: string
+  /** When the origin was last seen with it, in ISO 8601. */
+  readonly seenAt?: string | undefined
+  /** True if it was requested as the default branch. */
+  readonly isDefault?: boolean | undefined
+}
+
+/** The refs that pin sets record for a repository, oldest first. Those of the exported set win. */
+export interface ExportedRefs {
+  readonly own: readonly ResolvedRef[]
+  readonly all: readonly ResolvedRef[]
+}
+
+/** `isInClone` is false if a new clone cannot check it out, such as a pull request's ref or a commit on no branch. */
+export type FoundRef = ResolvedRef & { readonly isInClone: boolean }
 
 /** A bundle in a temporary file. Disposing deletes the file. */
 export interface CreatedBundle extends Bundle, AsyncDisposable {
@@ -120,27 +144,36 @@ export interface RepositoryCopies {
 
   /**
    * Fetches what the origin has and the copy lacks, or the whole repository if there is no copy. Release tags stay at their
-   * commits; all other refs follow the origin. Only one update or import of a copy may run at a time.
+   * commits; all other refs follow the origin. A pinned commit that loses its branch gets a tag.
+   * Only one update or import of a copy may run at a time.
    * @throws MirrorError `MODULE_NOT_FOUND`, `UPSTREAM_*`, `STORAGE_*`; what `freeze` throws; the reason of the signal
    */
   update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy>
 
   /**
    * Like `update`, but from a bundle. A bundle may be older than the copy, so refs are not deleted, and move only if it is newer.
+   * Every commit that loses its branch gets a tag.
    * @throws MirrorError `CHECKSUM_MISMATCH`, `MODULE_INVALID`, `UPSTREAM_TOO_LARGE`, `STORAGE_*`; the reason of the signal
    */
   import(address: RepositoryAddress, bundle: IncomingBundle, options: UpdateOptions): Promise<UpdatedCopy>
 
-  /** Bundles a copy; undefined if it has no commits. The caller disposes of the bundle. @throws MirrorError `STORAGE_*` */
-  export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined>
-
+  /**
+   * Bundles a copy, with branches and moving tags at their `pinned` commits. Undefined if it has no commits. The caller
+   * disposes of the bundle.
+   * @throws MirrorError `STORAGE_*`
+   */
+  export(address: RepositoryAddress, signal: AbortSignal, pinned?: ExportedRefs): Promise<CreatedBundle | undefined>
+  /** Those of some commits that a copy has, even if no ref leads to them. */
+  findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>>
+  /** The paths of the files and submodules that differ between two commits. */
+  diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]>
   /** The commits that a bundle of a copy would name, by the full names of their refs. */
   commits(address: RepositoryAddress, signal: AbortSignal): Promise<ReadonlyMap<string, string>>
   /** The default branch, such as `refs/heads/main`. */
   head(address: RepositoryAddress, signal: AbortSignal): Promise<string | undefined>
 
   /** The commit of a tag, a branch or a short id; without `ref`, of the default branch. Undefined if there is none. */
-  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined>
+  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<FoundRef | undefined>
 
   /** Opens the files of a commit. @throws MirrorError `MODULE_INVALID` */
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree>

@@ -44,7 +44,7 @@ test.each([
 })
 
 test('a third import waits until one of two has ended', async () => {
-  const { running, run: take } = createHeld([])
+  const { running, run: take } = createHeld({ items: [], changes: [], gaps: [] })
   await using stage = await openAdminStage({ import: { take } })
   const headers = { 'content-type': 'application/x-tar' }
   const answers = [1, 2, 3].map(() => stage.ask('/import', { method: 'POST', body: 'tar', headers }))

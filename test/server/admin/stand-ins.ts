@@ -161,6 +161,7 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
       list: (page) => tell('pins.list', { items: [pinSet] }, page),
       get: () => pinSet,
       put: async (name, request) => tell('pins.put', { ...pinSet, name }, name, request),
+      edit: async (name) => tell('pins.edit', undefined, name),
       delete: async (name) => tell('pins.delete', undefined, name),
     },
     purge: {
@@ -176,12 +177,13 @@ export function standIns(): Operations & { readonly asked: unknown[][] } {
     },
     export: {
       prepare: async (selection) =>
-        tell('export', { items: 1, bytes: 100, warnings: [], archive: () => tellTar() }, selection),
+        tell('export', { items: 1, bytes: 100, warnings: [], gaps: 0, archive: () => tellTar() }, selection),
     },
     import: {
       take: async (archive) => {
         for await (const piece of archive) asked.push(['import', piece.length])
-        return [{ item: 'x', outcome: 'failed' as const, reason: 'it is damaged', code: 'CHECKSUM_MISMATCH' }]
+        const items = [{ item: 'x', outcome: 'failed' as const, reason: 'it is damaged', code: 'CHECKSUM_MISMATCH' }]
+        return { items, changes: [], gaps: [] }
       },
     },
     async publish({ version = '1.0.0' }, body) {

@@ -56,6 +56,26 @@ describe.skipIf(gitHttpBackend() === undefined)('git repositories in a fleet', (
     await expect.poll(listed).toEqual([])
   })
 
+  test('a pinned commit stays in the bucket when a replica that never saw its branch replaces the bundle', async () => {
+    const [first, second] = await Promise.all([start(), start()])
+    await run(second, 'warm', ITEM)
+    repository.git('checkout', '--quiet', '-b', 'fix')
+    const commit = await repository.commit({ 'main.tf': '# fix' })
+    repository.git('checkout', '--quiet', 'main')
+    const { id } = JSON.parse((await operate(first, 'warm', '--module', `${ITEM}?ref=fix`, '--json')).stdout)
+    await run(second, 'pin', 'set', 'infra', '--job', id)
+    repository.git('branch', '-D', 'fix')
+    repository.git('-c', 'gc.reflogExpire=now', 'gc', '--quiet', '--prune=now')
+    await run(second, 'refresh', ITEM)
+
+    const fresh = await start(SEALED)
+    expect(await clone(fresh, `terramirror-kept/${commit}`)).toBe('# fix')
+    await using elsewhere = await stage.start(SEALED)
+    await run(fresh, 'export', `${fresh.folder}/infra.tar`, '--pins', 'infra', '--strict')
+    await run(elsewhere, 'import', `${fresh.folder}/infra.tar`)
+    expect(await clone(elsewhere, 'fix')).toBe('# fix')
+  })
+
   test('two replicas that fetch different commits for a new tag serve the same one', async () => {
     const [first, second] = await Promise.all([start(), start()])
     const [arrived, released] = [Promise.withResolvers<void>(), Promise.withResolvers<undefined>()]

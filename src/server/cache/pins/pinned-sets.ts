@@ -2,27 +2,12 @@ import { z } from 'zod'
 import { SerialByKey } from '../../../base/concurrency/serial-by-key.ts'
 import type { Log } from '../../../base/log.ts'
 import type { RecordStore } from '../../store/record-store.ts'
-import { parsePinnedItem, pinKey, pinnableForms } from './pinned-item.ts'
+import { pinKey, pinnableForms } from './pinned-item.ts'
+import { createPinnedSet, oldestFirst, type PinChange, type PinnedRef, PinnedSet } from './pinned-set.ts'
 
-const PinSetRecord = z.object({ format: z.literal(1), updatedAt: z.string(), items: z.array(z.string()) })
-
-/** A named set of items that eviction and purge leave alone. */
-export interface PinnedSet {
-  readonly name: string
-  /** ISO 8601. */
-  readonly updatedAt: string
-  /** Normalized by `parsePinnedItem`, without duplicates. An item without platform or version stands for all of them. */
-  readonly items: readonly string[]
-}
-
-/** `now` in milliseconds since 1970. @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS` */
-export function createPinnedSet(name: string, items: Iterable<string>, now: number): PinnedSet {
-  return {
-    name,
-    updatedAt: new Date(now).toISOString(),
-    items: [...new Set(Array.from(items, parsePinnedItem))].sort(),
-  }
-}
+const PinSetRecord = PinnedSet.omit({ name: true })
+  .extend({ format: z.literal(1) })
+  .transform(({ format: _, ...set }) => set)
 
 export interface PinnedSetsParts {
   /** The records of this instance. Everything below `pins` belongs to this class. */
@@ -52,7 +37,7 @@ export class PinnedSets {
     const sets = new PinnedSets(parts)
     for (const name of await parts.records.children(['pins'])) {
       const parsed = PinSetRecord.safeParse(await parts.records.get(['pins', name]))
-      if (parsed.success) sets.#take({ name, updatedAt: parsed.data.updatedAt, items: parsed.data.items })
+      if (parsed.success) sets.#take({ name, ...parsed.data })
       else parts.log.error({ set: name }, 'cannot read a pin set, so it protects nothing: create it again')
     }
     return sets
@@ -71,20 +56,14 @@ export class PinnedSets {
    * Creates or replaces a set. Whatever it names and is cached when this resolves stays cached.
    * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
-  async put(name: string, items: Iterable<string>): Promise<PinnedSet> {
-    return await this.save(createPinnedSet(name, items, this.#parts.now()))
+  async put(name: string, change: PinChange): Promise<PinnedSet> {
+    const create = () => createPinnedSet(name, change(this.get(name)), this.#parts.now())
+    return await this.#serial.run(name, () => this.#write(create()))
   }
 
-  /** As `put`, for a complete set. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
+  /** As `put`, for a set that exists elsewhere. @throws MirrorError `STORAGE_FULL`, `STORAGE_FAILED` */
   async save(set: PinnedSet): Promise<PinnedSet> {
-    const { name, updatedAt, items } = set
-    return await this.#serial.run(name, async () => {
-      await this.#parts.records.put(['pins', name], { format: 1, updatedAt, items })
-      this.#drop(name)
-      this.#take(set)
-      await Promise.allSettled(this.#removals)
-      return set
-    })
+    return await this.#serial.run(set.name, () => this.#write(set))
   }
 
   /** Deletes a set, so that its items may be evicted. False if there is none. @throws MirrorError `STORAGE_FAILED` */
@@ -114,6 +93,21 @@ export class PinnedSets {
   setsOf(item: string): string[] {
     const names = pinnableForms(item).flatMap((form) => [...(this.#setsByItem.get(form) ?? [])])
     return [...new Set(names)].sort()
+  }
+
+  /** The refs of a repository that some sets record, oldest first. By default, all sets count. */
+  refsOf(repository: string, sets: readonly string[] = this.setsOf(repository)): PinnedRef[] {
+    const refs = sets.flatMap((name) => this.get(name)?.refs ?? [])
+    return oldestFirst(refs.filter((each) => each.repository === repository))
+  }
+
+  async #write(set: PinnedSet): Promise<PinnedSet> {
+    const { name, ...record } = set
+    await this.#parts.records.put(['pins', name], { format: 1, ...record })
+    this.#drop(name)
+    this.#take(set)
+    await Promise.allSettled(this.#removals)
+    return set
   }
 
   #take(set: PinnedSet): void {

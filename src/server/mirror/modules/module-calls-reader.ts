@@ -1,3 +1,4 @@
+import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
 import { SingleFlight } from '../../../base/concurrency/single-flight.ts'
@@ -25,6 +26,8 @@ export interface ModuleCallsReaderParts {
 export interface ModuleFiles extends Directory {
   /** The directories that the module publishes: its root, and each directory in `modules/`. */
   readonly published: readonly string[]
+  /** All directories with configuration files, relative to its root. */
+  readonly directories: readonly string[]
 }
 
 /** Reads the configuration files of cached modules. A summary for listings is recorded as `calls/DIGEST`. */
@@ -110,6 +113,8 @@ export class ModuleCallsReader {
 function toModuleFiles(texts: ReadonlyMap<string, string | undefined>, name: string, subfolder: string): ModuleFiles {
   const path = joinPath('', subfolder)
   const tree = new SourceTree({ ...filesInMemory(texts), describe: (file) => `${name} //${file}` })
-  const submodules = [...texts.keys()].map(parentOf).filter((each) => parentOf(each) === joinPath(path, 'modules'))
-  return { tree, path, published: [path, ...new Set(submodules)] }
+  const all = [...new Set([...texts.keys()].map(parentOf))]
+  const submodules = all.filter((each) => parentOf(each) === joinPath(path, 'modules'))
+  const directories = all.map((each) => posix.relative(`/${path}`, `/${each}`)).filter((each) => !each.startsWith('..'))
+  return { tree, path, published: [path, ...submodules], directories }
 }

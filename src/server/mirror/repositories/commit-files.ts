@@ -10,7 +10,7 @@ import {
   isFullCommitId,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import type { CommitTree, Submodule } from '../../upstream/repository-copies.ts'
+import type { CommitTree, FoundRef, Submodule } from '../../upstream/repository-copies.ts'
 import { MAX_FILE_BYTES, MAX_TOTAL_BYTES } from '../modules/configuration-files.ts'
 import type { RepositoryParts } from './repository-parts.ts'
 
@@ -24,24 +24,38 @@ export interface CommitFiles {
 }
 
 /**
- * Opens the configuration files of a cached repository at a ref; without one, at its default branch. A directory is
- * only read when it is listed: a repository may have thousands of others. A commit on no branch is fetched first.
- * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; as `RepositoryUpdates.fetch`; the reason of the signal. Listing throws `MODULE_INVALID`
+ * Finds the commit of a ref in a cached repository; without a ref, of its default branch. A commit on no branch is
+ * fetched first. `repository` is the name under which the copy is stored.
+ * @throws MirrorError `VERSION_NOT_FOUND` if there is no such ref; as `RepositoryUpdates.fetch`; the reason of the signal
  */
-export async function openCommitFiles(
+export async function findCommit(
   { copies, space, sources, updates }: RepositoryParts,
   address: RepositoryAddress,
-  ref: string | undefined,
+  { ref }: { readonly ref?: string | undefined; readonly subfolder: string | undefined },
   signal: AbortSignal,
-): Promise<CommitFiles> {
-  const commit = await space.use(address, async () => {
+): Promise<FoundRef & { readonly repository: string }> {
+  const found = await space.use(address, async () => {
     const known = await copies.resolve(address, ref, signal)
     if (known !== undefined || !sources.canFetch(address.host) || ref === undefined || !isFullCommitId(ref))
       return known
     await untilAborted(updates.fetch(address, { by: 'operator', wanted: [ref] }), signal)
     return await copies.resolve(address, ref, signal)
   })
-  if (commit === undefined) throw unknownRef(address, ref ?? 'HEAD')
+  if (found === undefined) throw unknownRef(address, ref ?? 'HEAD')
+  return { repository: formatRepositoryAddress(address), ...found }
+}
+
+/**
+ * Opens the configuration files of a commit; `ref` names it in messages. A directory is only read when it is listed: a
+ * repository may have thousands of others.
+ * @throws MirrorError `MODULE_INVALID`, also when a directory is listed; the reason of the signal
+ */
+export async function openCommitFiles(
+  { copies, space }: RepositoryParts,
+  address: RepositoryAddress,
+  { ref, commit }: { readonly ref: string | undefined; readonly commit: string },
+  signal: AbortSignal,
+): Promise<CommitFiles> {
   const withTree = <T>(work: (tree: CommitTree) => Promise<T>) =>
     space.use(address, async () => {
       await using tree = await copies.open(address, commit, signal)

@@ -89,12 +89,12 @@ export class Repositories {
     })
   }
 
-  /** Whether git finds a tag, a branch or a commit in a repository. @throws MirrorError as `answer` */
+  /** Whether git finds a tag, a branch or a commit in a clone of a repository. @throws MirrorError as `answer` */
   async hasRef(view: View, address: RepositoryAddress, ref: string, signal: AbortSignal): Promise<boolean> {
     const { space, copies } = this.#parts
     await this.refresh(address)
     await this.#assertNewNameVisible(view, address)
-    return (await space.use(address, () => copies.resolve(address, ref, signal))) !== undefined
+    return (await space.use(address, () => copies.resolve(address, ref, signal)))?.isInClone === true
   }
 
   async #assertNewNameVisible({ filter }: View, address: RepositoryAddress): Promise<void> {

@@ -1,5 +1,6 @@
 import { z } from 'zod'
 import type { Log } from '../../../base/log.ts'
+import { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { StateStore } from '../../store/state-store.ts'
 import { isFinal, type Job, type JobItem } from './job.ts'
@@ -20,6 +21,7 @@ const jobItem: z.ZodType<JobItem> = z.object({
   code: z.string().exactOptional(),
   bytes: count,
   totalBytes: count.exactOptional(),
+  refs: z.array(PinnedRef).exactOptional(),
 })
 /** An entry of a coverage report, as it is stored. */
 export const NotCoveredRecord = z.object({

@@ -1,4 +1,5 @@
 import type { z } from 'zod'
+import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { JobCoverage, JobItem, JobKindName, JobResult } from './job.ts'
 
 /** What jobs of one kind do. After a restart of the process, `run` is called again, with the outcomes so far. */
@@ -31,6 +32,8 @@ export interface JobContext {
   settle(item: string, result: JobResult): void
   /** Changes a successful item to `failed`, because it was deleted since. Other items stay as they are. */
   lose(item: string, reason: string): void
+  /** Records the commits that the refs of a repository had. */
+  recordRefs(item: string, refs: readonly PinnedRef[]): void
   /** Sets the coverage report of the job. It becomes durable when the job ends. */
   report(coverage: JobCoverage): void
   /**

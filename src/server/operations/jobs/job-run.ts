@@ -1,4 +1,5 @@
 import { each } from '../../../base/concurrency/each.ts'
+import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
 import type { ClientWork } from '../../mirror/client-work.ts'
 import type { Journal } from '../../store/journal.ts'
 import type { JobCoverage, JobItem, JobResult } from './job.ts'
@@ -56,6 +57,13 @@ export class JobRun implements JobContext {
   lose(item: string, reason: string): void {
     const lost = this.#live.lose(item, reason)
     if (lost !== undefined) this.write({ item: lost })
+  }
+
+  recordRefs(name: string, refs: readonly PinnedRef[]): void {
+    const item = this.#live.item(name)
+    if (item === undefined) return
+    this.#live.items.restore({ ...item, refs })
+    this.write({ item: { ...item, refs } })
   }
 
   report(coverage: JobCoverage): void {

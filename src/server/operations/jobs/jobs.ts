@@ -6,7 +6,7 @@ import type { ClientWork } from '../../mirror/client-work.ts'
 import type { StateStore } from '../../store/state-store.ts'
 import { EndedJobs } from './ended-jobs.ts'
 import { isFinal, type Job, type JobEvent, type JobItem, type JobKindName } from './job.ts'
-import { isHere, type JobItemQuery, type JobItems, type JobPage } from './job-items.ts'
+import type { JobItemQuery, JobItems, JobPage } from './job-items.ts'
 import { JobJournals } from './job-journal.ts'
 import type { JobKind } from './job-kind.ts'
 import { JobQueue } from './job-queue.ts'
@@ -141,10 +141,9 @@ export class Jobs {
     return (await this.#itemsOf(id)).page(query)
   }
 
-  /** The names of all items that a job fetched or found cached. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
-  async itemsOf(id: string): Promise<string[]> {
-    const items = [...(await this.#itemsOf(id)).all()]
-    return items.filter(isHere).map(({ item }) => item)
+  /** All items of a job. @throws MirrorError `ITEM_NOT_FOUND`, `STORAGE_FAILED` */
+  async itemsOf(id: string): Promise<JobItem[]> {
+    return [...(await this.#itemsOf(id)).all()]
   }
 
   /**

@@ -19,11 +19,15 @@ const BundleRecord = z.object({
     .regex(/^refs\/heads\/[^\p{Cc} ]{1,1000}$/u)
     .optional(),
   seenAt: z.int().positive().optional(),
+  refDates: z.record(z.string(), z.int().positive()).optional(),
 })
 
 /** The record of a repository's bundle in an export. */
-export function exportBundle({ name, address }: NamedCopy, { digest, head, seenAt }: CreatedBundle): OutgoingItem {
-  const record = { format: 1, address: name, digest, head, seenAt } satisfies z.input<typeof BundleRecord>
+export function exportBundle(
+  { name, address }: NamedCopy,
+  { digest, head, seenAt, refDates }: CreatedBundle,
+): OutgoingItem {
+  const record = { format: 1, address: name, digest, head, seenAt, refDates } satisfies z.input<typeof BundleRecord>
   return { key: [BUNDLES, address.host, ...address.path.split('/')], record, digest }
 }
 
@@ -31,11 +35,18 @@ export function exportBundle({ name, address }: NamedCopy, { digest, head, seenA
 export function startBundleImport(repositories: Pick<RepositoryOperations, 'import'> | undefined): RecordReader {
   return (entry) => {
     if (entry.key[0] !== BUNDLES) return undefined
-    const { address: name, digest, head, seenAt } = parseRecord(entry, BundleRecord)
+    const { address: name, digest, head, seenAt, refDates } = parseRecord(entry, BundleRecord)
     const take: IncomingItem['take'] = async ({ size, bytes }) => {
       const address = parseRepositoryName(name)
       if (repositories === undefined) throw repositoryNotServed(address)
-      return await repositories.import(address, { digest, head, seenAt, size, receive: (save) => save(bytes) })
+      return await repositories.import(address, {
+        digest,
+        head,
+        seenAt,
+        refDates,
+        size,
+        receive: (save) => save(bytes),
+      })
     }
     return { address: name, digest, take }
   }

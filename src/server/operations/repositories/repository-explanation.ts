@@ -46,11 +46,12 @@ async function explainCopy(
   const text = `Cached, ${copy.bytes} bytes, with ${pluralize(releases.size, 'release tag')}.`
   const cached: Fact = { about: 'repository', verdict: 'ok', text, at: new Date(copy.changedAt).toISOString() }
   if (ref === undefined) return [cached]
-  const commit = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
-  if (commit === undefined)
+  const found = await copies.resolve(address, ref, AbortSignal.timeout(LOOK_UP_MS))
+  if (found === undefined)
     return [cached, { about: 'ref', verdict: 'missing', text: 'No such tag, branch or commit is cached.' }]
+  const limit = found.isInClone ? '' : ' A clone does not have this ref, so a module source cannot use it.'
   const rule = releases.has(ref) ? ' This is a release tag, so it stays at that commit.' : ''
-  return [cached, { about: 'ref', verdict: 'ok', text: `Clients get commit ${commit}.${rule}` }]
+  return [cached, { about: 'ref', verdict: 'ok', text: `Clients get commit ${found.commit}.${rule}${limit}` }]
 }
 
 function explainOrigin({ updates, sources, now }: RepositoryParts, address: RepositoryAddress, ref?: string): Fact[] {

@@ -7,13 +7,14 @@ import {
   parseRepositoryName,
   type RepositoryAddress,
 } from '../../../terraform/protocol/repository-address.ts'
-import { openCommitFiles } from '../../mirror/repositories/commit-files.ts'
+import { findCommit, openCommitFiles } from '../../mirror/repositories/commit-files.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { JobOutcome } from '../jobs/job.ts'
+import { ifCached, readCachedRefs } from './cached-refs.ts'
 import { explainNotIncluded, explainRepository } from './repository-explanation.ts'
 import { refreshRepository } from './repository-refresh.ts'
 import { listRepositories, repositoryNotFound } from './repository-stock.ts'
-import { exportRepository, importRepository } from './repository-transfer.ts'
+import { exportRepository, findExportedRefs, importRepository } from './repository-transfer.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 /** What operators and jobs do with repositories. */
@@ -53,6 +54,15 @@ export function createRepositoryOperations(parts: RepositoryParts & { readonly h
     import: anySpelling(importRepository),
     warm: anySpelling(warmRepository),
     findOutage: anySpelling(findOutage, { isLookup: true }),
+    findExportedRefs: findExportedRefs.bind(undefined, parts),
+    readRefs: anySpelling(readCachedRefs),
+    findCachedCommit: anySpelling(({ copies }, address, ref: string | undefined, signal: AbortSignal) =>
+      ifCached(parts, address, () => copies.resolve(address, ref, signal)),
+    ),
+    diff: anySpelling(({ copies }, address, commits: readonly [string, string], signal: AbortSignal) =>
+      copies.diff(address, commits, signal),
+    ),
+    findCommit: anySpelling(findCommit),
     openFiles: anySpelling(openCommitFiles),
   }
 }

@@ -2,14 +2,58 @@ import { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
-import type { CreatedBundle, IncomingBundle } from '../../upstream/repository-copies.ts'
+import type { CreatedBundle, ExportedRefs, IncomingBundle } from '../../upstream/repository-copies.ts'
 import type { JobResult } from '../jobs/job.ts'
 import { verifyRepository } from './repository-verification.ts'
 
 const MAX_NAMED = 5
 
-/** A repository to export. With `isNewerInBucket`, this replica's copy is missing or may lack something. */
-export type ExportedCopy = NamedCopy & { readonly isNewerInBucket?: boolean }
+/** A repository to export. */
+export interface ExportedCopy extends NamedCopy {
+  /** True if this replica's copy is missing or may lack something. */
+  readonly isNewerInBucket?: boolean
+  readonly pinned?: ExportedRefs | undefined
+}
+
+/**
+ * The refs that the export of a pin set has at their warmed commits. Undefined if the set records none of this repository.
+ * @throws MirrorError `NOT_CACHED` if a commit of the set is gone; as `exportRepository`
+ */
+export async function findExportedRefs(
+  parts: RepositoryParts,
+  copy: ExportedCopy,
+  set: string,
+  signal: AbortSignal,
+): Promise<ExportedRefs | undefined> {
+  const { copies, updates, pins } = parts
+  const { name, address } = copy
+  const [own, all] = [pins.refsOf(name, [set]), pins.refsOf(name)]
+  if (own.length === 0) return undefined
+  await restoreCopy(parts, copy, signal)
+  const commits = all.map(({ commit }) => commit)
+  let present = await copies.findCommits(address, commits, signal)
+  if (commits.some((commit) => !present.has(commit))) {
+    // An update looks for them at the origin and in the bucket.
+    await Promise.allSettled([updates.fetch(address, { by: 'operator' })])
+    present = await copies.findCommits(address, commits, signal)
+  }
+  const gone = own.find(({ commit }) => !present.has(commit))
+  if (gone === undefined) return { own, all: all.filter(({ commit }) => present.has(commit)) }
+  const message = `${name} no longer has commit ${gone.commit}, which the pin set ${set} records, and could not fetch it; run warm with --pin ${set} again`
+  throw new MirrorError('NOT_CACHED', message, { item: name })
+}
+
+/** Fetches a copy again if it was damaged or evicted. */
+async function restoreCopy(parts: RepositoryParts, copy: ExportedCopy, signal: AbortSignal): Promise<void> {
+  const { copies, updates } = parts
+  const { name, address } = copy
+  if (copy.isNewerInBucket) await updates.restore(address)
+  if (!(await copies.has(address))) await updates.join(address).done
+  if (await copies.isIntact(address, { signal })) return
+  const { outcome, reason } = await verifyRepository(parts, copy, { repair: true, signal })
+  if (outcome !== 'done')
+    throw new MirrorError('STORAGE_FAILED', `${name} cannot be exported: ${reason}`, { operation: 'export' })
+}
 
 /**
  * Bundles a repository for an export, after fetching it again if it was damaged or evicted. Undefined if it has no commits.
@@ -21,15 +65,10 @@ export async function exportRepository(
   copy: ExportedCopy,
   signal: AbortSignal,
 ): Promise<CreatedBundle | undefined> {
-  const { copies, space, updates } = parts
-  const { name, address } = copy
-  return await space.use(address, async () => {
-    if (copy.isNewerInBucket) await updates.restore(address)
-    if (!(await copies.has(address))) await updates.join(address).done
-    if (await copies.isIntact(address, { signal })) return await copies.export(address, signal)
-    const { outcome, reason } = await verifyRepository(parts, copy, { repair: true, signal })
-    if (outcome === 'done') return await copies.export(address, signal)
-    throw new MirrorError('STORAGE_FAILED', `${name} cannot be exported: ${reason}`, { operation: 'export' })
+  return await parts.space.use(copy.address, async () => {
+    // `findExportedRefs` has just checked a pinned copy.
+    if (copy.pinned === undefined) await restoreCopy(parts, copy, signal)
+    return await parts.copies.export(copy.address, signal, copy.pinned)
   })
 }
 

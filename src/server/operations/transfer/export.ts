@@ -1,7 +1,6 @@
 import { settledWithin } from '../../../base/concurrency/deadline.ts'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
 import { packTar } from '../../../base/files/tar.ts'
-import type { Log } from '../../../base/log.ts'
 import { pluralize } from '../../../base/plural.ts'
 import { forAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { findProgramAt } from '../../../terraform/protocol/programs.ts'
@@ -19,8 +18,8 @@ import type { Kinds } from '../kinds/kind.ts'
 import type { Restoration } from '../maintenance/restoration.ts'
 import { type ListPublished, type PublishedItem, withPublished } from '../published.ts'
 import { exportBundle } from '../repositories/bundle-record.ts'
-import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
+import { type ExportReviewParts, type ReviewedExport, reviewExport } from './export-review.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
 import { toMirrorDirectory } from './mirror-directory-export.ts'
 
@@ -57,8 +56,10 @@ export interface PreparedExport {
   readonly items: number
   /** The size of all archives. Their evidence adds a little. */
   readonly bytes: number
-  /** One sentence for each item or origin that had to be left out. */
+  /** One sentence for each item or origin that had to be left out, and for each change that clients will notice. */
   readonly warnings: readonly string[]
+  /** How many of the first `warnings` can make a root fail at the other mirror. */
+  readonly gaps: number
   /**
    * The export as one file, which can be read once. Items that are evicted meanwhile are fetched again.
    * @throws MirrorError as `prepare`
@@ -72,24 +73,21 @@ export interface FleetContents {
   readonly copies: readonly NamedCopy[]
 }
 
-export interface ExportParts {
+export interface ExportParts extends ExportReviewParts {
   /** Undefined without other replicas. */
   readonly fleet?: { contents(signal: AbortSignal): Promise<FleetContents> } | undefined
   readonly listPublished: ListPublished
   readonly kinds: Kinds
   readonly sources: { readonly providers: UpstreamFor }
   readonly inventory: Inventory
-  readonly pins: Pick<PinnedSets, 'get' | 'setsOf'>
+  readonly pins: Pick<PinnedSets, 'get' | 'setsOf' | 'isPinned' | 'refsOf'>
   readonly blobs: BlobStore
   readonly restoration: Pick<Restoration, 'fetch'>
-  /** Undefined if no git repositories are served. */
-  readonly repositories?: Pick<RepositoryOperations, 'all' | 'export'> | undefined
   /** From when the age of an item counts, if that is known. */
   readonly findReleaseDate?: (id: ItemVersion) => Promise<number | undefined>
   /** Packs the entries into one file. */
   readonly pack: (entries: AsyncIterable<DirectoryEntry>) => AsyncIterable<Uint8Array>
   readonly hashes: Pick<PackageHashes, 'get'>
-  readonly log: Log
 }
 
 /** Writes cached and in-house items, with their evidence, for another mirror. */
@@ -108,7 +106,7 @@ export class Export {
    *   `signal`
    */
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
-    const { inventory, fleet, listPublished, blobs, sources, restoration, pack, hashes, log } = this.#parts
+    const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
     const isMirror = selection.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -120,9 +118,47 @@ export class Export {
     const published = isReplicaOnly ? undefined : await listPublished({ waitMs: ORIGIN_WAIT_MS, isCurrent: true })
     const all = withPublished(unite(inventory.all(), shared?.items ?? []), published?.items ?? [])
     const warnings = [...(published?.warnings ?? [])]
-    const items: SelectedItem[] = []
     const isProvider = ({ id }: SelectedItem) => asPackage(id) && !findProgramAt(id.address.hostname)
-    for (const item of this.#select(selection, all).filter((each) => !isMirror || isProvider(each))) {
+    const selected = this.#select(selection, all).filter((each) => !isMirror || isProvider(each))
+    const items = await this.#fetchLost(selected, warnings, signal)
+    warnings.push(...(await this.#explainMissingPins(selection, [...all, ...(shared?.copies ?? [])])))
+    warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
+    const copies: ExportedCopy[] = []
+    for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
+      const pinned = selection.pins
+        ? await this.#parts.repositories?.findExportedRefs(copy, selection.pins, signal)
+        : undefined
+      copies.push({ ...copy, pinned })
+    }
+    const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, signal)
+    const gaps = warnings.length + report.gaps.length
+    warnings.push(
+      ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ' (added to the wanted list)' : ''}`),
+      ...report.changes,
+    )
+    if (gaps > 0) log.warn({ warnings }, 'an export lacks items')
+    else if (warnings.length > 0) log.info({ warnings }, 'an export changes git refs')
+    return {
+      items: items.length + copies.length,
+      bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
+      warnings,
+      gaps,
+      archive: () => {
+        const exported = this.#export(items, copies, signal)
+        return isMirror ? packTar(toMirrorDirectory(exported, hashes)) : pack(toEntries(exported))
+      },
+    }
+  }
+
+  /** Returns the items that can be exported, and adds a warning for each other one. */
+  async #fetchLost(
+    selected: readonly SelectedItem[],
+    warnings: string[],
+    signal: AbortSignal,
+  ): Promise<SelectedItem[]> {
+    const { inventory, blobs, sources, restoration } = this.#parts
+    const items: SelectedItem[] = []
+    for (const item of selected) {
       const { id, name, size } = item
       signal.throwIfAborted()
       try {
@@ -138,19 +174,19 @@ export class Export {
         warnings.push(`${name} is left out: ${error.message}`)
       }
     }
-    warnings.push(...(await this.#explainMissingPins(selection, [...all, ...(shared?.copies ?? [])])))
-    warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
-    if (warnings.length > 0) log.warn({ warnings }, 'an export lacks items')
-    const copies = isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)
-    return {
-      items: items.length + copies.length,
-      bytes: items.reduce((sum, { size }) => sum + size, 0) + copies.reduce((sum, { bytes }) => sum + bytes, 0),
-      warnings,
-      archive: () => {
-        const exported = this.#export(items, copies, signal)
-        return isMirror ? packTar(toMirrorDirectory(exported, hashes)) : pack(toEntries(exported))
-      },
-    }
+    return items
+  }
+
+  /** Whoever exports one pin set probably exports the others too, but not what only online clients use. */
+  #guessOtherMirror(
+    { pins: set, since }: ExportSelection,
+    exported: readonly SelectedItem[],
+    all: readonly { readonly name: string }[],
+  ): Omit<ReviewedExport, 'copies'> {
+    const items = new Set(exported.map(({ name }) => name))
+    const available = all.map(({ name }) => name).filter((name) => set === undefined || this.#parts.pins.isPinned(name))
+    const isPartial = set !== undefined || since !== undefined
+    return { items: [...items], available, earlier: available.filter((name) => !(isPartial && items.has(name))) }
   }
 
   #select(
@@ -178,9 +214,12 @@ export class Export {
     const { pins, repositories } = this.#parts
     const all = [...items, ...((await repositories?.all()) ?? [])]
     const cached = new Set(all.flatMap(({ name }) => pinnableForms(name)))
-    return (pins.get(set)?.items ?? [])
+    const { items: pinned = [], incomplete } = pins.get(set) ?? {}
+    const missing = pinned
       .filter((item) => hasPrefix(item, prefix) && !cached.has(pinKey(item)))
       .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
+    if (incomplete === undefined) return missing
+    return [`the pin set ${set} is incomplete, because ${incomplete}; fix that, and warm it again`, ...missing]
   }
 
   /** A set does not record when each item joined it, so an item that was cached long ago may be new to the other mirror. */

@@ -17,8 +17,8 @@ export interface ImportParts {
   /** Remembers from when the age of a version counts. */
   readonly noteReleaseDate?: (address: string, version: Version, at: number) => Promise<void>
   readonly lacksReleaseDate?: (item: ItemVersion) => Promise<boolean>
-  /** @throws MirrorError why a version must not be cached here */
-  readonly assertImportable?: (item: ItemVersion) => Promise<void>
+  /** Called before a version is cached. @throws MirrorError why it must not be cached here */
+  readonly beforeVersion?: (item: ItemVersion) => Promise<void>
   /** Undefined without other replicas. `exchange` applies a purge that this replica has not heard of, so that it cannot undo the import. */
   readonly fleet?: { exchange(item: ItemVersion): Promise<unknown> } | undefined
   /** The inverse of `pack` of an export. @throws MirrorError `REQUEST_INVALID`; what `archive` throws */
@@ -60,7 +60,7 @@ export class Import {
         const { address, version } = item
         const id = version && { ...parseFullAddress(address), version }
         if (id !== undefined) {
-          await this.#parts.assertImportable?.(id)
+          await this.#parts.beforeVersion?.(id)
           await this.#parts.fleet?.exchange(id)
         }
         const result = await item.take(item.archive)

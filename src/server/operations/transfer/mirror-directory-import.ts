@@ -28,8 +28,8 @@ export interface MirrorDirectoryImportParts {
   readonly blobs: BlobStore
   readonly holds: BlobHolds
   readonly readLockFile: typeof readLockFile
+  readonly beforeVersion?: ImportParts['beforeVersion']
   /** Larger archives are rejected. */
-  readonly assertImportable?: ImportParts['assertImportable']
   readonly maxArchiveBytes: number
 }
 
@@ -99,8 +99,8 @@ export class MirrorDirectoryImport {
     digest: Sha256,
     { locked, signal }: { locked: readonly LockedProvider[]; signal: AbortSignal },
   ): Promise<void> {
-    const { releases, assertImportable } = this.#parts
-    await assertImportable?.({ kind: 'provider', ...id })
+    const { releases, beforeVersion } = this.#parts
+    await beforeVersion?.({ kind: 'provider', ...id })
     const published = await releases.getPackage(id, originCall(signal)).catch((error: unknown) => {
       signal.throwIfAborted()
       if (!isMirrorError(error) || !isWithoutEvidence(error)) throw error

@@ -35,5 +35,11 @@ export function findTarget(
 /** The git repository that a source stands for, if it is one. */
 export function findRepository(source: string): WantedRepository | undefined {
   const call = findRepositoryCall(source)
-  return call && { ...call, source: showSource(source) }
+  return (
+    call && {
+      ...call,
+      source: showSource(source),
+      ...(/[?&]depth=0*[1-9]\d*(?:&|$)/.test(source) && { isShallow: true }),
+    }
+  )
 }

@@ -47,7 +47,7 @@ export class Coverage {
   readonly #gaps = new Map<string, NotCovered>()
   readonly #warnings = new Map<string, NotCovered>()
 
-  constructor({ trees, notCovered }: WantedItems) {
+  constructor({ trees, notCovered }: Pick<WantedItems, 'trees' | 'notCovered'>) {
     for (const tree of trees) {
       if ('root' in tree) this.#roots.set(tree.root, [...(this.#roots.get(tree.root) ?? []), tree.reading.client])
     }

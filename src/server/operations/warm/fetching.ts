@@ -18,6 +18,7 @@ import type { Coverage } from './coverage.ts'
 import { explainRejection, findRejection } from './lock-comparison.ts'
 import type { Refusal } from './outcomes.ts'
 import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
+import { WarmedRefs } from './warmed-refs.ts'
 
 /** Time limit for the inventory to become complete. */
 const INVENTORY_MS = 5 * 60_000
@@ -41,6 +42,7 @@ export interface FetchingParts {
 /** Fetches the wanted items as clients do, and records the outcomes in a job. */
 export class Fetching implements WarmWork {
   readonly coverage: Coverage
+  readonly refs = new WarmedRefs()
   readonly #job: JobContext
   readonly #parts: FetchingParts
   readonly #cached = new Set<string>()
@@ -85,7 +87,10 @@ export class Fetching implements WarmWork {
     const name = formatRepositoryAddress(address)
     this.#job.add([{ item: name }])
     const warm = () => untilAborted(repositories.warm(address), this.signal)
-    const outcome = this.#job.settled.has(name) ? undefined : await orRefuse(this, name, warm)
+    const settled = this.#job.settled.get(name)
+    // Another replica may have fetched it, and its files can only be read from a copy here.
+    const isNeeded = settled === undefined || (isHere(settled) && (await repositories.find(address)) === undefined)
+    const outcome = isNeeded ? await orRefuse(this, name, warm) : undefined
     const copy = await repositories.find(address)
     if (outcome !== undefined)
       await this.#settle(name, outcome === 'done' ? { outcome, bytes: copy?.bytes ?? 0 } : { outcome })

@@ -1,6 +1,7 @@
 import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
-import { isMirrorError } from '../../../base/errors.ts'
+import { isNotFound } from '../../../base/errors.ts'
+import { once } from '../../../base/once.ts'
 import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { CIRCULAR_CALL, readModule } from '../../../terraform/hcl/module-needs.ts'
 import { Needs, type Origin, pause, type Reading, type RemoteCall } from '../../../terraform/hcl/needs.ts'
@@ -23,6 +24,7 @@ import { TreeProviders } from './tree-providers.ts'
 import type { VersionChoice } from './version-choice.ts'
 import type { CallTree, WantedModule, WantedRepository } from './wanted-items.ts'
 import { orRefuse, type WarmWork } from './warm-work.ts'
+import { explainUnusableRef } from './warmed-refs.ts'
 
 /** Limit for nested remote calls; real configurations stay far below it. */
 const MAX_DEPTH = 10
@@ -32,10 +34,12 @@ const LFS_REMEDY =
   'For clients that cannot reach the host, commit those files without LFS, or if the module does not need them, set GIT_LFS_SKIP_SMUDGE=1 there and pass it to warm DIR with --env.'
 
 export interface ModuleWalkParts {
-  readonly choice: VersionChoice
+  readonly choice: Pick<VersionChoice, 'module'>
   readonly calls: Pick<ModuleCallsReader, 'open'>
   /** Undefined if no git repositories are served. */
-  readonly repositories?: Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'openFiles' | 'findOutage'> | undefined
+  readonly repositories?:
+    | Pick<RepositoryOperations, 'hosts' | 'isAllowed' | 'findCommit' | 'openFiles' | 'findOutage'>
+    | undefined
   /** True for a host name under which clients reach this mirror. */
   readonly isOwnHost?: (host: string) => boolean
 }
@@ -63,6 +67,7 @@ export class ModuleWalk {
   readonly #chosen = new Map<string, Promise<Version | undefined>>()
   readonly #fetched = new Map<string, Promise<ModuleRecord | undefined>>()
   readonly #cloned = new Map<string, Promise<boolean>>()
+  readonly #found = new Map<string, ReturnType<RepositoryOperations['findCommit']>>()
   readonly #modules = new LRUCache<string, Promise<ModuleFiles | null | undefined>>({ max: MAX_OPEN })
   readonly #commits = new LRUCache<string, Promise<CommitFiles>>({ max: MAX_OPEN })
 
@@ -124,11 +129,11 @@ export class ModuleWalk {
   }
 
   async #visitModule(step: Step, module: WantedModule): Promise<Step[]> {
-    const { address, wanted, subfolder } = module
+    const { address, subfolder } = module
     const { choice, calls } = this.#parts
     const work = this.#work
     const request = work.coverage.need(nameOf(module), step.origin)
-    const choose = () => orRefuse(work, request, () => choice.module(address, wanted, work))
+    const choose = () => orRefuse(work, request, () => choice.module(module, work))
     const version = await once(this.#chosen, request, choose)
     if (version === undefined) return []
     const name = work.coverage.need(formatModuleName({ address, version }), step.origin)
@@ -151,7 +156,7 @@ export class ModuleWalk {
   }
 
   async #visitRepository(step: Step, repository: WantedRepository): Promise<Step[]> {
-    const { address, ref, subfolder, source } = repository
+    const { address, subfolder, source } = repository
     const { repositories } = this.#parts
     const work = this.#work
     if (!repositories?.isAllowed(address)) {
@@ -163,20 +168,7 @@ export class ModuleWalk {
     const place = work.coverage.need(nameOf(repository), step.origin)
     const call = (other: string) => ({ ...step.origin, source: other, version: undefined })
     const next = await orRefuse(work, place, async () => {
-      const open = () => repositories.openFiles(address, ref, work.signal)
-      const key = `${name} ${ref ?? ''}`
-      const { tree, submodules, lfsFile } = await once(this.#commits, key, open).catch((error: unknown) => {
-        // The origin may limit requests, and then this is tried again.
-        if (isMirrorError(error) && error.code.startsWith('UPSTREAM_')) this.#commits.delete(key)
-        throw error
-      })
-      const outage = await repositories.findOutage(address, ref)
-      if (outage !== undefined) work.coverage.addOutdated(place, outage)
-      if (lfsFile !== undefined && this.#needsLfs) {
-        const reason = `${nameOf(repository)} has files in Git LFS, such as ${lfsFile}, which clients fetch from its host`
-        const { file, line, isExtra } = step.origin
-        work.coverage.add({ file, ...(line > 0 && { line }), reason, remedy: LFS_REMEDY, isExtra })
-      }
+      const { tree, submodules } = await this.#openCommit(repositories, repository, step.origin)
       // Submodules belong to the repository, so they are fetched even if calls are not followed.
       const steps = submodules.flatMap((each) => this.#stepOf(call(each), below(step)))
       if (!this.#follows || subfolder === undefined) return steps
@@ -188,6 +180,36 @@ export class ModuleWalk {
       return [...steps, ...(await this.#read(step, { tree, path }))]
     })
     return next ?? []
+  }
+
+  /** Opens and records the commit of a call, and reports what keeps clients from installing it. */
+  async #openCommit(
+    repositories: NonNullable<ModuleWalkParts['repositories']>,
+    call: WantedRepository,
+    { file, line, isExtra }: Origin,
+  ): Promise<CommitFiles> {
+    const { address, ref } = call
+    const { coverage, refs, signal } = this.#work
+    const name = formatRepositoryAddress(address)
+    const key = `${name} ${ref ?? ''}`
+    const found = await once(this.#found, key, () => repositories.findCommit(address, call, signal)).catch(
+      (error: unknown) => {
+        // The origin may limit requests, and then this is tried again.
+        if (!isNotFound(error)) this.#found.delete(key)
+        throw error
+      },
+    )
+    const report = (reason: string, remedy: string) =>
+      coverage.add({ file, ...(line > 0 && { line }), reason: `${nameOf(call)} ${reason}`, remedy, isExtra })
+    const unusable = explainUnusableRef(call, found, file)
+    if (unusable) report(`cannot be installed by init: ${unusable.reason}`, unusable.remedy)
+    const commit = unusable ? found.commit : refs.add(name, found)
+    const files = await once(this.#commits, key, () => repositories.openFiles(address, { ref, commit }, signal))
+    const outage = await repositories.findOutage(address, ref)
+    if (outage !== undefined) coverage.addOutdated(nameOf(call), outage)
+    if (files.lfsFile !== undefined && this.#needsLfs)
+      report(`has files in Git LFS, such as ${files.lfsFile}, which clients fetch from its host`, LFS_REMEDY)
+    return files
   }
 
   async #read(step: Step, directory: Directory): Promise<Step[]> {
@@ -255,17 +277,6 @@ function noDirectory(path: string): Refusal {
 
 function below({ reading, providers, chain, target }: Step): Caller {
   return { reading, providers, chain: [...chain, keyOf(target)] }
-}
-
-/** Computes a value once for each key, even if several trees need it. */
-function once<T>(
-  known: Pick<Map<string, NoInfer<T>>, 'get'> & { set(key: string, value: NoInfer<T>): unknown },
-  key: string,
-  compute: () => T,
-): T {
-  const value = known.get(key) ?? compute()
-  known.set(key, value)
-  return value
 }
 
 /** The name of a module before its version is chosen, or of a place in a repository. */

@@ -16,6 +16,7 @@ import type { Coverage } from './coverage.ts'
 import { explainRejection, findRejection } from './lock-comparison.ts'
 import type { Refusal } from './outcomes.ts'
 import { orRefuse, type WarmPackage, type WarmWork } from './warm-work.ts'
+import { WarmedRefs } from './warmed-refs.ts'
 
 /** Items that are looked up in parallel. */
 const AT_ONCE = 4
@@ -47,6 +48,7 @@ export class Planning implements WarmWork {
   readonly signal: AbortSignal
   readonly log: Log
   readonly coverage: Coverage
+  readonly refs = new WarmedRefs()
   readonly #parts: PlanningParts
   readonly #failures = new Map<string, Refusal>()
   readonly #endsAt: number

@@ -1,5 +1,5 @@
 import { isMirrorError, isNotFound, MirrorError } from '../../../base/errors.ts'
-import { formatModuleAddress, type ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress, type ProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import {
@@ -14,6 +14,7 @@ import { waitForOrigin } from '../../mirror/patience.ts'
 import type { Providers } from '../../mirror/providers/providers.ts'
 import { notCached, type Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
+import type { WantedModule } from './wanted-items.ts'
 import { LATEST, type WantedVersion } from './wanted-version.ts'
 import type { WarmWork } from './warm-work.ts'
 
@@ -59,7 +60,7 @@ export class VersionChoice {
   }
 
   /** The same for a module. @throws MirrorError likewise; as `Modules.listVersions` */
-  async module(address: ModuleAddress, wanted: WantedVersion, work: Work): Promise<Version> {
+  async module({ address, wanted }: WantedModule, work: Work): Promise<Version> {
     const list: ListVersions = (view, listedSince = 0) =>
       this.#parts.modules.listVersions(view, address, { ...originCall(work.signal), listedSince })
     return await this.#choose(formatModuleAddress(address), list, wanted, newestMatchingModule, work)

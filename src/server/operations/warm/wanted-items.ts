@@ -35,6 +35,8 @@ export interface WantedRepository {
   readonly address: RepositoryAddress
   /** Undefined for the default branch. */
   readonly ref?: string | undefined
+  /** True if the source sets `depth`. */
+  readonly isShallow?: boolean
   /** Undefined for a git submodule, which clients fetch even if none of its directories is called. */
   readonly subfolder: string | undefined
 }

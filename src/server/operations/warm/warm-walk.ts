@@ -9,11 +9,13 @@ import type { View } from '../../mirror/view.ts'
 import { NAMED, strongerOrigin } from './coverage.ts'
 import { ModuleWalk, type ModuleWalkParts } from './module-walk.ts'
 import type { RequiredProvider, TreeProviders } from './tree-providers.ts'
+import type { VersionChoice } from './version-choice.ts'
 import type { Lock, Platforms, WantedItems } from './wanted-items.ts'
 import { wantedByAll } from './wanted-version.ts'
 import { orRefuse, type WarmWork } from './warm-work.ts'
 
 export interface WarmWalkParts extends ModuleWalkParts {
+  readonly choice: VersionChoice
   readonly providers: Pick<Providers, 'listPackages'>
   readonly view: View
 }

@@ -7,6 +7,7 @@ import { waitForOrigin } from '../../mirror/patience.ts'
 import type { Coverage } from './coverage.ts'
 import { type Refusal, refusalOf } from './outcomes.ts'
 import type { Lock } from './wanted-items.ts'
+import type { WarmedRefs } from './warmed-refs.ts'
 
 /** No one waits for a job as for a response. */
 const RATE_LIMIT_MS = 3_600_000
@@ -26,6 +27,7 @@ export interface WarmWork {
   readonly signal: AbortSignal
   readonly log: Log
   readonly coverage: Coverage
+  readonly refs: WarmedRefs
   /** Why no further item is looked up; undefined as long as there is time. */
   readonly timeUp?: Refusal | undefined
   /** Does `work` for each item, a few at a time. @throws what `work` throws; the reason of the signal */

@@ -117,6 +117,7 @@ export class Warm {
     const fetching = new Fetching(job, this.#parts, new Coverage(wanted))
     await this.#walk(wanted, fetching)
     await fetching.checkAll()
+    for (const [item, refs] of fetching.refs.byItem()) job.recordRefs(item, refs)
     job.report(fetching.coverage.report(fetching.failures))
   }
 

@@ -1,7 +1,6 @@
 import { html } from 'hono/html'
 import { PinName, type PinSet } from '../../../admin-api/changes.ts'
 import type { Fixed } from '../../../admin-api/common.ts'
-import { isMirrorError } from '../../../base/errors.ts'
 import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import { requestInvalid } from '../../admin/request-problems.ts'
@@ -88,13 +87,7 @@ const pin: ItemAction = {
     const set = PinName.safeParse(form.get('set')).data
     if (set === undefined)
       throw requestInvalid(['set: expected lowercase letters, digits, dots, dashes and underscores'])
-    let items: readonly string[] = []
-    try {
-      items = (await pins.get(set)).items
-    } catch (error) {
-      if (!isMirrorError(error) || error.code !== 'ITEM_NOT_FOUND') throw error
-    }
-    await pins.put(set, { items: [...items, name], lockFiles: [], jobs: [] })
+    await pins.edit(set, (items) => [...items, name])
     return resultPage(
       `Pinned ${shortName(visit, name)}`,
       [`It is in the set “${set}”.`],
@@ -123,8 +116,8 @@ const unpin: ItemAction = {
     const { pins } = visit.operations
     const sets = await setsWith(visit, name)
     for (const set of sets) {
-      const items = set.items.filter((item) => item !== name)
-      await (items.length === 0 ? pins.delete(set.name) : pins.put(set.name, { items, lockFiles: [], jobs: [] }))
+      if (set.items.length === 1) await pins.delete(set.name)
+      else await pins.edit(set.name, (items) => items.filter((item) => item !== name))
     }
     return resultPage(
       `Unpinned ${shortName(visit, name)}`,

@@ -13,6 +13,8 @@ import type {
   CheckOptions,
   CommitTree,
   CreatedBundle,
+  ExportedRefs,
+  FoundRef,
   IncomingBundle,
   RepositoryCopies,
   StoredCopy,
@@ -21,14 +23,15 @@ import type {
   UploadPackRequest,
 } from '../repository-copies.ts'
 import { createBundle, unpackBundle, withBundleErrors, withNewerRefs } from './bundles.ts'
-import { openCommitTree, resolveCommit } from './commit-tree.ts'
+import { openCommitTree } from './commit-tree.ts'
 import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
-import { listRefs, localGit, readHead, readRefs, succeeds } from './local-git.ts'
+import { findObjects, listRefs, localGit, readHead, readRefs, succeeds } from './local-git.ts'
 import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
 import { arePacksWhole } from './pack-check.ts'
 import { RecentResponses } from './recent-responses.ts'
 import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
-import { isOlderThanCopy, readRefsDate, writeRefsDate } from './refs-date.ts'
+import { isOlderThanCopy, writeRefsDate } from './refs-date.ts'
+import { resolveRef } from './resolve-ref.ts'
 import { answerUploadPack } from './upload-pack.ts'
 import { fetchWanted, type Wanted } from './wanted-commits.ts'
 
@@ -44,6 +47,8 @@ export interface BareCopiesParts {
   readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
   readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
+  /** The commits that pin sets record. */
+  readonly pinnedOf: (address: RepositoryAddress) => string[]
   /** True if a damaged copy stays, because there is nothing to clone it from. */
   readonly keepsDamaged: (host: string) => boolean
   readonly shutdown: AbortSignal
@@ -105,7 +110,7 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
-    const { repositoriesOf, settingsOf, mayFollow } = this.#parts
+    const { repositoriesOf, settingsOf, mayFollow, pinnedOf } = this.#parts
     const { base, allowsUnlisted } = settingsOf(address.host)
     const { wanted = [], signal } = options
     const copy = this.#directoryOf(address)
@@ -115,9 +120,9 @@ export class BareCopies implements RepositoryCopies {
       .connect(sourceOf(address, base), signal, async (git) => {
         const seenAt = Date.now()
         const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollow })
-        const remote = { git, url, lost, refs: parseRefs(listing) }
+        const remote = { git, url, lost, refs: parseRefs(listing), pinned: pinnedOf(address) }
         const updated = await this.#follow(address, remote, options)
-        if (updated.isChanged || (await readRefsDate(copy)) === undefined) await writeRefsDate(copy, seenAt)
+        await writeRefsDate(copy, seenAt)
         if (wanted.length === 0) return updated
         return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
       })
@@ -137,16 +142,22 @@ export class BareCopies implements RepositoryCopies {
     }
     await using workspace = await workspaces.create()
     return await withBundleErrors(workspace, 'import', async () => {
-      const remote = await unpackBundle(localGit(workspace.path, options.signal), bundle)
+      const unpacked = await unpackBundle(localGit(workspace.path, options.signal), bundle)
       const copy = this.#directoryOf(address)
       const isOlder = await isOlderThanCopy(bundle.seenAt, copy)
       // This is the only way to repair a copy of a sealed mirror.
-      const merged = (await this.isIntact(address, options)) ? await withNewerRefs(remote, copy, isOlder) : undefined
+      const isIntact = await this.isIntact(address, options)
+      const merged = isIntact ? await withNewerRefs(unpacked, copy, { ...bundle, isOlder }) : undefined
+      // A root may call any commit that clients could get so far.
+      const served = merged ? objectsOf(merged.stored, 'commit').values() : []
+      const remote = { ...unpacked, pinned: [...this.#parts.pinnedOf(address), ...served] }
       const updated = merged
         ? { ...(await this.#follow(address, { ...remote, refs: merged.refs }, options)), ahead: merged.ahead }
         : await cloneCopy(remote, copy, options)
       const hasBundledRefs =
-        !isOlder && merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
+        isOlder === undefined
+          ? merged?.ahead.length === 0 && (updated.isChanged || bundle.seenAt !== undefined)
+          : !isOlder
       if (merged === undefined || hasBundledRefs) await writeRefsDate(copy, bundle.seenAt)
       if (remote.kept.size === 0) return updated
       const wanted = { wanted: [...remote.kept.values()], listed: remote.kept, allowsUnlisted: false }
@@ -154,11 +165,18 @@ export class BareCopies implements RepositoryCopies {
     }).finally(() => this.#responses.forget(this.#directoryOf(address)))
   }
 
-  async export(address: RepositoryAddress, signal: AbortSignal): Promise<CreatedBundle | undefined> {
+  async export(
+    address: RepositoryAddress,
+    signal: AbortSignal,
+    refs?: ExportedRefs,
+  ): Promise<CreatedBundle | undefined> {
     await using opened = new AsyncDisposableStack()
     const workspace = opened.use(await this.#parts.workspaces.create())
     const git = localGit(workspace.path, signal)
-    const bundle = await withBundleErrors(workspace, 'export', () => createBundle(git, this.#directoryOf(address)))
+    const pinned = { own: [], all: [], ...refs, commits: this.#parts.pinnedOf(address) }
+    const bundle = await withBundleErrors(workspace, 'export', () =>
+      createBundle(git, this.#directoryOf(address), pinned),
+    )
     if (bundle === undefined) return undefined
     const resources = opened.move()
     return { ...bundle, [Symbol.asyncDispose]: () => resources.disposeAsync() }
@@ -175,8 +193,19 @@ export class BareCopies implements RepositoryCopies {
     return readHead(localGit(copy, signal), copy)
   }
 
-  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<string | undefined> {
-    return resolveCommit(this.#directoryOf(address), ref ?? 'HEAD', signal)
+  resolve(address: RepositoryAddress, ref: string | undefined, signal: AbortSignal): Promise<FoundRef | undefined> {
+    return resolveRef(this.#directoryOf(address), ref ?? 'HEAD', signal)
+  }
+
+  findCommits(address: RepositoryAddress, commits: readonly string[], signal: AbortSignal): Promise<Set<string>> {
+    const copy = this.#directoryOf(address)
+    return findObjects(localGit(copy, signal), copy, commits)
+  }
+
+  async diff(address: RepositoryAddress, commits: readonly [string, string], signal: AbortSignal): Promise<string[]> {
+    const cwd = this.#directoryOf(address)
+    const names = await localGit(cwd, signal).run(['diff-tree', '-r', '-z', '--name-only', ...commits], { cwd })
+    return names.split('\0').slice(0, -1)
   }
 
   open(address: RepositoryAddress, commit: string, signal: AbortSignal): Promise<CommitTree> {

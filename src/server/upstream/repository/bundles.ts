@@ -9,35 +9,59 @@ import { DISK_FULL, firstComplaint } from '../git/git-failure.ts'
 import { objectFormatOf } from '../git/git-refs.ts'
 import type { ConnectedGit } from '../git/git-session.ts'
 import type { Workspace } from '../module-source/workspace.ts'
-import type { CreatedBundle, IncomingBundle } from '../repository-copies.ts'
+import type { Bundle, CreatedBundle, ExportedRefs, IncomingBundle } from '../repository-copies.ts'
 import type { Remote } from './copy-update.ts'
-import { readHead, readRefs, succeeds, writeRefs } from './local-git.ts'
+import { findKeptTags } from './kept-tags.ts'
+import { listRefs, readHead, readRefs, succeeds, writeRefs } from './local-git.ts'
+import { applyPinnedRefs } from './pinned-refs.ts'
 import { BUNDLED_REFS, objectsOf, parseKeptRefs, parseRefs, type Refs, releasesOf, withoutReplaced } from './refs.ts'
-import { readRefsDate } from './refs-date.ts'
+import { isOlderThanCopy, readRefsDate } from './refs-date.ts'
 
 const FILE = 'repository.bundle'
 
-interface UnpackedBundle extends Remote {
+interface UnpackedBundle extends Omit<Remote, 'pinned'> {
   /** Its commits that are on no branch or tag, by their refs. */
   readonly kept: ReadonlyMap<string, string>
 }
 
-/** Writes the bundle of a copy into the directory of `git`. Undefined if the copy has no refs. @throws GitFailed */
+/**
+ * Writes the bundle of a copy into the directory of `git`. Clones of the bundle have all `commits` that the copy has.
+ * Undefined if the copy has no refs.
+ * @throws GitFailed
+ */
 export async function createBundle(
   git: ConnectedGit,
-  cwd: string,
+  copy: string,
+  { commits, ...pinned }: ExportedRefs & { readonly commits: readonly string[] },
 ): Promise<Omit<CreatedBundle, keyof AsyncDisposable> | undefined> {
-  if (objectsOf(await readRefs(git, cwd)).size === 0) return undefined
-  const seenAt = await readRefsDate(cwd)
+  const date = await readRefsDate(copy)
+  const listing = await listRefs(git, copy)
+  const { refs, ...dates } = applyPinnedRefs({ ...parseRefs(listing), head: await readHead(git, copy) }, date, pinned)
+  const objects = objectsOf(refs)
+  if (objects.size === 0) return undefined
+  const tags = await findKeptTags(git, copy, { commits, tips: objects.values() })
+  const bundled = [...objects, ...tags, ...parseKeptRefs(listing)]
+
+  // This repository borrows the objects of the copy, so that no update can change its refs.
+  const cwd = await initRepository(git, bundled[0]?.[1])
+  await writeFile(join(cwd, 'objects/info/alternates'), join(copy, 'objects'))
+  await writeFile(join(cwd, 'packed-refs'), bundled.map(([ref, id]) => `${id} ${ref}\n`).join(''))
   const file = join(git.directory, FILE)
   await git.run(['bundle', 'create', '--quiet', file, ...BUNDLED_REFS], { cwd })
   return {
     digest: await digestOf(createReadStream(file)),
     size: (await stat(file)).size,
-    head: await readHead(git, cwd),
-    seenAt,
+    head: refs.head,
+    ...dates,
     read: () => createReadStream(file),
   }
+}
+
+/** Creates an empty repository in the directory of `git`, for objects with IDs like `sampleId`. */
+async function initRepository(git: ConnectedGit, sampleId: string | undefined): Promise<string> {
+  const cwd = join(git.directory, 'unpacked')
+  await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${objectFormatOf(sampleId)}`, cwd])
+  return cwd
 }
 
 /**
@@ -54,10 +78,8 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
     const message = `its git bundle is damaged: the SHA-256 is ${actual} instead of ${expected}`
     throw new MirrorError('CHECKSUM_MISMATCH', message, { filename: FILE, expected, actual })
   }
-  const cwd = join(git.directory, 'unpacked')
   const heads = await git.run(['bundle', 'list-heads', file])
-  const format = objectFormatOf(heads.split(' ', 1)[0])
-  await git.run(['init', '--quiet', '--bare', '--template=', `--object-format=${format}`, cwd])
+  const cwd = await initRepository(git, heads.split(' ', 1)[0])
   await git.run(['bundle', 'unbundle', file], { cwd })
   await rm(file)
   await writeRefs(git, cwd, objectsOf(parseRefs(heads)))
@@ -77,21 +99,28 @@ export async function unpackBundle(git: ConnectedGit, bundle: IncomingBundle): P
  * @throws GitFailed
  */
 export async function withNewerRefs(
-  { git, refs: offered }: Remote,
+  { git, refs: offered }: UnpackedBundle,
   cwd: string,
-  isOlder: boolean | undefined,
-): Promise<{ refs: Refs; ahead: string[] }> {
+  { isOlder, refDates = {} }: { readonly isOlder: boolean | undefined } & Pick<Bundle, 'refDates'>,
+): Promise<{ refs: Refs; ahead: string[]; stored: Refs }> {
   const stored = await readRefs(git, cwd)
   const cached = isOlder ? stored : withoutReplaced(stored, offered)
   const bundled = isOlder ? withoutReplaced(offered, stored) : offered
   const ahead: string[] = []
-  const isAhead = async (own: string, other: string): Promise<boolean> =>
-    own !== other && (isOlder ?? (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
-  const merge = async <T>(own: Iterable<[string, T]>, others: ReadonlyMap<string, T>, commitOf: (ref: T) => string) => {
+  const isAhead = async (ref: string, own: string, other: string): Promise<boolean> =>
+    own !== other &&
+    ((ref in refDates ? await isOlderThanCopy(refDates[ref], cwd) : isOlder) ??
+      (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
+  const merge = async <T>(
+    prefix: string,
+    own: Iterable<[string, T]>,
+    others: ReadonlyMap<string, T>,
+    commitOf: (ref: T) => string,
+  ) => {
     const merged = new Map(others)
     for (const [name, ref] of own) {
       const other = others.get(name)
-      const stays = other === undefined || (await isAhead(commitOf(ref), commitOf(other)))
+      const stays = other === undefined || (await isAhead(prefix + name, commitOf(ref), commitOf(other)))
       if (stays) merged.set(name, ref)
       if (stays && other !== undefined) ahead.push(name)
     }
@@ -101,10 +130,10 @@ export async function withNewerRefs(
   const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
   const refs = {
     head: isOlder ? await readHead(git, cwd) : bundled.head,
-    branches: await merge(cached.branches, bundled.branches, (commit) => commit),
-    tags: await merge(movingTags, bundled.tags, ({ commit }) => commit),
+    branches: await merge('refs/heads/', cached.branches, bundled.branches, (commit) => commit),
+    tags: await merge('refs/tags/', movingTags, bundled.tags, ({ commit }) => commit),
   }
-  return { refs, ahead }
+  return { refs, ahead, stored }
 }
 
 /** Turns errors of git and of the disk into `MirrorError`. */

@@ -1,29 +1,12 @@
 import { posix } from 'node:path'
 import type { ModuleLimits } from '../../../terraform/module-archive/module-tree.ts'
 import { layOutTree, type SourceEntry } from '../../../terraform/module-archive/tree-layout.ts'
-import { findRemoteRef } from '../../../terraform/protocol/module-source.ts'
 import { GitObjects } from '../git/git-objects.ts'
 import type { CommitTree } from '../repository-copies.ts'
-import { localEnvironment, localGit } from './local-git.ts'
-import { BUNDLED_REFS } from './refs.ts'
+import { localEnvironment } from './local-git.ts'
 
 /** Only the names are kept in memory, so sizes do not matter. */
 const LIMITS: ModuleLimits = { files: 200_000, downloadBytes: Infinity, unpackedBytes: Infinity }
-
-/** As `RepositoryCopies.resolve`, for the repository in a directory. */
-export async function resolveCommit(copy: string, ref: string, signal: AbortSignal): Promise<string | undefined> {
-  const input = [ref, findRemoteRef(ref) ?? []]
-    .flat()
-    .map((name) => `${name}^{commit}\n`)
-    .join('')
-  const git = localGit(copy, signal)
-  const found = await git.run(['cat-file', '--batch-check=%(objectname)'], { cwd: copy, input })
-  const commit = /^([0-9a-f]+)$/m.exec(found)?.[1]
-  if (!commit?.startsWith(ref.toLowerCase())) return commit
-  // The commits of a deleted or rebased branch stay in the copy, but neither a clone nor an export has them.
-  const orphan = await git.run(['rev-list', '--max-count=1', commit, '--not', ...BUNDLED_REFS], { cwd: copy })
-  return orphan === '' ? commit : undefined
-}
 
 /** As `RepositoryCopies.open`, for the repository in a directory. */
 export async function openCommitTree(copy: string, commit: string, signal: AbortSignal): Promise<CommitTree> {

@@ -4,7 +4,8 @@ import { GitFailed } from '../git/git-command.ts'
 import { isNotFound } from '../git/git-failure.ts'
 import type { ConnectedGit } from '../git/git-session.ts'
 import type { ReleaseTags, UpdatedCopy, UpdateOptions } from '../repository-copies.ts'
-import { readHead, readRefs, writeRefs } from './local-git.ts'
+import { findKeptTags, keptTagOf } from './kept-tags.ts'
+import { findObjects, readHead, readRefs, writeRefs } from './local-git.ts'
 import { collidesWith, compareRefs, findMovedTags, findOverruled, objectsOf, type Refs, releasesOf } from './refs.ts'
 
 /** What a copy follows: its origin, or an unpacked bundle. */
@@ -14,6 +15,14 @@ export interface Remote {
   readonly refs: Refs
   /** Commits that the remote is known to lack. Updates add to it. */
   readonly lost: Set<string>
+  /** Commits that clones must still have after the update. */
+  readonly pinned: readonly string[]
+}
+
+/** By the full names of refs. */
+interface Changes {
+  readonly removed: readonly string[]
+  readonly written: ReadonlyMap<string, string>
 }
 
 /** Redirects were followed when the refs were listed. */
@@ -61,12 +70,35 @@ async function updateFrom(before: Refs, remote: Remote, cwd: string, options: Up
   await fetchObjects(remote, cwd, objectsToFetch(offered, updated, fetched))
   const { restored, lost } = await restoreTags(remote, cwd, missing)
   const removed = [...deleted, ...lost.filter((tag) => before.tags.has(tag)).map((tag) => `refs/tags/${tag}`)]
-  const isChanged = await changeRefs(remote, cwd, { removed, written: new Map([...updated, ...restored]) })
+  const changes = await keepPinned(before, remote, cwd, { removed, written: new Map([...updated, ...restored]) })
+  const isChanged = await changeRefs(remote, cwd, changes)
   const after = isChanged ? await readRefs(git, cwd) : before
   const leftOut = lost.map((tag) => ({ tag, cached: undefined, offered: offered.tags.get(tag)?.commit }))
   const moved = [...findMovedTags(after, offered), ...leftOut]
   const overruled = findOverruled(after, offered, releases)
-  return { isChanged, releases: releasesOf(after), moved, overruled, followed: findMovedTags(before, after) }
+  const followed = findMovedTags(before, after)
+  return { isChanged, releases: releasesOf(after), moved, overruled, followed, lacksPinned: changes.lacksPinned }
+}
+
+/** Adds a tag for each pinned commit that no other ref leads to after the changes. Fetches those that the copy lacks. */
+async function keepPinned(
+  before: Refs,
+  remote: Remote,
+  cwd: string,
+  { removed, written }: Changes,
+): Promise<Changes & { readonly lacksPinned: boolean }> {
+  const cached = objectsOf(before, 'commit')
+  const after = new Map([...cached, ...written])
+  for (const ref of removed) after.delete(ref)
+  const tips = new Set(after.values())
+  const commits = remote.pinned.filter((commit) => !tips.has(commit))
+  const { lost } = await restoreTags(remote, cwd, new Map(commits.map((commit) => [keptTagOf(commit), commit])))
+  const tags = await findKeptTags(remote.git, cwd, { commits, tips })
+  return {
+    removed: removed.filter((ref) => !tags.has(ref)),
+    written: new Map([...written, ...[...tags].filter(([ref, commit]) => cached.get(ref) !== commit)]),
+    lacksPinned: lost.length > 0,
+  }
 }
 
 /** Recorded commits win over those of the copy, and those over the offered ones. */
@@ -106,11 +138,7 @@ async function restoreTags(
   tags: ReleaseTags,
 ): Promise<{ restored: Map<string, string>; lost: string[] }> {
   const result = { restored: new Map<string, string>(), lost: [] as string[] }
-  if (tags.size === 0) return result
-  const input = [...tags.values()].join('\n')
-  const present = new Set(
-    (await remote.git.run(['cat-file', '--batch-check=%(objectname)'], { cwd, input })).split('\n'),
-  )
+  const present = await findObjects(remote.git, cwd, [...tags.values()])
   for (const [tag, commit] of tags) {
     if (present.has(commit) || (await fetchCommit(remote, cwd, commit))) result.restored.set(`refs/tags/${tag}`, commit)
     else result.lost.push(tag)
@@ -134,7 +162,7 @@ async function fetchCommit(remote: Remote, cwd: string, commit: string): Promise
 async function changeRefs(
   { git, refs: { head } }: Remote,
   cwd: string,
-  { removed, written }: { removed: readonly string[]; written: ReadonlyMap<string, string> },
+  { removed, written }: Changes,
 ): Promise<boolean> {
   // First, so that `a` makes room for `a/b`. The objects stay.
   const input = removed.map((ref) => `delete ${ref}\0\0`).join('')

@@ -60,6 +60,13 @@ export async function listRefs(git: ConnectedGit, cwd: string): Promise<string> 
   return await git.run(['show-ref', '--dereference'], { cwd }).catch(ignoreEmptyResult)
 }
 
+/** Those of some objects that the repository in a directory has. @throws GitFailed */
+export async function findObjects(git: ConnectedGit, cwd: string, ids: readonly string[]): Promise<Set<string>> {
+  if (ids.length === 0) return new Set()
+  const found = await git.run(['cat-file', '--batch-check=%(objectname)'], { cwd, input: ids.join('\n') })
+  return new Set(found.match(/^[0-9a-f]+$/gm))
+}
+
 /** Sets refs to objects, all or none. @throws GitFailed */
 export async function writeRefs(git: ConnectedGit, cwd: string, refs: ReadonlyMap<string, string>): Promise<void> {
   const input = Array.from(refs, ([ref, id]) => `update ${ref}\0${id}\0\0`).join('')

@@ -1,4 +1,4 @@
-import { readFile, rm, writeFile } from 'node:fs/promises'
+import { readFile, rename, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 
 const FILE = 'refs-seen-at'
@@ -22,6 +22,7 @@ export async function isOlderThanCopy(seenAt: number | undefined, copy: string):
 export async function writeRefsDate(copy: string, seenAt: number | undefined): Promise<void> {
   const file = join(copy, FILE)
   const forget = () => rm(file, { force: true })
+  const write = () => writeFile(`${file}.lock`, String(seenAt)).then(() => rename(`${file}.lock`, file))
   // A full disk must not fail an update that has succeeded.
-  await (seenAt === undefined ? forget() : writeFile(file, String(seenAt)).catch(forget))
+  await (seenAt === undefined ? forget() : write().catch(forget))
 }

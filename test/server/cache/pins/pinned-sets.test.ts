@@ -17,9 +17,9 @@ beforeEach(() => {
 
 it('protects the named items, and all items of a named version or provider', async () => {
   const sets = await open()
-  await sets.put('one', [`${AWS} 5.100.0 linux_amd64`])
-  await sets.put('version', [`${AWS} 4.0.0`])
-  await sets.put('modules', [VPC])
+  await sets.put('one', () => ({ items: [`${AWS} 5.100.0 linux_amd64`] }))
+  await sets.put('version', () => ({ items: [`${AWS} 4.0.0`] }))
+  await sets.put('modules', () => ({ items: [VPC] }))
   expect(sets.isPinned(`${AWS} 5.100.0 linux_amd64`)).toBe(true)
   expect(sets.isPinned(`${AWS} 5.100.0 darwin_arm64`)).toBe(false)
   expect(sets.isPinned(`${AWS} 4.0.0 darwin_arm64`)).toBe(true)
@@ -31,11 +31,11 @@ it('protects the named items, and all items of a named version or provider', asy
 
 it('an item in several sets is protected until the last one drops it', async () => {
   const sets = await open()
-  await sets.put('b', [`${AWS} 1.0.0`, AWS])
-  await sets.put('a', [AWS, AWS])
+  await sets.put('b', () => ({ items: [`${AWS} 1.0.0`, AWS] }))
+  await sets.put('a', () => ({ items: [AWS, AWS] }))
   const item = `${AWS} 1.0.0 linux_amd64`
   expect(sets.setsOf(item)).toEqual(['a', 'b'])
-  await sets.put('b', [`${AWS} 2.0.0`])
+  await sets.put('b', () => ({ items: [`${AWS} 2.0.0`] }))
   expect(sets.setsOf(item)).toEqual(['a'])
   expect([await sets.delete('a'), await sets.delete('a')]).toEqual([true, false])
   expect(sets.isPinned(item)).toBe(false)
@@ -44,10 +44,9 @@ it('an item in several sets is protected until the last one drops it', async () 
 
 it('names are normalized, without duplicates, and survive a restart with the time of the change', async () => {
   const sets = await open()
-  const put = await sets.put('ci', [
-    `Registry.Terraform.io/HashiCorp/AWS  5.1.0 linux_amd64`,
-    `${AWS} 5.1.0 linux_amd64`,
-  ])
+  const put = await sets.put('ci', () => ({
+    items: [`Registry.Terraform.io/HashiCorp/AWS  5.1.0 linux_amd64`, `${AWS} 5.1.0 linux_amd64`],
+  }))
   expect(put).toEqual({ name: 'ci', updatedAt: '2026-11-30T12:00:00.000Z', items: [`${AWS} 5.1.0 linux_amd64`] })
   clock.advance(1_000)
   const again = await open()
@@ -67,24 +66,24 @@ it.each([
   [`${AWS} 1.0.0 windows`, expect.any(String)],
 ])('%j is no item, and the set stays as it was', async (item, code) => {
   const sets = await open()
-  await sets.put('ci', [AWS])
-  expect(await failureOf(sets.put('ci', [VPC, item]))).toMatchObject({ code })
+  await sets.put('ci', () => ({ items: [AWS] }))
+  expect(await failureOf(sets.put('ci', () => ({ items: [VPC, item] })))).toMatchObject({ code })
   expect(sets.get('ci')?.items).toEqual([AWS])
 })
 
 it('a set that could not be written keeps its previous items', async () => {
   const sets = await open()
-  await sets.put('ci', [AWS])
+  await sets.put('ci', () => ({ items: [AWS] }))
   records.put = async () => {
     throw new Error('full')
   }
-  await failureOf(sets.put('ci', [VPC]))
+  await failureOf(sets.put('ci', () => ({ items: [VPC] })))
   expect(sets.get('ci')?.items).toEqual([AWS])
   expect(sets.isPinned(`${VPC} 1.0.0`)).toBe(false)
 })
 
 it('an unreadable set is logged, and the others still protect their items', async () => {
-  await (await open()).put('good', [AWS])
+  await (await open()).put('good', () => ({ items: [AWS] }))
   await records.put(['pins', 'bad'], { format: 2 })
   const { log, lines } = recordingLog()
   const sets = await open(log)

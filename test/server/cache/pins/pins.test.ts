@@ -2,12 +2,16 @@ import { setImmediate } from 'node:timers/promises'
 import { expect, test } from 'vitest'
 import { silentLog } from '../../../../src/base/log.ts'
 import { PinnedSets } from '../../../../src/server/cache/pins/pinned-sets.ts'
+import type { Job } from '../../../../src/server/operations/jobs/job.ts'
 import { Pins } from '../../../../src/server/operations/pins.ts'
 import { parseHostname } from '../../../../src/terraform/protocol/hostname.ts'
 import { MemoryRecordStore } from '../../store/memory/memory-record-store.ts'
 
 const WIDGET = 'registry.example.test/acme/widget 1.0.0 linux_amd64'
 
+const REF = { repository: 'git::https://git.test/acme/net', ref: 'refs/heads/main', commit: 'a'.repeat(40) }
+
+/** The ID of a job is its state. */
 async function openPins(): Promise<Pins> {
   // As right after a start: the items appear only for a caller that waits.
   const items: { name: string; size: number }[] = []
@@ -17,7 +21,10 @@ async function openPins(): Promise<Pins> {
       all: () => items,
       whenComplete: () => setImmediate().then(() => void items.splice(0, 1, { name: WIDGET, size: 1_000 })),
     },
-    jobs: { itemsOf: async () => [] },
+    jobs: {
+      get: (state) => ({ id: 'j', state }) as Job,
+      itemsOf: async () => [{ item: REF.repository, outcome: 'done', bytes: 0, refs: [REF] }],
+    },
     readLockFile: async () => [],
     defaultHost: parseHostname('registry.example.test'),
   })
@@ -39,4 +46,19 @@ test('all invalid names are reported, and no set is created', async () => {
   await expect(refused).rejects.toMatchObject({ code: 'REQUEST_INVALID' })
   await expect(refused).rejects.toThrow(/body\.items\[0\]: .*"widget".*body\.items\[2\]: .*"1\.x"/)
   expect((await pins.list({ limit: 10 })).items).toEqual([])
+})
+
+test.each(['running', 'failed', 'cancelled'])('a job that is %s removes nothing from a set', async (state) => {
+  const pins = await openPins()
+  const [, set] = await Promise.all([pins.put('ci', wanted(WIDGET)), pins.put('ci', { ...wanted(), jobs: [state] })])
+  expect(set).toMatchObject({ items: [REF.repository, WIDGET], incomplete: 'job j did not finish' })
+})
+
+test('editing a set keeps its mark, and the refs of the repositories that stay', async () => {
+  const pins = await openPins()
+  await pins.put('ci', { ...wanted(), jobs: ['cancelled'] })
+  await pins.edit('ci', (items) => [...items, WIDGET])
+  expect(await pins.get('ci')).toMatchObject({ refs: [REF], incomplete: expect.any(String) })
+  await pins.edit('ci', () => [WIDGET])
+  expect((await pins.get('ci')).refs).toBeUndefined()
 })

@@ -120,7 +120,7 @@ describe('when a download waits for space', () => {
   it.each<[string, () => Promise<unknown>]>([
     ['a faster client has it too', async () => pass(60, await read(A, 110_000))],
     ['the mirror itself reads it', () => blobs.open(digestOf(A))],
-    ['it is pinned', () => pins.put('ci', [full(A)])],
+    ['it is pinned', () => pins.put('ci', () => ({ items: [full(A)] }))],
     ['something else can be evicted', () => hold(B)],
   ])('a stalled client keeps its archive if %s', async (_, prepare) => {
     await read(A, 0)
@@ -164,7 +164,7 @@ describe('eviction', () => {
   it('spares pinned items, and reports their size', async () => {
     await start()
     for (const text of [A, B]) await hold(text)
-    await pins.put('ci', [full('acme/a 1.0.0')])
+    await pins.put('ci', () => ({ items: [full('acme/a 1.0.0')] }))
     expect(await urgently()).toMatchObject({ freed: B.length })
     expect(await urgently()).toEqual({ freed: 0, mayFreeMore: false, pinned: A.length })
     expect(await held()).toEqual([A])
@@ -175,7 +175,7 @@ describe('eviction', () => {
     for (const text of [A, B]) await hold(text)
     await urgently()
     const [left] = await held()
-    await pins.put('late', [full(left ?? '')])
+    await pins.put('late', () => ({ items: [full(left ?? '')] }))
     expect(await urgently()).toMatchObject({ freed: 0 })
   })
 
@@ -203,7 +203,7 @@ describe('eviction', () => {
     await hold(B, { content: 'same', usedAt: 100 })
     await hold(C, { usedAt: 50 })
     expect(await urgently()).toMatchObject({ freed: C.length })
-    await pins.put('one', [full(A)])
+    await pins.put('one', () => ({ items: [full(A)] }))
     expect(await urgently()).toMatchObject({ freed: 0, pinned: 4 })
     await pins.delete('one')
     await expect.poll(() => urgently()).toMatchObject({ freed: 4 })

@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { MirrorError } from '../../../../src/base/errors.ts'
+import { isHere } from '../../../../src/server/operations/jobs/job-items.ts'
 import type { JobContext } from '../../../../src/server/operations/jobs/job-kind.ts'
 import type { Journal } from '../../../../src/server/store/journal.ts'
 import { failureOf, settle } from '../../mirror/parts-fixture.ts'
@@ -42,7 +43,7 @@ describe('a job', () => {
       { item: 'b', outcome: 'failed', reason: 'torn', code: 'UPSTREAM_INVALID', bytes: 0 },
       { item: 'c', outcome: 'done', bytes: 3, totalBytes: 3 },
     ])
-    expect(await jobs.itemsOf(id)).toEqual(['a', 'c'])
+    expect((await jobs.itemsOf(id)).filter(isHere).map(({ item }) => item)).toEqual(['a', 'c'])
   })
 
   it('handles at most four items in parallel', async () => {

@@ -90,7 +90,7 @@ describe('purging', () => {
 
   it('keeps pinned items, names them, and does not forget their evidence', async () => {
     const maintenance = await filled()
-    await maintenance.pins.put('ci', [names[0] ?? ''])
+    await maintenance.pins.put('ci', () => ({ items: [names[0] ?? ''] }))
     const result = await maintenance.purge.purge({ kind: 'provider', address: widget }, { forget: true })
     expect(result).toMatchObject({ pinned: [names[0]], removed: [names[1], names[2]] })
     const { release, frozen, archives } = await maintenance.cachedProviders.find(widgetV1)
@@ -152,7 +152,7 @@ describe('purging', () => {
     const { value } = await maintenance.module.modules.get(everything, net, newCall())
     maintenance.module.upstream.text = '# two\n'
     await maintenance.module.modules.get(everything, other, newCall())
-    await maintenance.pins.put('ci', ['registry.example.test/acme/net/aws 2.0.0'])
+    await maintenance.pins.put('ci', () => ({ items: ['registry.example.test/acme/net/aws 2.0.0'] }))
     const result = await maintenance.purge.purge({ kind: 'module', address: net.address }, { forget: false })
     expect(result).toEqual({
       removed: ['registry.example.test/acme/net/aws 1.0.0'],

@@ -276,6 +276,7 @@ describe('verifying', () => {
         settle: (item) => void items.push(item),
         lose: () => undefined,
         report: () => undefined,
+        recordRefs: () => undefined,
         each: async (each, work) => {
           for await (const one of each) await work(one)
         },

@@ -1,4 +1,5 @@
 import { describe, expect, it } from 'vitest'
+import { isHere } from '../../../../src/server/operations/jobs/job-items.ts'
 import type { WarmRequest } from '../../../../src/server/operations/warm/warm-request.ts'
 import { failureOf, freshness } from '../../mirror/parts-fixture.ts'
 import { hang, outage, PLATFORMS } from '../../mirror/scripted-upstream.ts'
@@ -103,7 +104,9 @@ describe('providers', () => {
     expect(job.outcomes).toMatchObject({ done: 1, failed: 1 })
     const { items } = await parts.jobs.items(job.id, { limit: 10, outcome: 'failed' })
     expect(items[0]?.reason).toContain('archives.maxSize')
-    expect(await parts.jobs.itemsOf(job.id)).toEqual([`${HOST}/acme/widget 2.0.0 ${linux}`])
+    expect((await parts.jobs.itemsOf(job.id)).filter(isHere).map(({ item }) => item)).toEqual([
+      `${HOST}/acme/widget 2.0.0 ${linux}`,
+    ])
   })
 
   it('that do not exist are reported as not published, with the newest version that exists', async () => {

@@ -1,0 +1,46 @@
+import { z } from 'zod'
+import { parsePinnedItem, pinKey } from './pinned-item.ts'
+
+/** The commit that a git ref had when it was warmed, as pin sets and jobs store it. See `WarmedRef` of the admin API. */
+export const PinnedRef = z.object({
+  repository: z.string(),
+  ref: z.string().regex(/^[^\p{Cc} ]+$/u),
+  commit: z.string().regex(/^[0-9a-f]{40,64}$/),
+  seenAt: z.string().optional(),
+  isDefault: z.boolean().optional(),
+})
+export type PinnedRef = z.infer<typeof PinnedRef>
+
+/** A named set of items that eviction and purge leave alone. */
+export const PinnedSet = z.object({
+  name: z.string(),
+  /** ISO 8601. */
+  updatedAt: z.string(),
+  /** Normalized by `parsePinnedItem`, without duplicates. An item without platform or version stands for all of them. */
+  items: z.array(z.string()),
+  refs: z.array(PinnedRef).optional(),
+  /** Why the last job that was pinned did not provide all that was requested. */
+  incomplete: z.string().optional(),
+})
+export type PinnedSet = z.infer<typeof PinnedSet>
+
+/** Computes the contents of a set from the set that it replaces. It may be called again. */
+export type PinChange = (before: PinnedSet | undefined) => Omit<PinnedSet, 'name' | 'updatedAt'>
+
+/**
+ * Of several entries for one ref, the last counts. `now` is in milliseconds since 1970.
+ * @throws MirrorError `HOSTILE_INPUT`, `INVALID_ADDRESS`
+ */
+export function createPinnedSet(name: string, contents: ReturnType<PinChange>, now: number): PinnedSet {
+  const { incomplete } = contents
+  const items = [...new Set(contents.items.map(parsePinnedItem))].sort()
+  const keys = new Set(items.map(pinKey))
+  const byRef = new Map(contents.refs?.map((each) => [`${each.repository} ${each.ref}`, each]))
+  const refs = [...byRef.values()].filter(({ repository }) => keys.has(pinKey(repository)))
+  const updatedAt = new Date(now).toISOString()
+  return { name, updatedAt, items, ...(refs.length > 0 && { refs }), ...(incomplete !== undefined && { incomplete }) }
+}
+
+export function oldestFirst(refs: readonly PinnedRef[]): PinnedRef[] {
+  return refs.toSorted((a, b) => (a.seenAt ?? '').localeCompare(b.seenAt ?? '', 'en'))
+}

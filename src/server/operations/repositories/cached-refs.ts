@@ -1,0 +1,38 @@
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { RepositoryParts } from '../../mirror/repositories/repository-parts.ts'
+
+/** Runs `read` if the mirror or its fleet has a repository. Contacts no origin. @throws MirrorError `STORAGE_*`, `BUCKET_*` */
+export async function ifCached<T>(
+  { copies, space, sources, updates, isAllowed }: RepositoryParts,
+  address: RepositoryAddress,
+  read: () => Promise<T>,
+): Promise<T | undefined> {
+  if (!isAllowed(address)) return undefined
+  return await space.use(address, async () => {
+    // The last import may have gone to another replica.
+    if (sources.isSealed(address.host) || !(await copies.has(address))) await updates.restore(address)
+    return (await copies.has(address)) ? await read() : undefined
+  })
+}
+
+/** The commit that a module source gets for each branch and tag, and for `HEAD`. Empty if the repository is not cached. */
+export async function readCachedRefs(
+  parts: RepositoryParts,
+  address: RepositoryAddress,
+  signal: AbortSignal,
+): Promise<Map<string, string>> {
+  const { copies } = parts
+  const read = () => Promise.all([copies.commits(address, signal), copies.head(address, signal)])
+  const [commits = [], head] = (await ifCached(parts, address, read)) ?? []
+  const refs = new Map<string, string>()
+  // Tags come last, and win as they do in git.
+  for (const [ref, commit] of commits) {
+    if (shortRefName(ref) !== ref) refs.set(shortRefName(ref), commit)
+    if (ref === head) refs.set('HEAD', commit)
+  }
+  return refs
+}
+
+export function shortRefName(ref: string): string {
+  return ref.replace(/^refs\/(?:heads|tags)\//, '')
+}

@@ -1,0 +1,55 @@
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import { sortVersions, type Version } from '../../../terraform/protocol/versions/version.ts'
+import {
+  ANY_VERSION,
+  satisfies,
+  type VersionConstraint,
+} from '../../../terraform/protocol/versions/version-constraint.ts'
+import type { View } from '../../mirror/view.ts'
+import { parseWantedVersion } from '../warm/wanted-version.ts'
+
+/** The versions that a sealed mirror would offer if it had certain items. Addresses are in full. */
+export class AvailableVersions {
+  /** Those of all provider packages. */
+  readonly platforms = new Set<string>()
+  /** The clients whose default registry has any item. */
+  readonly clients = new Set<Client>()
+  readonly #addresses = new Map<string, Map<Version, string[]>>()
+  readonly #view: View | undefined
+
+  /** `names` are those of cached items. Versions that `view` bans do not count. */
+  constructor(names: Iterable<string>, view: View | undefined) {
+    this.#view = view
+    for (const name of new Set(names)) {
+      const [address = '', version, platform] = name.split(' ') as [string, Version?, string?]
+      if (version === undefined) continue
+      const versions = this.#addresses.get(address) ?? new Map<Version, string[]>()
+      this.#addresses.set(address, versions.set(version, (versions.get(version) ?? []).concat(platform ?? [])))
+      const client = clientOfRegistry(address.slice(0, address.indexOf('/')) as Hostname)
+      if (client !== undefined) this.clients.add(client)
+      if (platform !== undefined) this.platforms.add(platform)
+    }
+  }
+
+  get addresses(): string[] {
+    return [...this.#addresses.keys()]
+  }
+
+  /** Oldest first. Without a constraint, all except pre-releases, which no root chooses by itself. */
+  versionsOf(address: string, constraint: VersionConstraint = ANY_VERSION): Version[] {
+    const item = parseFullAddress(address)
+    const filter = this.#view?.filter
+    const isAllowed = (version: Version) =>
+      !filter || filter.narrow(item, parseWantedVersion(version, item.kind).constraint)
+    const versions = [...(this.#addresses.get(address)?.keys() ?? [])]
+    return sortVersions(versions.filter((version) => satisfies(version, constraint) && isAllowed(version)))
+  }
+
+  /** The platforms that any of some versions has. */
+  platformsOf(address: string, versions: readonly Version[]): Set<string> {
+    return new Set(versions.flatMap((version) => this.#addresses.get(address)?.get(version) ?? []))
+  }
+}

@@ -1,0 +1,154 @@
+import { LRUCache } from 'lru-cache'
+import { each } from '../../../base/concurrency/each.ts'
+import type { Log } from '../../../base/log.ts'
+import { once } from '../../../base/once.ts'
+import { startReading } from '../../../terraform/hcl/needs.ts'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import type { Hostname } from '../../../terraform/protocol/hostname.ts'
+import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
+import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { ModuleId } from '../../cache/item-name.ts'
+import { originCall } from '../../mirror/call.ts'
+import type { ModuleFiles } from '../../mirror/modules/module-calls-reader.ts'
+import type { ModuleRecord } from '../../mirror/modules/module-record.ts'
+import type { Modules } from '../../mirror/modules/modules.ts'
+import type { CommitFiles } from '../../mirror/repositories/commit-files.ts'
+import { notCached } from '../../mirror/upstreams.ts'
+import type { View } from '../../mirror/view.ts'
+import type { FoundRef } from '../../upstream/repository-copies.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+import type { Want } from '../wanted/want.ts'
+import { Coverage } from '../warm/coverage.ts'
+import { ModuleWalk, type ModuleWalkParts } from '../warm/module-walk.ts'
+import type { Refusal } from '../warm/outcomes.ts'
+import type { WantedModule, WantedRepository } from '../warm/wanted-items.ts'
+import { type WantedVersion, wantedByAll } from '../warm/wanted-version.ts'
+import type { WarmWork } from '../warm/warm-work.ts'
+import { WarmedRefs } from '../warm/warmed-refs.ts'
+import type { AvailableVersions } from './available-versions.ts'
+
+/** How many modules and commits keep their parsed files in memory. */
+const MAX_OPEN = 50
+
+/** Something that another transfer can bring. `version` is a constraint or a ref. */
+export type Missing = Pick<Want, 'address' | 'version' | 'platform' | 'directory'>
+
+/** What `init` needs for one module call, with all that it calls. */
+export interface CallNeeds {
+  /** By full address. */
+  readonly providers: ReadonlyMap<string, WantedVersion>
+  /** The modules and git refs that are not available. */
+  readonly missing: readonly Missing[]
+  /** Sentences about other failures, such as a source that is not mirrored, by the item that failed. */
+  readonly failures: ReadonlyMap<string, Refusal>
+  /** Sentences about what could not be followed. */
+  readonly problems: readonly string[]
+}
+
+export interface CachedNeedsParts extends Pick<ModuleWalkParts, 'calls'> {
+  readonly modules: Pick<Modules, 'find' | 'get'>
+  /** Undefined if no git repositories are served. */
+  readonly repositories?: RepositoryOperations | undefined
+  readonly defaultOrigin: Hostname
+  readonly view: View
+  readonly log: Log
+}
+
+/** Runs the walk of `warm` as a sealed mirror would: it chooses among the available versions, and updates no repository. */
+export class CachedNeeds {
+  readonly #parts: CachedNeedsParts
+  readonly #available: AvailableVersions
+  readonly #signal: AbortSignal
+  readonly #modules = new LRUCache<string, Promise<ModuleFiles | null | undefined>>({ max: MAX_OPEN })
+  readonly #commits = new LRUCache<string, Promise<CommitFiles>>({ max: MAX_OPEN })
+  readonly #refs = new Map<string, Promise<FoundRef | undefined>>()
+
+  constructor(parts: CachedNeedsParts, available: AvailableVersions, signal: AbortSignal) {
+    this.#parts = parts
+    this.#available = available
+    this.#signal = signal
+  }
+
+  /** The directories of a module that have configuration files. @throws MirrorError as `Modules.get` */
+  async listDirectories(id: ModuleId): Promise<readonly string[]> {
+    const record = await this.#findRecord(id)
+    return (record && (await this.#open(record)))?.directories ?? []
+  }
+
+  /** `commit` stands for the ref of a repository. @throws the reason of the signal */
+  async read(module: WantedModule | WantedRepository, client: Client, commit?: string): Promise<CallNeeds> {
+    const { defaultOrigin, log } = this.#parts
+    const signal = this.#signal
+    const missing: Missing[] = []
+    const failures = new Map<string, Refusal>()
+    const work: WarmWork = {
+      signal,
+      log,
+      coverage: new Coverage({ trees: [], notCovered: [] }),
+      refs: new WarmedRefs(),
+      each: (items, visit) => each(items, { atOnce: 1, signal }, visit),
+      refuse: (item, refusal) => void (refusal.code === 'NOT_CACHED' || failures.set(item, refusal)),
+      repository: async () => true,
+      module: (id) => this.#findRecord(id),
+      packages: async () => undefined,
+    }
+    const parts = this.#walkParts(missing, (call) => (call === module ? commit : undefined))
+    const trees = await new ModuleWalk(parts, { work, follows: true, needsLfs: true }).walk([
+      { module, reading: startReading({ client, defaultOrigin, signal }) },
+    ])
+    const required = trees.flatMap((tree) => tree.unlocked())
+    return {
+      providers: new Map(required.map(({ address, wanted }) => [formatProviderAddress(address), wantedByAll(wanted)])),
+      missing,
+      failures,
+      problems: work.coverage.report(new Map()).notCovered.map(({ reason }) => reason),
+    }
+  }
+
+  #walkParts(missing: Missing[], commitOf: (call: object) => string | undefined): ModuleWalkParts {
+    const { repositories } = this.#parts
+    const lack = (item: Missing): never => {
+      missing.push(item)
+      throw notCached(item.address)
+    }
+    return {
+      calls: { open: (record) => this.#open(record) },
+      choice: {
+        module: async ({ address: parsed, wanted, subfolder }) => {
+          const address = formatModuleAddress(parsed)
+          const newest = this.#available.versionsOf(address, wanted.constraint).at(-1)
+          return newest ?? lack({ address, version: wanted.text, directory: subfolder })
+        },
+      },
+      repositories: repositories && {
+        ...repositories,
+        findOutage: async () => undefined,
+        findCommit: async (address, call, signal) => {
+          const repository = formatRepositoryAddress(address)
+          const { ref = 'HEAD', subfolder } = call
+          const commit = commitOf(call)
+          const found = commit
+            ? { ref: commit, commit, isInClone: true }
+            : await once(this.#refs, `${repository} ${ref}`, () => repositories.findCachedCommit(address, ref, signal))
+          return found ? { ...found, repository } : lack({ address: repository, version: ref, directory: subfolder })
+        },
+        openFiles: (address, at, signal) =>
+          once(this.#commits, `${formatRepositoryAddress(address)} ${at.commit}`, () =>
+            repositories.openFiles(address, at, signal),
+          ),
+      },
+    }
+  }
+
+  /** The module may be only in a fleet's bucket, or in an in-house directory. */
+  async #findRecord(id: ModuleId): Promise<ModuleRecord | undefined> {
+    const { modules, view } = this.#parts
+    if ((await modules.find(view, id)) === undefined) await modules.get(view, id, originCall(this.#signal))
+    return await modules.find(view, id)
+  }
+
+  #open(record: ModuleRecord): Promise<ModuleFiles | null | undefined> {
+    return once(this.#modules, `${record.address} ${record.version}`, () => this.#parts.calls.open(record))
+  }
+}

@@ -1,0 +1,84 @@
+import { compareVersions, coreOf } from '../../../terraform/protocol/versions/version.ts'
+import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
+import { shortRefName } from '../repositories/cached-refs.ts'
+import type { ExportedCopy } from '../repositories/repository-transfer.ts'
+import { AvailableVersions } from './available-versions.ts'
+import { type Change, type Finding, GapCheck, shortCommit } from './gap-check.ts'
+import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
+
+/** How far back a module is compared, if its earlier versions cannot be installed either. */
+const MAX_EARLIER = 5
+
+export interface ExportReviewParts extends TransferReportParts {
+  readonly pins: Pick<PinnedSets, 'refsOf'>
+}
+
+/** The contents of an export, and what the other mirror probably has. Items are given by their names. */
+export interface ReviewedExport {
+  readonly items: readonly string[]
+  readonly copies: readonly ExportedCopy[]
+  /** The items that its clients may have chosen so far. */
+  readonly earlier: readonly string[]
+  /** The items that it has after the import. */
+  readonly available: readonly string[]
+}
+
+/**
+ * Tells what an export will probably change for clients, and adds the gaps to the wanted list. Only the import knows what the
+ * other mirror has.
+ */
+export async function reviewExport(
+  exported: ReviewedExport,
+  parts: ExportReviewParts,
+  signal: AbortSignal,
+): Promise<TransferReport> {
+  const index = (names: readonly string[]) => new AvailableVersions(names, parts.clientView())
+  const check = new GapCheck(parts, index(exported.available), signal)
+  const findings: Finding[] = []
+  for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, signal)))
+  for (const change of listChanges(index(exported.items), index(exported.earlier))) {
+    // Every export repeats these findings, so it has only those that the operator can fix.
+    findings.push(...(await check.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
+  }
+  return joinReports([reportFindings(findings, 'export', parts)])
+}
+
+/** Most constraints choose the newest version, or the newest of a major version. */
+function* listChanges(exported: AvailableVersions, earlier: AvailableVersions): Generator<Change> {
+  for (const address of exported.addresses) {
+    const newest = new Map(exported.versionsOf(address).map((version) => [coreOf(version)[0], version]))
+    for (const to of newest.values()) {
+      const lower = earlier.versionsOf(address).filter((version) => compareVersions(version, to) < 0)
+      if (lower.length > 0) yield { address, from: lower.slice(-MAX_EARLIER).reverse(), to }
+    }
+  }
+}
+
+/** Compares the exported commit of each pinned ref with the current commit, and with those that sets have warmed. */
+async function reviewRefs(
+  { name, address, pinned }: ExportedCopy,
+  check: GapCheck,
+  { pins, repositories }: ExportReviewParts,
+  signal: AbortSignal,
+): Promise<Finding[]> {
+  const warmed = pins.refsOf(name).filter(({ ref, commit }) => ref !== commit)
+  if (warmed.length === 0 || repositories === undefined) return []
+  // The export itself repairs or reports a damaged copy.
+  const current = await repositories.readRefs(address, signal).catch(() => new Map<string, string>())
+  const releases = await repositories.releaseTags(address)
+  const exported = new Map([...(pinned?.all ?? []), ...(pinned?.own ?? [])].map((each) => [each.ref, each]))
+  const findings: Finding[] = []
+  for (const { ref: fullName, commit, seenAt = '' } of warmed) {
+    const ref = shortRefName(fullName)
+    const held = releases.has(ref) ? undefined : exported.get(fullName)
+    const to = held?.commit ?? current.get(ref)
+    if (to === undefined) continue
+    const notice = (text: string) => findings.push({ kind: 'notice', reason: `${name} ${ref} ${text}` })
+    if (to !== current.get(ref))
+      notice(`is exported as it was warmed, at ${shortCommit(to)}, although it has changed since`)
+    if (to === commit || seenAt > (held?.seenAt ?? seenAt)) continue
+    notice(`moves from the pinned commit ${shortCommit(commit)} to ${shortCommit(to)}`)
+    findings.push(...(await check.check({ address: name, ref, from: [commit], to })))
+  }
+  return findings
+}

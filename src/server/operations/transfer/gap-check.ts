@@ -1,0 +1,177 @@
+import { posix } from 'node:path'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
+import { SAMPLES } from '../../../terraform/hcl/module-check.ts'
+import { parentOf } from '../../../terraform/hcl/source-tree.ts'
+import type { Client } from '../../../terraform/protocol/client-configuration.ts'
+import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
+import { findKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
+import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
+import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { refusalOf } from '../warm/outcomes.ts'
+import { parseWantedVersion } from '../warm/wanted-version.ts'
+import type { AvailableVersions } from './available-versions.ts'
+import { CachedNeeds, type CachedNeedsParts, type CallNeeds, type Missing } from './cached-needs.ts'
+
+/** The check delays a response, and reverse proxies usually wait for one minute. */
+const CHECK_MS = 40_000
+
+/** Clients get `to` where they got one of `from`. Both are versions, or the commits of a git ref. */
+export interface Change {
+  /** The full address of a provider or module, or the name of a repository. */
+  readonly address: string
+  readonly ref?: string
+  /** Newest first. */
+  readonly from: readonly string[]
+  readonly to: string
+}
+
+/** What a change means for roots that worked before it. */
+export interface Finding {
+  readonly reason: string
+  /** `notice`: such roots fail with the origins too. `unchecked`: the effect is unknown. */
+  readonly kind: 'gap' | 'notice' | 'unchecked'
+  /** What would close the gap. */
+  readonly missing?: Missing
+}
+
+/** Finds what a version or commit lacks that the previous choice had. All checks of one object share a time limit. */
+export class GapCheck {
+  readonly #parts: CachedNeedsParts
+  readonly #available: AvailableVersions
+  readonly #needs: CachedNeeds
+  readonly #signal: AbortSignal
+
+  constructor(parts: CachedNeedsParts, available: AvailableVersions, signal: AbortSignal) {
+    this.#parts = parts
+    this.#available = available
+    this.#signal = AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
+    this.#needs = new CachedNeeds(parts, available, this.#signal)
+  }
+
+  /** Never rejects. */
+  async check(change: Change): Promise<Finding[]> {
+    const { address, from, to } = change
+    try {
+      if (change.ref === undefined && findKind(address) === 'provider') return this.#checkProvider(change)
+      this.#signal.throwIfAborted()
+      const found: Finding[] = []
+      const { clients } = this.#available
+      for (const directory of from.length === 0 ? [] : await this.#listDirectories(change)) {
+        for (const client of clients.size > 0 ? clients : [clientOfRegistry(this.#parts.defaultOrigin) ?? 'terraform'])
+          found.push(...(await this.#checkCall(change, directory, client)))
+      }
+      // Many directories often lack the same item.
+      const alike = Map.groupBy(found, ({ missing, reason }) => JSON.stringify(missing ?? reason))
+      return [...alike.values()].flatMap((same) => same.slice(0, 1))
+    } catch (err) {
+      if (this.#signal.aborted)
+        return [{ kind: 'unchecked', reason: `not all changes could be checked in ${CHECK_MS / 1000} seconds` }]
+      this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
+      return [{ kind: 'unchecked', reason: `${describe(change, to)} could not be checked: ${refusalOf(err).reason}` }]
+    }
+  }
+
+  #checkProvider({ address, from, to }: Change): Finding[] {
+    const platformsOf = (...versions: string[]) => this.#available.platformsOf(address, versions as Version[])
+    const lacking = [...platformsOf(...from)].filter((platform) => !platformsOf(to).has(platform))
+    return lacking.map((platform) => {
+      const previous = from.find((version) => platformsOf(version).has(platform))
+      const reason = `${address} ${to} lacks ${platform}, and roots without a lock file can choose it instead of ${previous}`
+      return { kind: 'gap', reason, missing: { address, version: to, platform } }
+    })
+  }
+
+  /** The directories that roots may call, and that can differ. Undefined stands for the submodules of a repository. */
+  async #listDirectories({ address, ref, from: [previous = ''], to }: Change): Promise<(string | undefined)[]> {
+    const isCalled = (directory: string) => !SAMPLES.test(directory)
+    if (ref === undefined) {
+      const id = { address: moduleAt(address), version: previous as Version }
+      return (await this.#needs.listDirectories(id)).filter(isCalled)
+    }
+    const files =
+      (await this.#parts.repositories?.diff(parseRepositoryName(address), [previous, to], this.#signal)) ?? []
+    const changed = files.filter((file) => kindOfFile(posix.basename(file)) === 'module').map(parentOf)
+    return [undefined, ...new Set(changed.filter(isCalled))]
+  }
+
+  async #checkCall(change: Change, subfolder: string | undefined, client: Client): Promise<Finding[]> {
+    const { address, ref, from, to } = change
+    const read = (at: string) =>
+      ref === undefined
+        ? this.#needs.read({ address: moduleAt(address), wanted: parseWantedVersion(at, 'module'), subfolder }, client)
+        : this.#needs.read({ address: parseRepositoryName(address), source: address, ref: at, subfolder }, client, at)
+    for (const previous of from) {
+      const before = await read(previous)
+      const platforms = this.#findWorkingPlatforms(before)
+      if (platforms.length === 0) continue
+      const after = await read(to)
+      const found = [...compareCalls(before, after), ...this.#compareProviders(before, after, platforms)]
+      const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
+      const effect = ref === undefined ? `can replace ${previous}` : `replaces ${shortCommit(previous)}`
+      return found.map((each) => ({ ...each, reason: `${subject} ${effect}, but ${each.reason}` }))
+    }
+    return []
+  }
+
+  /** The platforms on which a call can be installed. Clients may reach a source that is not mirrored. */
+  #findWorkingPlatforms({ providers, missing, failures }: CallNeeds): string[] {
+    if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
+    const available = this.#available
+    const ofProviders = Array.from(providers, ([address, { constraint }]) =>
+      available.platformsOf(address, available.versionsOf(address, constraint)),
+    )
+    const all = available.platforms.size > 0 ? [...available.platforms] : ['linux_amd64']
+    return all.filter((platform) => ofProviders.every((platforms) => platforms.has(platform)))
+  }
+
+  *#compareProviders(before: CallNeeds, after: CallNeeds, platforms: readonly string[]): Generator<Finding> {
+    for (const [address, { text, constraint }] of after.providers) {
+      const earlier = before.providers.get(address)
+      if (earlier?.text === text) continue
+      const matching = this.#available.versionsOf(address, constraint)
+      const has = this.#available.platformsOf(address, matching.slice(-1))
+      const lacking = platforms.filter((platform) => !has.has(platform))
+      for (const platform of lacking) yield lacks({ address, version: matching.at(-1) ?? text, platform })
+      const rejected = this.#available
+        .versionsOf(address, earlier?.constraint)
+        .findLast((each) => !matching.includes(each))
+      if (rejected === undefined || lacking.length === platforms.length) continue
+      yield {
+        kind: 'notice',
+        reason: `needs ${address} ${text}, so roots that lock or require ${rejected} must upgrade`,
+      }
+    }
+  }
+}
+
+function compareCalls(before: CallNeeds, { missing, failures, problems }: CallNeeds): Finding[] {
+  const failed = [...failures].flatMap(([item, { reason }]) =>
+    before.failures.has(item) ? [] : `${item} fails: ${reason}`,
+  )
+  const unknown =
+    problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
+  const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
+  return [...missing.map(lacks), ...others.map((reason): Finding => ({ kind: 'gap', reason }))]
+}
+
+function lacks(missing: Missing): Finding {
+  const { address, version, platform } = missing
+  return {
+    kind: 'gap',
+    reason: `needs ${address} ${version}${platform ? ` for ${platform}` : ''}, which is missing`,
+    missing,
+  }
+}
+
+function describe({ address, ref }: Change, at: string): string {
+  return ref === undefined ? `${address} ${at}` : `${address} ${ref} at ${shortCommit(at)}`
+}
+
+function moduleAt(address: string): ModuleAddress {
+  return parseFullAddress(address).address as ModuleAddress
+}
+
+export function shortCommit(commit: string): string {
+  return commit.slice(0, 12)
+}

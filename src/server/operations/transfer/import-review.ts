@@ -1,0 +1,200 @@
+import { z } from 'zod'
+import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
+import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import {
+  formatRepositoryAddress,
+  isRepositoryName,
+  parseRepositoryName,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { sha256 } from '../../store/digest.ts'
+import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import { isHere } from '../jobs/job-items.ts'
+import { refusalOf } from '../warm/outcomes.ts'
+import { AvailableVersions } from './available-versions.ts'
+import { type Finding, GapCheck, shortCommit } from './gap-check.ts'
+import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
+
+const REVIEWS = 'import-reviews'
+const RETRY = '; import the file again to continue'
+
+/** What imports have yet to report about one provider, module or repository. */
+const Review = z.object({
+  address: z.string(),
+  /** What clients got before: pairs of a ref and its commit, or of a version and itself. Missing once it is compared. */
+  before: z.array(z.tuple([z.string(), z.string()])).optional(),
+  /** These are repeated for as long as they are on the wanted list. */
+  gaps: z.array(TransferGap),
+})
+type Review = z.infer<typeof Review>
+
+export interface ImportReviewParts extends TransferReportParts {
+  /** The records of this instance. Everything below `import-reviews` belongs to this class. */
+  readonly records: RecordStore
+  /** The names of all items that clients can get without an origin. */
+  readonly listAvailable: (signal: AbortSignal) => Promise<string[]>
+}
+
+/**
+ * Tells what one import changes for clients. It stores the earlier state before anything changes, so the next import also
+ * reports the changes of one that was interrupted.
+ */
+export class ImportReview {
+  readonly #parts: ImportReviewParts
+  readonly #signal: AbortSignal
+  readonly #reviews = new Map<string, Review>()
+  #before: Promise<{ names: string[]; available: AvailableVersions }> | undefined
+
+  constructor(parts: ImportReviewParts, signal: AbortSignal) {
+    this.#parts = parts
+    this.#signal = signal
+  }
+
+  /** Call it before a version is imported. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*` */
+  async beforeVersion(item: ItemVersion): Promise<void> {
+    const review = await this.#open(formatItemAddress(item))
+    if (review.before !== undefined) return
+    const versions = (await this.#listBefore()).available.versionsOf(review.address)
+    if (!versions.includes(item.version))
+      await this.#begin(
+        review,
+        versions.map((version) => [version, version]),
+      )
+  }
+
+  /** Call it before a repository is imported. @throws MirrorError `STORAGE_FAILED` */
+  async beforeRepository(address: RepositoryAddress): Promise<void> {
+    const review = await this.#open(formatRepositoryAddress(address))
+    // A damaged copy served nothing, and the import repairs it.
+    if (review.before === undefined) await this.#begin(review, [...(await this.#readRefs(review).catch(() => []))])
+  }
+
+  /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
+  async finish(items: readonly ImportedItem[]): Promise<TransferReport> {
+    try {
+      return await this.#finish(items.filter(isHere).map(({ item }) => item))
+    } catch (err) {
+      this.#parts.log.warn({ err }, 'could not check what an import changes')
+      return { changes: [], gaps: [{ reason: `the changes could not be checked: ${refusalOf(err).reason}${RETRY}` }] }
+    }
+  }
+
+  async #finish(imported: readonly string[]): Promise<TransferReport> {
+    const { records, clientView, wanted } = this.#parts
+    for (const name of await records.children([REVIEWS])) {
+      const stored = Review.safeParse(await records.get([REVIEWS, name])).data
+      if (stored?.before !== undefined) await this.#open(stored.address)
+    }
+    const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
+    if (reviews.length === 0) return joinReports([])
+    const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
+    const available = new AvailableVersions([...(await this.#listBefore()).names, ...imported], clientView())
+    const check = new GapCheck(this.#parts, available, this.#signal)
+    const reports: TransferReport[] = []
+    const remaining: Review[] = []
+    for (const review of reviews) {
+      const findings = await (isRepositoryName(review.address)
+        ? compareRefs(review, await this.#readRefs(review), check)
+        : compareVersions(review, available.versionsOf(review.address), check))
+      const unchecked = findings.filter(({ kind }) => kind === 'unchecked')
+      const advised = findings.map((each) =>
+        unchecked.includes(each) ? { ...each, reason: each.reason + RETRY } : each,
+      )
+      const open = review.gaps.filter((gap) => listed.some(({ line }) => line === gap.wanted))
+      const report = joinReports([{ changes: [], gaps: open }, reportFindings(advised, 'import', this.#parts)])
+      reports.push(report)
+      if (unchecked.length === 0)
+        remaining.push({ address: review.address, gaps: report.gaps.filter((gap) => gap.wanted) })
+    }
+    // Listing saves the new entries. If the caller has left, the next import must report all of this.
+    if (remaining.some(({ gaps }) => gaps.length > 0)) await wanted.list(this.#signal)
+    this.#signal.throwIfAborted()
+    for (const review of remaining) await this.#save(review)
+    return joinReports(reports)
+  }
+
+  async #open(address: string): Promise<Review> {
+    const review = this.#reviews.get(address) ??
+      Review.safeParse(await this.#parts.records.get(keyOf(address))).data ?? { address, gaps: [] }
+    this.#reviews.set(address, review)
+    return review
+  }
+
+  async #begin(review: Review, before: [string, string][]): Promise<void> {
+    review.before = before
+    if (before.length > 0) await this.#save(review)
+  }
+
+  /** A full disk must not stop the import here: the items may be cached already, or eviction may make room. */
+  async #save(review: Review): Promise<void> {
+    const { records, log } = this.#parts
+    const { address, before, gaps } = review
+    const saving = before || gaps.length > 0 ? records.put(keyOf(address), review) : records.delete(keyOf(address))
+    await saving.catch((err: unknown) => log.warn({ address, err }, 'could not record what an import changes'))
+  }
+
+  #listBefore(): Promise<{ names: string[]; available: AvailableVersions }> {
+    const { listAvailable, clientView } = this.#parts
+    this.#before ??= listAvailable(this.#signal).then(
+      (names) => ({ names, available: new AvailableVersions(names, clientView()) }),
+      (error: unknown) => {
+        this.#before = undefined
+        throw error
+      },
+    )
+    return this.#before
+  }
+
+  async #readRefs({ address }: Review): Promise<ReadonlyMap<string, string>> {
+    return (await this.#parts.repositories?.readRefs(parseRepositoryName(address), this.#signal)) ?? new Map()
+  }
+}
+
+/** A constraint that allows a new version chose the next lower one before, if it chose any. */
+async function compareVersions(
+  { address, before = [] }: Review,
+  versions: readonly Version[],
+  check: GapCheck,
+): Promise<Finding[]> {
+  const known = new Map(before)
+  const findings: Finding[] = []
+  let previous: Version | undefined
+  for (const to of versions) {
+    if (known.has(to)) previous = to
+    else if (previous !== undefined) findings.push(...(await check.check({ address, from: [previous], to })))
+  }
+  return findings
+}
+
+async function compareRefs(
+  { address, before = [] }: Review,
+  refs: ReadonlyMap<string, string>,
+  check: GapCheck,
+): Promise<Finding[]> {
+  // Without any refs, the repository was purged.
+  const changed = before.filter(([ref, commit]) => refs.size > 0 && refs.get(ref) !== commit)
+  const findings: Finding[] = []
+  const checked = new Set<string>()
+  for (const [ref, from] of changed) {
+    const to = refs.get(ref)
+    if (to === undefined) {
+      findings.push({
+        kind: 'gap',
+        reason: `${address} no longer has ${ref}, because its name conflicts with a newer ref`,
+      })
+      continue
+    }
+    const isChecked = checked.has(`${from} ${to}`)
+    checked.add(`${from} ${to}`)
+    if (isChecked && ref === 'HEAD') continue
+    findings.push({ kind: 'notice', reason: `${address} ${ref} moved from ${shortCommit(from)} to ${shortCommit(to)}` })
+    if (!isChecked) findings.push(...(await check.check({ address, ref, from: [from], to })))
+  }
+  return findings
+}
+
+/** An address can be too long for the name of a record. */
+function keyOf(address: string): RecordKey {
+  return [REVIEWS, sha256(Buffer.from(address))]
+}

@@ -1,0 +1,44 @@
+import type { PinnedRef } from '../../cache/pins/pinned-set.ts'
+import type { FoundRef } from '../../upstream/repository-copies.ts'
+import type { NotCovered } from '../jobs/job.ts'
+import { shortRefName } from '../repositories/cached-refs.ts'
+import type { WantedRepository } from './wanted-items.ts'
+
+/** The git refs that one walk has used. Each has one commit, even if it moves during the walk. */
+export class WarmedRefs {
+  readonly #refs = new Map<string, { readonly item: string; readonly ref: PinnedRef }>()
+
+  /** Returns the commit that counts. `item` is the repository as the job names it. */
+  add(item: string, { isInClone: _, ...found }: FoundRef & PinnedRef): string {
+    const key = `${found.repository} ${found.ref}`
+    const ref = { ...found, ...this.#refs.get(key)?.ref }
+    this.#refs.set(key, { item, ref })
+    return ref.commit
+  }
+
+  byItem(): [string, PinnedRef[]][] {
+    const groups = Map.groupBy(this.#refs.values(), ({ item }) => item)
+    return Array.from(groups, ([item, entries]) => [item, entries.map(({ ref }) => ref)])
+  }
+}
+
+/** Why `init` cannot install a ref that exists, with or without the mirror. `file` has the call. */
+export function explainUnusableRef(
+  { ref, subfolder, isShallow }: WantedRepository,
+  found: FoundRef,
+  file: string,
+): Pick<NotCovered, 'reason' | 'remedy'> | undefined {
+  // Git fetches the commit of a submodule by its ID.
+  if (ref === undefined || subfolder === undefined) return undefined
+  const isCommit = found.ref === found.commit
+  const remedy = 'Use the plain name of a branch or tag, or a commit on one of them.'
+  if (!found.isInClone)
+    return { reason: isCommit ? 'the commit is on no branch or tag' : 'a clone has no such ref', remedy }
+  // Only Terragrunt accepts HEAD here.
+  const isName = (!isCommit && ref === shortRefName(found.ref)) || (ref === 'HEAD' && file.endsWith('.hcl'))
+  if (!isShallow || isName) return undefined
+  return {
+    reason: 'with depth, the ref must be the plain name of a branch or tag',
+    remedy: 'Remove depth from the source.',
+  }
+}

@@ -1,0 +1,84 @@
+import { unpackTar } from '../../base/files/tar.ts'
+import { readLockFile } from '../../terraform/hcl/lock-file.ts'
+import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import type { Operations } from '../admin/operations.ts'
+import type { Restoration } from '../operations/maintenance/restoration.ts'
+import { Export } from '../operations/transfer/export.ts'
+import { Import } from '../operations/transfer/import.ts'
+import { ImportReview } from '../operations/transfer/import-review.ts'
+import { damagedTar, MirrorDirectoryImport } from '../operations/transfer/mirror-directory-import.ts'
+import type { Wanted } from '../operations/wanted/wanted.ts'
+import { packDirectory, unpackDirectory } from '../store/disk/directory-archive.ts'
+import type { Mirror } from './assemble-mirror.ts'
+
+/** How long an import waits for an in-house origin's list. */
+const LIST_WAIT_MS = 10_000
+
+/** Creates the operations that carry items from one mirror to another. */
+export function createTransfer(
+  mirror: Mirror,
+  { wanted, restoration }: { readonly wanted: Wanted; readonly restoration: Restoration },
+): Pick<Operations, 'export' | 'import'> {
+  const { config, state, inventory, inHouse, fleet, access, git, shutdown } = mirror
+  const parts = {
+    ...mirror,
+    wanted,
+    repositories: git?.operations,
+    defaultOrigin: config.defaultOrigin,
+    clientView: () => access.views.get(undefined),
+  }
+  const listAvailable = async (signal: AbortSignal): Promise<string[]> => {
+    await inventory.whenComplete(signal)
+    const shared = await fleet?.stock.contents(signal)
+    const published = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })
+    return [...inventory.all(), ...(shared?.items ?? []), ...published.items].map(({ name }) => name)
+  }
+  return {
+    export: new Export({
+      ...parts,
+      fleet: fleet?.stock,
+      listPublished: inHouse.listPublished,
+      restoration,
+      findReleaseDate: (id) => access.findReleaseDate(id),
+      pack: packDirectory,
+    }),
+    import: {
+      async take(archive, leaving, { layout }) {
+        const signal = AbortSignal.any([leaving, shutdown])
+        const review = new ImportReview({ ...parts, records: state.records, listAvailable }, signal)
+        const { exports, directories } = createImports(mirror, review)
+        const items = await (layout === 'export'
+          ? exports.take(mirror.view, archive, signal)
+          : directories.take(mirror.view, unpackTar(archive, damagedTar), signal))
+        return { items, ...(await review.finish(items)) }
+      },
+    },
+  }
+}
+
+/** For one export, or one directory that `providers mirror` wrote. A reload can change the limits of the next. */
+function createImports(mirror: Mirror, review: ImportReview) {
+  const { config, inHouse, access, git } = mirror
+  const beforeVersion = async (item: ItemVersion): Promise<void> => {
+    await inHouse.assertImportable(item)
+    await review.beforeVersion(item)
+  }
+  const exports = new Import({
+    ...mirror,
+    beforeVersion,
+    repositories: git && {
+      async import(address, bundle) {
+        await review.beforeRepository(address)
+        return await git.operations.import(address, bundle)
+      },
+    },
+    noteReleaseDate: (...date) => access.noteReleaseDate(...date),
+    lacksReleaseDate: (id) => access.lacksReleaseDate(id),
+    unpack: unpackDirectory,
+  })
+  const maxArchiveBytes = config.archives.maxArchiveSize
+  return {
+    exports,
+    directories: new MirrorDirectoryImport({ ...mirror, beforeVersion, readLockFile, maxArchiveBytes }),
+  }
+}

@@ -1,0 +1,78 @@
+import { execFile } from 'node:child_process'
+import { mkdir, readFile, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, expect } from 'vitest'
+import { gitClientEnv } from '../../../fixtures/git-client.ts'
+import { GitStage, operate } from '../../../fixtures/git-stage.ts'
+import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import type { CommandRun } from '../../../fixtures/run-command.ts'
+import { BASE_ENV } from '../../../programs.ts'
+
+/** An online and a sealed mirror, with their origin. */
+export class AirGap {
+  stage!: GitStage
+  online!: TestMirror
+  sealed!: TestMirror
+
+  /** The mirrors run for all tests of the file. */
+  constructor() {
+    const opened = new AsyncDisposableStack()
+    beforeAll(async () => {
+      this.stage = opened.use(await GitStage.open())
+      this.online = opened.use(await this.stage.start({ defaultOrigin: HOST }))
+      this.sealed = opened.use(await this.stage.start({ mode: 'sealed' }))
+    })
+    afterAll(() => opened.disposeAsync())
+  }
+
+  /** Writes files into a new directory. */
+  async write(files: Record<string, string>): Promise<string> {
+    const directory = this.stage.newPath()
+    for (const [name, text] of Object.entries(files)) {
+      await mkdir(dirname(join(directory, name)), { recursive: true })
+      await writeFile(join(directory, name), text)
+    }
+    return directory
+  }
+
+  /** Runs a command at the online mirror that must succeed, and returns all its output. */
+  async run(...args: string[]): Promise<string> {
+    const { code, stdout, stderr } = await operate(this.online, ...args)
+    expect(code, stdout + stderr).toBe(0)
+    return stdout + stderr
+  }
+
+  async pin(set: string, ...args: string[]): Promise<void> {
+    await this.run('warm', '--strict', '--pin', set, ...args)
+  }
+
+  /** Returns the path of the file. */
+  async export(...args: string[]): Promise<string> {
+    const file = this.stage.newPath()
+    await this.run('export', file, ...args)
+    return file
+  }
+
+  /** Exports a pin set, and imports it with `--strict`. */
+  async carry(set: string): Promise<CommandRun> {
+    return await operate(this.sealed, 'import', '--strict', await this.export('--pins', set))
+  }
+
+  /** Clones and then checks out a ref, as clients do. Returns the text of `main.tf`. */
+  async checkOut(name: string, ref: string, mirror = this.sealed): Promise<string> {
+    const directory = this.stage.newPath()
+    const env = { ...BASE_ENV, ...(await gitClientEnv(mirror, this.stage.folder.path)) }
+    await promisify(execFile)('git', ['clone', '--template=', `https://${HOST}/git/acme/${name}.git`, directory], {
+      env,
+    })
+    await promisify(execFile)('git', ['checkout', ref], { cwd: directory, env })
+    return await readFile(join(directory, 'main.tf'), 'utf8')
+  }
+}
+
+/** A configuration that requires the provider `acme/NAME`. */
+export function requires(name: string, version = '>= 1.0.0'): string {
+  return `terraform {\n  required_providers {\n    ${name} = { source = "${HOST}/acme/${name}", version = "${version}" }\n  }\n}\n`
+}
