@@ -15,11 +15,12 @@ const COMMIT_FILE = 'commit.txt'
 /** The shell scripts with which a mirror installs the command on its clients. */
 const SCRIPTS = { 'install.sh': 'packaging/files/install.sh', 'launcher.sh': 'packaging/files/terramirror' }
 
-/** Started by other programs, so no import leads to them. */
+/** Started by other programs or loaded with `require`, so no import leads to them. */
 const PROGRAMS = [
   'src/client/exec/route-git.ts',
   'src/server/upstream/git/ssh-connect.ts',
   'src/server/upstream/git/launcher/git-launcher.ts',
+  'src/terraform/hcl/regex-engine.ts',
 ]
 
 /** An `import` of node:http reads all of its exports, and the one for WebSocket loads a whole HTTP client in 30 ms or more. */

@@ -81,6 +81,7 @@ describe('the bundle', () => {
     await first.kill()
     const needless = [
       await findChunk('@peculiar/x509'),
+      await findChunk('re2js'),
       'dist/Reflect.js',
       'dist/dispatchers.js',
       'dist/health-check.js',
@@ -109,6 +110,9 @@ describe('the bundle', () => {
       await writeFile(join(program, 'dist/admin-app.js'), 'throw new Error("another version")')
       const body = { lockFiles: ['# empty'], dryRun: true }
       expect((await askAdmin(mirror, '/warm', { method: 'POST', body })).json).toMatchObject({ items: [] })
+      const configuration = { 'main.tf': 'module "a" {\n source = regex("./a", "./ab")\n}', 'a/main.tf': '' }
+      const evaluated = await askAdmin(mirror, '/warm', { method: 'POST', body: { configuration, dryRun: true } })
+      expect(evaluated.json).toMatchObject({ coverage: { notCovered: [] } })
       expect((await askAdmin(mirror, '/stats')).status).toBe(200)
     } finally {
       await rm(program, { recursive: true, force: true })

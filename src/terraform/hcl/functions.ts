@@ -2,6 +2,7 @@ import { posix } from 'node:path'
 import { parse as parseYaml } from 'yaml'
 import { metered } from './evaluation-budget.ts'
 import { MAX_FILE_LENGTH } from './file-fault.ts'
+import { findMatches, replaceMatches } from './regex.ts'
 import {
   asBoolean,
   asList,
@@ -21,6 +22,9 @@ export type Functions = Readonly<Record<string, (...args: (Value | undefined)[])
 
 /** The YAML parser blocks the process for about a second a megabyte. */
 const MAX_YAML_LENGTH = 131_072
+
+/** The limit of the clients. */
+const MAX_RANGE_LENGTH = 1_024
 
 /** Clients accept repeated keys, and the booleans of YAML 1.1. */
 const YAML_OPTIONS: Parameters<typeof parseYaml>[2] = {
@@ -61,7 +65,11 @@ export const PURE_FUNCTIONS: Functions = {
   lookup,
   lower: (text) => asString(text).toLowerCase(),
   merge: (...objects) => new Map(objects.flatMap((object) => (object === null ? [] : [...asObject(object)]))),
-  replace,
+  range,
+  regex: (pattern, text) =>
+    findMatches(asString(pattern), asString(text)).next().value ?? fail('regex() does not find a match'),
+  regexall: (pattern, text) => [...findMatches(asString(pattern), asString(text))],
+  replace: (text, search, replacement) => replace(asString(text), asString(search), asString(replacement)),
   reverse: (list) => asList(list).toReversed(),
   slice(list, start, end) {
     const [items, from, to] = [asList(list), asNumber(start), asNumber(end)]
@@ -145,10 +153,19 @@ function lookup(object: Value | undefined, key: Value | undefined, fallback: Val
   return fallback === undefined ? fail('lookup() does not find its key') : fallback
 }
 
-function replace(text: Value | undefined, search: Value | undefined, replacement: Value | undefined): string {
-  // A pattern from a module could block the process: JavaScript backtracks where Go does not.
-  if (/^\/.*\/$/s.test(asString(search))) throw new NotConstant('regular expressions are not evaluated')
-  return joinWithinLimit(asString(text).split(asString(search)), asString(replacement))
+function range(...args: (Value | undefined)[]): number[] {
+  if (args.length === 0 || args.length > 3) fail('range() takes one to three arguments')
+  const [start = 0, end = 0, step = end < start ? -1 : 1] = (args.length === 1 ? [0, ...args] : args).map(asNumber)
+  // Clients add fractions with more precision.
+  if (![start, end, step].every(Number.isSafeInteger)) throw new NotConstant('range() is only evaluated with integers')
+  const length = start === end ? 0 : (end - start) / step
+  if (length < 0 || length > MAX_RANGE_LENGTH) fail(`range() does not reach its end in ${MAX_RANGE_LENGTH} steps`)
+  return Array.from({ length: Math.ceil(length) }, (_, index) => start + index * step)
+}
+
+function replace(text: string, search: string, replacement: string): string {
+  if (/^\/.*\/$/s.test(search)) return joinWithinLimit(replaceMatches(search.slice(1, -1), text, replacement))
+  return joinWithinLimit(search === '' ? ['', ...text, ''] : text.split(search), replacement)
 }
 
 function without(text: string, part: string, side: 'start' | 'end'): string {

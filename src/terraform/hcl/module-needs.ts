@@ -158,6 +158,7 @@ export async function readCall(
   reading: Reading,
   follow?: Follow,
 ): Promise<void> {
+  await pause(reading)
   const at = (argument: string) =>
     originAt({ ...directory, path: file }, attributes.get(argument)?.line ?? line, reading)
   const text = (argument: string) =>

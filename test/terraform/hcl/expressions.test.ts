@@ -96,7 +96,7 @@ describe('a source or version', () => {
     ['timestamp()', 'it calls timestamp()'],
     ['constructor()', 'it calls constructor()'],
     ['local.loop', 'it refers to itself'],
-    ['replace("a", "/a+/", "b")', 'regular expressions'],
+    ['regex("b", "a")', 'regex() does not find a match'],
   ])('that is %s is reported, and costs nothing else', async (source, reason) => {
     const needs = await readNeeds({ 'main.tf': `${call(source)}locals {\n  loop = local.loop\n}\nprovider "aws" {}\n` })
     expect(needs.problems).toMatchObject([

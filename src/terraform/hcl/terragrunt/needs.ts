@@ -4,7 +4,7 @@ import { EMPTY_SCOPE, lazyObject } from '../evaluation.ts'
 import { type FileKind, kindOfFile } from '../file-names.ts'
 import { blocksOf } from '../hcl-body.ts'
 import { type Call, type Follow, followCall, readRootModule } from '../module-needs.ts'
-import { evaluateString, originAt, orReport, orUnknown, type Reading, readSeparately } from '../needs.ts'
+import { evaluateString, originAt, orReport, orUnknown, pause, type Reading, readSeparately } from '../needs.ts'
 import { type Directory, joinPath, parentOf } from '../source-tree.ts'
 import { asString, attempt, EvaluationError, lazy, NotConstant, type Value } from '../value.ts'
 import { reportHooks } from './arguments.ts'
@@ -110,6 +110,7 @@ export async function readUnitStack(stack: Directory, reading: Reading, generate
   )
   for (const { layer, type, labels, body, line } of new Map(all).values()) {
     if (type !== 'unit' && type !== 'stack') continue
+    await pause(reading)
     const origin = originAt({ tree, path: layer.path }, body.attributes.get('source')?.line ?? line, reading)
     const found = orUnknown(`the ${type} "${labels[0]}"`, origin, reading, () => {
       if (depth > MAX_STACK_DEPTH) throw new NotConstant(`it is nested more than ${MAX_STACK_DEPTH} stacks deep`)
