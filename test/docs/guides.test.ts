@@ -115,7 +115,10 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     await laptop.write('main.tf', PROVIDER + MODULES + published)
     expect(await laptop.run(exec, { TERRAMIRROR_TOKEN })).toContain('Downloading tf.acme.example/team/network/aws')
 
-    const [warm = '', exportAll = '', startSealed = '', importAll = '', connect = ''] = blocksOf('air-gapped.md', 'sh')
+    const [warm = '', exportAll = '', startSealed = '', importAll = '', connect = '', accept = ''] = blocksOf(
+      'air-gapped.md',
+      'sh',
+    )
     const [sealed, inside] = [await server('sealed'), await client('inside')]
     await online.write('infra/main.tf', PROVIDER + MODULES + published)
     const exported = await online.run(warm + exportAll + blocksOf('air-gapped.md', 'sh', 'Keep it').join(''))
@@ -128,6 +131,8 @@ describe.runIf(terraformAvailable() && gitHttpBackend())('the commands of the gu
     await keepInstallsIn(inside)
     await inside.write('main.tf', PROVIDER + MODULES + published)
     expect(await inside.run(atSealed(connect))).toContain(INITIALIZED)
+    await sealed.write('infra/main.tf', PROVIDER + MODULES + published)
+    expect(await sealed.run(accept)).toContain('warm done')
   })
 
   test('CI jobs that authenticate with OIDC', { timeout: TIMEOUT_MS }, async () => {

@@ -1,6 +1,7 @@
 import { unpackTar } from '../../base/files/tar.ts'
 import { readLockFile } from '../../terraform/hcl/lock-file.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
+import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import type { Operations } from '../admin/operations.ts'
 import type { Restoration } from '../operations/maintenance/restoration.ts'
 import { Export } from '../operations/transfer/export.ts'
@@ -68,7 +69,7 @@ function createImports(mirror: Mirror, review: ImportReview) {
     beforeVersion,
     repositories: git && {
       async import(address, bundle) {
-        await review.beforeRepository(address)
+        await review.beforeRefs(formatRepositoryAddress(address))
         return await git.operations.import(address, bundle)
       },
     },

@@ -40,7 +40,7 @@ export interface CallNeeds {
   readonly providers: ReadonlyMap<string, WantedVersion>
   /** The modules and git refs that are not available. */
   readonly missing: readonly Missing[]
-  /** Sentences about other failures, such as a source that is not mirrored, by the item that failed. */
+  /** Other failures, such as a source that is not mirrored, by the item that failed. */
   readonly failures: ReadonlyMap<string, Refusal>
   /** Sentences about what could not be followed. */
   readonly problems: readonly string[]
@@ -71,13 +71,16 @@ export class CachedNeeds {
   }
 
   /** The directories of a module that have configuration files. @throws MirrorError as `Modules.get` */
-  async listDirectories(id: ModuleId): Promise<readonly string[]> {
-    const record = await this.#findRecord(id)
+  async listDirectories(id: ModuleId, digest: string): Promise<readonly string[]> {
+    const record = await this.#findRecord(id, digest)
     return (record && (await this.#open(record)))?.directories ?? []
   }
 
-  /** `commit` stands for the ref of a repository. @throws the reason of the signal */
-  async read(module: WantedModule | WantedRepository, client: Client, commit?: string): Promise<CallNeeds> {
+  /**
+   * `state` is the commit of a repository, or the digest of a module that follows a branch.
+   * @throws the reason of the signal
+   */
+  async read(module: WantedModule | WantedRepository, client: Client, state?: string): Promise<CallNeeds> {
     const { defaultOrigin, log } = this.#parts
     const signal = this.#signal
     const missing: Missing[] = []
@@ -90,10 +93,10 @@ export class CachedNeeds {
       each: (items, visit) => each(items, { atOnce: 1, signal }, visit),
       refuse: (item, refusal) => void (refusal.code === 'NOT_CACHED' || failures.set(item, refusal)),
       repository: async () => true,
-      module: (id) => this.#findRecord(id),
+      module: (id) => this.#findRecord(id, state),
       packages: async () => undefined,
     }
-    const parts = this.#walkParts(missing, (call) => (call === module ? commit : undefined))
+    const parts = this.#walkParts(missing, (call) => (call === module ? state : undefined))
     const trees = await new ModuleWalk(parts, { work, follows: true, needsLfs: true }).walk([
       { module, reading: startReading({ client, defaultOrigin, signal }) },
     ])
@@ -142,13 +145,16 @@ export class CachedNeeds {
   }
 
   /** The module may be only in a fleet's bucket, or in an in-house directory. */
-  async #findRecord(id: ModuleId): Promise<ModuleRecord | undefined> {
+  async #findRecord(id: ModuleId, digest: string | undefined): Promise<ModuleRecord | undefined> {
     const { modules, view } = this.#parts
     if ((await modules.find(view, id)) === undefined) await modules.get(view, id, originCall(this.#signal))
-    return await modules.find(view, id)
+    const record = await modules.find(view, id)
+    return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
   }
 
   #open(record: ModuleRecord): Promise<ModuleFiles | null | undefined> {
-    return once(this.#modules, `${record.address} ${record.version}`, () => this.#parts.calls.open(record))
+    return once(this.#modules, `${record.address} ${record.version} ${record.state.digest}`, () =>
+      this.#parts.calls.open(record),
+    )
   }
 }

@@ -1,5 +1,7 @@
 import { compareVersions, coreOf } from '../../../terraform/protocol/versions/version.ts'
+import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
+import type { PublishedItem } from '../published.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { AvailableVersions } from './available-versions.ts'
@@ -13,13 +15,13 @@ export interface ExportReviewParts extends TransferReportParts {
   readonly pins: Pick<PinnedSets, 'refsOf'>
 }
 
-/** The contents of an export, and what the other mirror probably has. Items are given by their names. */
+/** The contents of an export, and what the other mirror probably has. */
 export interface ReviewedExport {
-  readonly items: readonly string[]
+  readonly items: readonly (CachedItem | PublishedItem)[]
   readonly copies: readonly ExportedCopy[]
-  /** The items that its clients may have chosen so far. */
+  /** The names of the items that its clients may have chosen so far. */
   readonly earlier: readonly string[]
-  /** The items that it has after the import. */
+  /** The names of the items that it has after the import. */
   readonly available: readonly string[]
 }
 
@@ -36,11 +38,18 @@ export async function reviewExport(
   const check = new GapCheck(parts, index(exported.available), signal)
   const findings: Finding[] = []
   for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, signal)))
-  for (const change of listChanges(index(exported.items), index(exported.earlier))) {
+  const newest = listChanges(index(exported.items.map(({ name }) => name)), index(exported.earlier))
+  for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.
     findings.push(...(await check.check(change)).filter(({ kind, missing }) => missing || kind === 'unchecked'))
   }
   return joinReports([reportFindings(findings, 'export', parts)])
+}
+
+/** A module version that follows a branch is always exported in its newest state. */
+function findBranchMove(item: CachedItem | PublishedItem): Change[] {
+  const [address = '', ref = ''] = item.name.split(' ')
+  return 'digest' in item && item.earlier?.length ? [{ address, ref, from: item.earlier, to: item.digest }] : []
 }
 
 /** Most constraints choose the newest version, or the newest of a major version. */

@@ -186,7 +186,7 @@ export class Export {
     const items = new Set(exported.map(({ name }) => name))
     const available = all.map(({ name }) => name).filter((name) => set === undefined || this.#parts.pins.isPinned(name))
     const isPartial = set !== undefined || since !== undefined
-    return { items: [...items], available, earlier: available.filter((name) => !(isPartial && items.has(name))) }
+    return { items: exported, available, earlier: available.filter((name) => !(isPartial && items.has(name))) }
   }
 
   #select(

@@ -6,7 +6,7 @@ import type { Client } from '../../../terraform/protocol/client-configuration.ts
 import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { findKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import type { ModuleAddress } from '../../../terraform/protocol/module-address.ts'
-import { parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
+import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { parseWantedVersion } from '../warm/wanted-version.ts'
@@ -16,10 +16,11 @@ import { CachedNeeds, type CachedNeedsParts, type CallNeeds, type Missing } from
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
 
-/** Clients get `to` where they got one of `from`. Both are versions, or the commits of a git ref. */
+/** Clients get `to` where they got one of `from`. Both are versions, or states of `ref`. */
 export interface Change {
   /** The full address of a provider or module, or the name of a repository. */
   readonly address: string
+  /** A git ref, whose states are commits. Or a module version that follows a branch, whose states are digests. */
   readonly ref?: string
   /** Newest first. */
   readonly from: readonly string[]
@@ -51,13 +52,13 @@ export class GapCheck {
 
   /** Never rejects. */
   async check(change: Change): Promise<Finding[]> {
-    const { address, from, to } = change
+    const { address, to } = change
     try {
       if (change.ref === undefined && findKind(address) === 'provider') return this.#checkProvider(change)
       this.#signal.throwIfAborted()
       const found: Finding[] = []
       const { clients } = this.#available
-      for (const directory of from.length === 0 ? [] : await this.#listDirectories(change)) {
+      for (const directory of await this.#listDirectories(change)) {
         for (const client of clients.size > 0 ? clients : [clientOfRegistry(this.#parts.defaultOrigin) ?? 'terraform'])
           found.push(...(await this.#checkCall(change, directory, client)))
       }
@@ -85,9 +86,9 @@ export class GapCheck {
   /** The directories that roots may call, and that can differ. Undefined stands for the submodules of a repository. */
   async #listDirectories({ address, ref, from: [previous = ''], to }: Change): Promise<(string | undefined)[]> {
     const isCalled = (directory: string) => !SAMPLES.test(directory)
-    if (ref === undefined) {
-      const id = { address: moduleAt(address), version: previous as Version }
-      return (await this.#needs.listDirectories(id)).filter(isCalled)
+    if (!isRepositoryName(address)) {
+      const id = { address: moduleAt(address), version: (ref ?? previous) as Version }
+      return (await this.#needs.listDirectories(id, previous)).filter(isCalled)
     }
     const files =
       (await this.#parts.repositories?.diff(parseRepositoryName(address), [previous, to], this.#signal)) ?? []
@@ -97,10 +98,12 @@ export class GapCheck {
 
   async #checkCall(change: Change, subfolder: string | undefined, client: Client): Promise<Finding[]> {
     const { address, ref, from, to } = change
-    const read = (at: string) =>
-      ref === undefined
-        ? this.#needs.read({ address: moduleAt(address), wanted: parseWantedVersion(at, 'module'), subfolder }, client)
-        : this.#needs.read({ address: parseRepositoryName(address), source: address, ref: at, subfolder }, client, at)
+    const read = (at: string) => {
+      const call = isRepositoryName(address)
+        ? { address: parseRepositoryName(address), source: address, ref: shortCommit(at), subfolder }
+        : { address: moduleAt(address), wanted: parseWantedVersion(ref ?? at, 'module'), subfolder }
+      return this.#needs.read(call, client, at)
+    }
     for (const previous of from) {
       const before = await read(previous)
       const platforms = this.#findWorkingPlatforms(before)

@@ -1,15 +1,12 @@
 import { z } from 'zod'
 import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
-import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
-import {
-  formatRepositoryAddress,
-  isRepositoryName,
-  parseRepositoryName,
-  type RepositoryAddress,
-} from '../../../terraform/protocol/repository-address.ts'
+import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
 import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { parseItemName } from '../../cache/item-name.ts'
 import { sha256 } from '../../store/digest.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
+import { addressOf } from '../activity/name-query.ts'
 import { isHere } from '../jobs/job-items.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { AvailableVersions } from './available-versions.ts'
@@ -21,6 +18,7 @@ const RETRY = '; import the file again to continue'
 
 /** What imports have yet to report about one provider, module or repository. */
 const Review = z.object({
+  /** With the version, for a module version that follows a branch. */
   address: z.string(),
   /** What clients got before: pairs of a ref and its commit, or of a version and itself. Missing once it is compared. */
   before: z.array(z.tuple([z.string(), z.string()])).optional(),
@@ -53,6 +51,7 @@ export class ImportReview {
 
   /** Call it before a version is imported. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*` */
   async beforeVersion(item: ItemVersion): Promise<void> {
+    if (item.kind === 'module') await this.beforeRefs(formatItemName(item))
     const review = await this.#open(formatItemAddress(item))
     if (review.before !== undefined) return
     const versions = (await this.#listBefore()).available.versionsOf(review.address)
@@ -64,8 +63,8 @@ export class ImportReview {
   }
 
   /** Call it before a repository is imported. @throws MirrorError `STORAGE_FAILED` */
-  async beforeRepository(address: RepositoryAddress): Promise<void> {
-    const review = await this.#open(formatRepositoryAddress(address))
+  async beforeRefs(name: string): Promise<void> {
+    const review = await this.#open(name)
     // A damaged copy served nothing, and the import repairs it.
     if (review.before === undefined) await this.#begin(review, [...(await this.#readRefs(review).catch(() => []))])
   }
@@ -94,7 +93,7 @@ export class ImportReview {
     const reports: TransferReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
-      const findings = await (isRepositoryName(review.address)
+      const findings = await (isRepositoryName(review.address) || review.address.includes(' ')
         ? compareRefs(review, await this.#readRefs(review), check)
         : compareVersions(review, available.versionsOf(review.address), check))
       const unchecked = findings.filter(({ kind }) => kind === 'unchecked')
@@ -147,7 +146,13 @@ export class ImportReview {
   }
 
   async #readRefs({ address }: Review): Promise<ReadonlyMap<string, string>> {
-    return (await this.#parts.repositories?.readRefs(parseRepositoryName(address), this.#signal)) ?? new Map()
+    const { repositories, modules, view } = this.#parts
+    if (isRepositoryName(address))
+      return (await repositories?.readRefs(parseRepositoryName(address), this.#signal)) ?? new Map()
+    const id = parseItemName(address)
+    const record = id?.kind === 'module' ? await modules.find(view, id) : undefined
+    const isBranch = record?.state.revision.kind === 'commit' && record.state.revision.moving
+    return new Map(isBranch ? [[record.version, record.state.digest]] : [])
   }
 }
 
@@ -168,11 +173,12 @@ async function compareVersions(
 }
 
 async function compareRefs(
-  { address, before = [] }: Review,
+  { address: name, before = [] }: Review,
   refs: ReadonlyMap<string, string>,
   check: GapCheck,
 ): Promise<Finding[]> {
-  // Without any refs, the repository was purged.
+  const address = addressOf(name)
+  // Without any refs, it was purged.
   const changed = before.filter(([ref, commit]) => refs.size > 0 && refs.get(ref) !== commit)
   const findings: Finding[] = []
   const checked = new Set<string>()

@@ -146,6 +146,22 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
 })
 
 describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
+  test('behind a version of a registry module is named too', async () => {
+    const repository = await gap.stage.publish('floating')
+    gap.stage.origin.publishModule({
+      module: 'acme/floating/aws',
+      version: '1.0.0',
+      location: `${itemOf('floating')}.git`,
+    })
+    await gap.pin('floating', '--module=acme/floating/aws')
+    await gap.carry('floating')
+    await repository.commit({ 'main.tf': requires('anchor') })
+    gap.stage.expire()
+    await gap.run('refresh', 'acme/floating/aws', '1.0.0')
+    expect(await gap.run('export', gap.stage.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
+    expect((await gap.carry('floating')).stdout).toMatch(/1\.0\.0 moved from .*gap: .*acme\/anchor/s)
+  })
+
   test('is named, with what its new commit lacks', async () => {
     const repository = await gap.stage.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
     const carry = async () => {
