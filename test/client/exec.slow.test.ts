@@ -362,7 +362,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
   test('records what was used, also if it was installed before, and that list fills an air-gapped machine', async () => {
     await using laptop = await signedIn()
     const cwd = await laptop.project(EVERYTHING)
-    const used = [`module ${itemOf('keyed')}`, `module ${itemOf('plain')}`, `module ${HOST}/acme/net/aws 1.0.0`, WIDGET]
+    const repositories = ['keyed', 'plain'].flatMap((name) => [
+      `module ${itemOf(name)}`,
+      `module ${itemOf(name)} v1.0.0`,
+    ])
+    const used = [...repositories, `module ${HOST}/acme/net/aws 1.0.0`, WIDGET]
     for (const command of [init, ['sh', '-c', init.join(' ')]]) {
       await laptop.exec(command, { cwd, flags: ['--record', 'used.txt'] })
       expect((await readFile(join(cwd, 'used.txt'), 'utf8')).match(/^[^#\n].*/gm)).toEqual(used)

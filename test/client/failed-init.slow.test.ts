@@ -348,6 +348,92 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
     )
   })
 
+  async function expectOneTrip(mirror: TestMirror, job: Laptop, attempt: () => Promise<Run>, lines: string[]) {
+    expect(await attempt()).toMatchObject({ code: 1 })
+    const { stdout: list } = await operate(mirror, 'wanted')
+    expect(list.split('\n')).toEqual([...lines, ''])
+    await job.write({ 'wanted.txt': list })
+    await transfer(
+      mirror,
+      '--from-file',
+      join(job.home, 'wanted.txt'),
+      '--pin',
+      'wanted',
+      '--platform',
+      CURRENT_PLATFORM,
+    )
+    expect((await operate(mirror, 'wanted')).stdout).toBe('')
+    expect(await attempt()).toMatchObject({ code: 0 })
+  }
+
+  // Only newer versions of Terraform leave no `modules.json` after a failure.
+  test.each(clients.filter(({ product }) => product === 'Terraform').slice(-1))(
+    '$name: one transfer brings whole calls at any depth, and the providers after them',
+    async (client) => {
+      const [old, absent, outer] = [itemOf('trip-old'), itemOf('trip-absent'), 'acme/trip/aws']
+      const growing = await stage.publish('trip-old', {
+        'a/main.tf': moduleCalls({ inner: { source: `${HOST}/${outer}//extra`, version: '~> 2.0' } }),
+      })
+      await stage.publish('trip-absent', { 'a/main.tf': requireProviders({ gadget: '1.0.0' }), 'b/main.tf': '' })
+      publishFiles(stage.origin, outer, '0.1.0', {
+        README: '',
+        'src/main.tf': moduleCalls({ inner: { source: `${absent}.git//a?ref=v1.0.0` } }),
+      })
+      stage.origin.publishModule({ module: outer, version: '1.0.0', location: '/files/acme-trip-aws-0.1.0.zip//src' })
+      publishFiles(stage.origin, outer, '2.0.0', {
+        'main.tf': '',
+        'extra/main.tf': requireProviders({ young: '1.0.0' }),
+      })
+      const mirror = await start({ mode: 'sealed' })
+      await transfer(mirror, old, `${HOST}/${outer}@1.0.0`, '--no-follow-modules', '--pin', 'wanted')
+      await growing.commit({ 'new/main.tf': '' })
+      await using job = await openJob(mirror, {}, client)
+      const cwd = await job.project({
+        ...providers({ widget: '1.0.0' }),
+        'local/main.tf': moduleCalls({ git: { source: `${old}.git//a?ref=v1.0.0` } }),
+        'calls.tf': moduleCalls({
+          local: { source: './local' },
+          outer: { source: `${HOST}/${outer}`, version: '1.0.0' },
+          b: { source: `${absent}.git//b?ref=v1.0.0` },
+          added: { source: `${old}.git//new` },
+        }),
+      })
+      await expectOneTrip(mirror, job, () => job.exec([commandOf(client), 'init'], { cwd }), [
+        `module ${absent}//a v1.0.0`,
+        `module ${absent}//b v1.0.0`,
+        `module ${old}//new`,
+        `module ${HOST}/${outer}//extra ~> 2.0`,
+        `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
+      ])
+    },
+  )
+
+  test.runIf(terragrunt)('one transfer brings the sources of Terragrunt units, and what they have locked', async () => {
+    await stage.publish('units', { 'db/main.tf': requireProviders({ widget: '~> 1.0' }) })
+    publishFiles(stage.origin, 'acme/unit/aws', '1.0.0', {
+      'main.tf': '',
+      'db/main.tf': requireProviders({ gadget: '1.0.0' }),
+    })
+    const mirror = await start({ mode: 'sealed' })
+    await using job = await openJob(mirror)
+    const cwd = await job.project({
+      'a/terragrunt.hcl': `terraform {\n  source = "${itemOf('units')}.git//db"\n}\n`,
+      [`a/${LOCK_FILE}`]: `provider "${WIDGET}" {\n  version = "1.0.0"\n}\n`,
+      'b/terragrunt.hcl': 'terraform {\n  source = "tfr:///acme/unit/aws//db?version=1.0.0"\n}\n',
+    })
+    const env = {
+      PATH: `${dirname(terragrunt ?? '')}:${job.env.PATH}`,
+      TG_TF_PATH: init[0],
+      TG_TF_DEFAULT_REGISTRY_HOST: HOST,
+    }
+    await expectOneTrip(mirror, job, () => job.exec(['terragrunt', 'run', '--all', 'init'], { cwd, env }), [
+      `module ${itemOf('units')}//db`,
+      `module ${HOST}/acme/unit/aws 1.0.0`,
+      `module ${HOST}/acme/unit/aws//db 1.0.0`,
+      `${WIDGET} 1.0.0 ${CURRENT_PLATFORM}`,
+    ])
+  })
+
   test('the wanted list of a sealed mirror brings in what was missing, and is empty afterward', async () => {
     const mirror = await start({ mode: 'sealed' })
     await using job = await openJob(mirror)
@@ -369,7 +455,11 @@ describe.runIf(hasPrograms('terraform', 'git'))('after a failed init', () => {
       expect(await operate(mirror, 'wanted', '--json')).toMatchObject({ code: 0, stdout: '{"items":[]}\n' })
     }
     const plain = `module ${itemOf('plain')}`
-    await roundTrip(roots, [plain, `module ${NET} ~> 2.0`, `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`])
+    await roundTrip(roots, [
+      `${plain} v1.0.0`,
+      `module ${NET} ~> 2.0`,
+      `${HOST}/acme/gadget ~> 1.0 ${CURRENT_PLATFORM}`,
+    ])
 
     // The mirror has the repository now, and rejects none of git's requests.
     await repository.commit({ 'main.tf': '# two' }, { annotated: 'v2.0.0' })

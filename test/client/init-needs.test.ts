@@ -1,4 +1,5 @@
 import { expect, test } from 'vitest'
+import type { SessionSettings } from '../../src/client/exec/session.ts'
 import { Traffic } from '../../src/client/exec/traffic.ts'
 import { parseInitCommand } from '../../src/client/prepare/init-command.ts'
 import { readInitNeeds } from '../../src/client/prepare/init-needs.ts'
@@ -8,9 +9,12 @@ import { directoryWith, type Files } from '../server/in-house/in-house-fixture.t
 
 const MAIN = { 'main.tf': 'terraform {\n  required_providers {\n    aws = { version = "~> 5.0" }\n  }\n}\n' }
 
+const settings = { url: 'http://127.0.0.1:1/', origins: ['registry.terraform.io'] } as unknown as SessionSettings
+const session = { settings, recall: async () => undefined }
+
 async function listNeeds(client: Client, files: Files, ...flags: string[]): Promise<string[]> {
   const init = parseInitCommand(client, [client, `-chdir=${await directoryWith(files)}`, 'init', ...flags], {})
-  const needs = init && (await readInitNeeds(init, {}, new AbortController().signal))
+  const needs = init && (await readInitNeeds(init, { env: {}, session }, new AbortController().signal))
   return needs?.map(({ address, version }) => `${address} ${version}`) ?? []
 }
 
@@ -31,6 +35,29 @@ test('the source of -from-module is needed, although no file names it', async ()
   expect(await listNeeds('terraform', {}, '-from-module=git::https://example.com/acme/net.git?ref=v2')).toEqual([
     'git::https://example.com/acme/net v2',
   ])
+})
+
+const call = (name: string, source: string) => `module "${name}" { source = "${source}" }\n`
+
+test('without modules.json, a module that a test calls is found by its key', async () => {
+  const files = {
+    'tests/a.tftest.hcl': 'run "setup" {\n  module { source = "acme/outer/aws" }\n}\n',
+    '.terraform/modules/test.tests.a.setup/main.tf': call('inner', 'git::https://example.com/inner?ref=v2'),
+  }
+  expect(await listNeeds('terraform', files)).toContain('git::https://example.com/inner v2')
+})
+
+test.each([
+  ['only from the mirror is', '', 1],
+  ['from a filesystem mirror is not', 'provider_installation {\n  filesystem_mirror { path = "/p" }\n}\n', 0],
+])('a provider that comes %s needed along with a missing module', async (_, installation, count) => {
+  const service = `"providers.v1" = "${settings.url}v1/providers/registry.terraform.io/"`
+  const rc = `host "registry.terraform.io" {\n  services = { ${service} }\n}\n${installation}`
+  const directory = await directoryWith({ ...MAIN, 'net.tf': call('net', 'acme/net/aws'), rc })
+  const init = parseInitCommand('terraform', ['terraform', `-chdir=${directory}`, 'init'], {})
+  const env = { TF_CLI_CONFIG_FILE: `${directory}/rc`, XDG_DATA_DIRS: directory }
+  const needs = init && (await readInitNeeds(init, { env, session }, new AbortController().signal))
+  expect(needs?.[0]?.next).toHaveLength(count)
 })
 
 test("the client's search for a name to suggest is not reported as a legacy address", () => {

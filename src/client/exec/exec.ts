@@ -6,6 +6,7 @@ import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-con
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { tfenvRemote } from '../../terraform/protocol/installer-configuration.ts'
 import type { OpenMirror } from '../open-mirror.ts'
+import { rememberModuleLocation } from '../prepare/module-directory.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
 import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
 import { CommandRunner, type Ending, findOnPath } from './child-process.ts'
@@ -72,6 +73,7 @@ export async function execute(
     configVariable: { name, value: own[name] },
   }
   const session = await inTemporaryDirectory(() => Session.create(settings, opened))
+  forwarder.onLocation = (...located) => rememberModuleLocation(session, ...located)
   const tfenv = profile.programs?.includes('terraform') && {
     TFENV_REMOTE: own.TFENV_REMOTE || tfenvRemote(settings.url),
   }

@@ -17,7 +17,7 @@ import {
 } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readBody } from '../http-request.ts'
 import type { Forwarder } from './forwarder.ts'
-import type { Need, Traffic } from './traffic.ts'
+import { mergeNeeds, type Need, type Traffic } from './traffic.ts'
 
 const LIMIT_MS = 5_000
 const AT_ONCE = 6
@@ -44,12 +44,19 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
     return parseJsonObject(await readBody(response, new URL(forwarder.url))) ?? {}
   }
   const limit = new ConcurrencyLimit(AT_ONCE)
-  const needs = traffic.listNeeds()
-  const results = await Promise.allSettled(needs.map((need) => limit.run(() => findCause(need, get))))
-  const causes = needs.flatMap((need, index) => {
-    const result = results[index]
-    return result?.status === 'fulfilled' && result.value !== undefined ? { ...need, cause: result.value } : []
-  })
+  const failures: unknown[] = []
+  const findCauses = async (needs: readonly Need[]) => {
+    const found = needs.map(async (need) => {
+      const cause = await limit.run(() => findCause(need, get)).catch((error: unknown) => void failures.push(error))
+      return cause === undefined ? [] : { ...need, cause }
+    })
+    return (await Promise.all(found)).flat()
+  }
+  const causes = await findCauses(traffic.listNeeds())
+  // A client stops at a missing module, but the transfer that brings the module must bring the providers too.
+  const needsTransfer = ({ cause }: { cause: string }): boolean => cause.includes('(NOT_CACHED, ')
+  const next = mergeNeeds(causes.filter(needsTransfer).flatMap((need) => need.next ?? []))
+  causes.push(...(await findCauses(next)).filter(needsTransfer))
   // A constraint and the version that the client chose for it can have the same cause.
   for (const [first, ...others] of Map.groupBy(causes, ({ cause }) => cause.replace(/, request \S+\)$/, '')).values()) {
     if (first === undefined) continue
@@ -62,19 +69,21 @@ export async function explainFailure(traffic: Traffic, forwarder: Forwarder, int
         : ''
     traffic.explain(address, where === '' ? cause : `${cause}\n  required by ${where}${remedy}`)
   }
-  const failure = results.find((result) => result.status === 'rejected')
-  if (failure === undefined || interrupted.aborted) return
-  const reason = signal.aborted ? `it did not respond within ${LIMIT_MS / 1_000} s` : messageOf(failure.reason)
+  if (failures.length === 0 || interrupted.aborted) return
+  const reason = signal.aborted ? `it did not respond within ${LIMIT_MS / 1_000} s` : messageOf(failures[0])
   traffic.explain('', `could not check whether the mirror has everything that the command needed: ${reason}`)
 }
 
 /** Undefined if the mirror has the item for this caller. */
 async function findCause(
-  { address, version, platform = '', hashes = [] }: Need,
+  { address, version, directory, platform = '', hashes = [] }: Need,
   get: Get,
 ): Promise<string | undefined> {
+  const called = directory ? { directory } : {}
   if (isRepositoryName(address)) {
-    const response = await get(`${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version })}`)
+    const response = await get(
+      `${EXPLAIN_REF_PATH}?${new URLSearchParams({ repository: address, ref: version, ...called })}`,
+    )
     if (response.code !== 'INVALID_ADDRESS') return readCause(response)
     return `the mirror cannot check the ref ${version} of ${address}, because its name has unusual characters. If git did not find that ref on a sealed mirror, ask the mirror's operator to import a newer copy.`
   }
@@ -86,7 +95,7 @@ async function findCause(
     return `no version of ${address} can satisfy all of its constraints: ${version}. The mirror is not the cause.`
 
   const path = encodeURI(address)
-  const query = new URLSearchParams({ version, platform })
+  const query = new URLSearchParams({ version, platform, ...called })
   for (const hash of hashes.length > MAX_HASHES ? [] : hashes) query.append('hash', hash)
   const response = await get(`${EXPLAIN_PATH}${path}?${query}`)
   if (response.code !== 'ROUTE_NOT_FOUND') return readCause(response)

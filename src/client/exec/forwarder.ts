@@ -12,7 +12,7 @@ import type { OpenMirror } from '../open-mirror.ts'
 import type { MirrorResponse } from '../resumed-response.ts'
 import { SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
-import { findRepository, type Traffic } from './traffic.ts'
+import { findLocatedModule, findRepository, type Traffic } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
@@ -28,6 +28,8 @@ export interface Forwarder extends Disposable {
   readonly url: string
   /** A request needs this as its first path segment, or in `SECRET_HEADER`. */
   readonly secret: string
+  /** Gets the location of each registry module before the client does. */
+  onLocation?: (address: string, location: string) => Promise<void>
   /** Sends a request of our own the way that it would send the client's. As `MirrorConnection.request`. */
   request(path: string, request: HttpRequest): Promise<MirrorResponse>
 }
@@ -44,7 +46,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`
-    forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic }).catch((error: Error) => {
+    forward({ base, path, incoming, outgoing }, { mirror, fallback, traffic, forwarder }).catch((error: Error) => {
       // The client left, or has a part of the body that must not look complete.
       if (outgoing.destroyed || outgoing.headersSent) return void outgoing.destroy()
       traffic.reject(path, { message: error.message, status: 502 })
@@ -52,7 +54,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
     })
   })
   await once(server.listen(0, '127.0.0.1'), 'listening')
-  return {
+  const forwarder: Forwarder = {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}/`,
     secret,
     request: (path, request) => fallback.request(path, request),
@@ -61,6 +63,7 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
       fallback[Symbol.dispose]()
     },
   }
+  return forwarder
 }
 
 /** Compares in constant time. */
@@ -75,7 +78,12 @@ async function forward(
     incoming,
     outgoing,
   }: { base: string; path: string; incoming: IncomingMessage; outgoing: ServerResponse },
-  { mirror, fallback, traffic }: { mirror: OpenMirror; fallback: RegistryFallback; traffic: Traffic },
+  {
+    mirror,
+    fallback,
+    traffic,
+    forwarder,
+  }: { mirror: OpenMirror; fallback: RegistryFallback; traffic: Traffic; forwarder: Forwarder },
 ): Promise<void> {
   const { profile, isBuiltIn } = mirror
   const repository = findRepository(path)
@@ -104,6 +112,8 @@ async function forward(
     return void outgoing.writeHead(200, { 'content-type': 'application/json' }).end(metadata)
   }
   if (status < 400) {
+    const module = findLocatedModule(path)
+    if (module) await forwarder.onLocation?.(module, String(response.headers['x-terraform-get'] ?? ''))
     outgoing.writeHead(status, pick(response.headers, RESPONSE_HEADERS))
     return await pipeline(response, outgoing)
   }

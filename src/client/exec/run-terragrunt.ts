@@ -59,8 +59,10 @@ export async function runTerragrunt(
   const variables = registry && (await startTerragruntRegistry({ registry, session, env }, opened))
   const ending = await runner.run(words, { ...env, ...variables })
   // `--source` replaces the source of each unit. A failure to write must not replace the exit code.
-  if (ending !== 0 && source === '')
-    await session.addReport({ needs: units.flatMap(({ refs }) => refs) }).catch(() => undefined)
+  if (ending !== 0 && source === '') {
+    const { reportUnitNeeds } = await import('./terragrunt-needs.ts')
+    await reportUnitNeeds(units, { registry, session, env }).catch(() => undefined)
+  }
   return ending
 }
 

@@ -3,23 +3,22 @@ import { readdir } from 'node:fs/promises'
 import { dirname, join, resolve } from 'node:path'
 import { attempt } from '../../base/errors.ts'
 import { kindOfFile } from '../../terraform/hcl/file-names.ts'
-import { type Needs, startReading } from '../../terraform/hcl/needs.ts'
+import { type Needs, type RemoteCall, startReading } from '../../terraform/hcl/needs.ts'
 import { readRoot } from '../../terraform/hcl/root-needs.ts'
 import { SourceTree } from '../../terraform/hcl/source-tree.ts'
 import type { Client } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
-import { findRepositoryCall, formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { readText } from '../prepare/declared-providers.ts'
-import type { Need } from './traffic.ts'
 
 const MAX_DIRECTORIES = 20_000
 /** Marks the calls that come from `tfr:///` sources. */
-const NO_HOST = 'tfr.invalid' as Hostname
+export const NO_HOST = 'tfr.invalid' as Hostname
 
 /** What the files of a unit or stack say, as far as they can be read without running anything. */
 export interface TerragruntUnit {
-  /** The refs of its git sources. Terragrunt downloads its own source without `init`. */
-  readonly refs: readonly Need[]
+  readonly directory: string
+  /** Its remote sources, each with its `FILE:LINE`. Terragrunt downloads its own source without `init`. */
+  readonly calls: readonly (Pick<RemoteCall, 'source' | 'version'> & { readonly place: string })[]
   /** By `terraform_binary`. Empty without that setting, and both if its value is unknown. */
   readonly clients: readonly Client[]
   /** It has a `tfr:///` source. */
@@ -64,7 +63,8 @@ export async function readTerragruntUnits(
       usesDefaultRegistry: callsDefaultRegistry(reading.needs),
       hosts: reading.needs.problems.flatMap(({ directHost }) => directHost ?? []),
       readsDefaultRegistry,
-      refs: listRefs(reading.needs, directory),
+      directory: join(directory, path),
+      calls: listCalls(reading.needs, directory),
       hasModuleFiles: entries.some(({ name }) => kindOfFile(name) === 'module'),
     })
   }
@@ -79,13 +79,13 @@ function callsDefaultRegistry({ calls, separate }: Needs): boolean {
   return calls.some(({ source }) => source.startsWith(`${NO_HOST}/`)) || separate.some(callsDefaultRegistry)
 }
 
-function listRefs({ calls, separate }: Needs, directory: string): Need[] {
-  const own = calls.flatMap(({ source, file, line }) => {
-    const { address, ref = '' } = findRepositoryCall(source) ?? {}
-    if (address === undefined || ref === '') return []
-    return { address: formatRepositoryAddress(address), version: ref, places: [`${join(directory, file)}:${line}`] }
-  })
-  return [...own, ...separate.flatMap((needs) => listRefs(needs, directory))]
+function listCalls({ calls, separate }: Needs, directory: string): TerragruntUnit['calls'] {
+  const own = calls.map(({ source, version, file, line }) => ({
+    source,
+    version,
+    place: `${join(directory, file)}:${line}`,
+  }))
+  return [...own, ...separate.flatMap((needs) => listCalls(needs, directory))]
 }
 
 function findWorkTree(directory: string): string | undefined {

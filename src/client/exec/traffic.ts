@@ -27,6 +27,10 @@ export interface Need {
   /** A version, a constraint or a git ref. Empty for any release. */
   readonly version: string
   readonly platform?: string
+  /** The called directory of a module or repository. */
+  readonly directory?: string
+  /** The providers that the client would have requested from the mirror after this module. */
+  readonly next?: readonly Need[]
   /** The hashes in the lock file, if they may all be for other platforms. */
   readonly hashes?: readonly string[]
   /** Where the version is required, as `FILE:LINE`. */
@@ -160,17 +164,18 @@ export class Traffic {
    * not requested its providers, or has not got as far as their archives.
    */
   listNeeds(): Need[] {
+    const missing = new Set([...this.#rejections.values()].flatMap(({ status, name }) => (status === 404 ? name : [])))
     const reported = this.#needs
       // The mirror must not learn of a repository that git fetched from its host.
       .filter(({ address }) =>
-        isRepositoryName(address) ? this.#served.has(`module ${address}`) : this.#requested.has(nameOf(address)),
+        isRepositoryName(address)
+          ? this.#served.has(`module ${address}`) || missing.has(nameOf(address))
+          : this.#requested.has(nameOf(address)),
       )
       .map((need) =>
         this.#used.has(`${need.address} ${need.version} ${need.platform}`) ? need : { ...need, hashes: [] },
       )
-    const keyOf = ({ address, version, platform = '', hashes = [] }: Need) =>
-      `${nameOf(address)} ${version} ${platform} ${hashes}`
-    return [...new Map([...this.#misses, ...reported].map((need) => [keyOf(need), need])).values()]
+    return mergeNeeds([...this.#misses, ...reported])
   }
 
   listExplanations(): string[] {
@@ -200,6 +205,21 @@ export class Traffic {
       .join('. ')
       .replaceAll(/\s+/g, ' ')
   }
+}
+
+/** Each need once. */
+export function mergeNeeds(needs: readonly Need[]): Need[] {
+  const keyOf = ({ address, version, directory = '', platform = '', hashes = [] }: Need) =>
+    `${nameOf(address)} ${version} ${directory} ${platform} ${hashes}`
+  return [...Map.groupBy(needs, keyOf).values()].flatMap((same) =>
+    same.slice(-1).map((need) => ({ ...need, next: same.flatMap(({ next = [] }) => next) })),
+  )
+}
+
+/** The module whose location a path requests; undefined for every other path. */
+export function findLocatedModule(path: string): string | undefined {
+  const [, address] = MODULE_LOCATION.exec(path) ?? []
+  return address && decodePath(address)
 }
 
 /** The repository of git's first request; undefined for every other path. */
@@ -232,7 +252,7 @@ function findProgramItem(path: string): string | undefined {
 
 /** The address in a line for `warm --from-file`. */
 function nameOf(item: string): string {
-  return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?| .*/g, '')).toLowerCase()
+  return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?|(?: |\/\/).*/g, '')).toLowerCase()
 }
 
 function list(label: string, texts: readonly string[]): string[] {

@@ -1,9 +1,12 @@
+import { existsSync } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { join, relative, resolve, sep } from 'node:path'
 import { attempt } from '../../base/errors.ts'
 import { readRootModule } from '../../terraform/hcl/module-needs.ts'
 import { type Needs, type Place, type RemoteCall, startReading } from '../../terraform/hcl/needs.ts'
-import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
+import { clientOfRegistry, DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { parseFullAddress } from '../../terraform/protocol/item-address.ts'
 import { formatModuleAddress } from '../../terraform/protocol/module-address.ts'
 import { parseModuleSource, parseRegistrySource } from '../../terraform/protocol/module-source.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
@@ -15,29 +18,40 @@ import {
   parseVersionConstraint,
   satisfies,
 } from '../../terraform/protocol/versions/version-constraint.ts'
+import { DEFAULT_REF } from '../../terraform/protocol/warm-source.ts'
+import type { Session } from '../exec/session.ts'
 import type { Need } from '../exec/traffic.ts'
 import { openSourceTree } from './declared-providers.ts'
 import type { InitCommand } from './init-command.ts'
 import { type InstalledModule, listInstalledModules } from './installed-items.ts'
 import { type InstalledProvider, listInstalledProviders } from './installed-providers.ts'
+import { findUnrecordedModule } from './module-directory.ts'
 import { PLATFORM } from './prepare-provider.ts'
+import { ProviderSources } from './provider-sources.ts'
 
 const READ_LIMIT_MS = 2_000
 const MAX_NAMED_PLACES = 3
+
+interface NeedParts {
+  /** Its `TF_CLI_CONFIG_FILE` names the redirected configuration. */
+  readonly env: NodeJS.ProcessEnv
+  readonly session: Pick<Session, 'recall' | 'settings'>
+}
 
 /**
  * What an `init` that has just failed needed: the providers of the root and of all installed modules, and the
  * modules that it still had to choose.
  * @throws the reason of the signal, or a timeout
  */
-export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, signal: AbortSignal): Promise<Need[]> {
-  const { client, directory } = init
+export async function readInitNeeds(init: InitCommand, parts: NeedParts, signal: AbortSignal): Promise<Need[]> {
+  const { client, directory, dataDirectory } = init
+  const { env, session } = parts
   const registry = DEFAULT_REGISTRIES[client]
   // OpenTofu computes sources and versions from variables, which may also be on the command line.
   const args = [env.TF_CLI_ARGS_init ?? '', ...init.words.slice(1).map((word) => JSON.stringify(word))].join(' ')
   const tree = openSourceTree(directory, { ...env, TF_CLI_ARGS_init: args })
   const limit = AbortSignal.any([signal, AbortSignal.timeout(READ_LIMIT_MS)])
-  const reading = startReading({ client, defaultOrigin: registry, signal: limit })
+  const reading = startReading({ client, defaultOrigin: registry, signal: limit, key: '' })
   await readRootModule({ tree, path: '' }, reading)
 
   const installed = await listInstalledModules(init.dataDirectory)
@@ -45,32 +59,63 @@ export async function readInitNeeds(init: InitCommand, env: NodeJS.ProcessEnv, s
   const modules: Need[] = copied ? [copied] : []
   // Following a call appends the calls of its module.
   for (const call of reading.needs.calls) {
-    const { Dir } = installed.find((module) => isInstalledFor(call, module, registry)) ?? {}
-    if (Dir !== undefined)
-      await call.follow({ tree, path: relative(directory, resolve(directory, Dir)).replaceAll(sep, '/') }, reading)
-    const module = Dir === undefined || init.isUpgrade ? findModule(call, registry) : undefined
-    if (module !== undefined) modules.push({ ...module, ...placesOf([call]) })
+    const module = findModule(call, registry)
+    const recorded = installed.find((each) => isInstalledFor(call, each, registry))?.Dir
+    const found = (await findUnrecordedModule(call, { address: module?.address, dataDirectory, session })) ?? recorded
+    if (found !== undefined) {
+      const path = relative(directory, resolve(directory, found)).replaceAll(sep, '/')
+      await call.follow({ tree, path }, { ...reading, key: call.key })
+    }
+    // An outdated `modules.json` may name what is gone.
+    const isInstalled = recorded !== undefined && !init.isUpgrade && existsSync(resolve(directory, recorded))
+    if (module !== undefined && !isInstalled) modules.push({ ...module, ...placesOf([call]) })
   }
   // The client may have got these elsewhere, such as from a filesystem mirror. A hash is checked only after unpacking.
   const present = init.isUpgrade ? [] : await listInstalledProviders(init.dataDirectory)
   const providers = (init.installsProviders ? listProviders(reading.needs) : []).filter(
     (need) => need.hashes?.length || !present.some((each) => fulfills(each, need)),
   )
-  return [...modules, ...providers].map((need) => ({
-    ...need,
-    places: need.places?.map((place) => join(directory, place)) ?? [],
-  }))
+  const locate = (need: Need): Need => ({ ...need, places: need.places?.map((place) => join(directory, place)) ?? [] })
+  const required = reading.needs.providers.map(({ source }) => formatProviderAddress(source))
+  // A client ignores what the other client has locked.
+  const own = providers.filter(
+    ({ address }) =>
+      required.includes(address) || (clientOfRegistry(parseFullAddress(address).address.hostname) ?? client) === client,
+  )
+  const next = modules.length === 0 ? [] : await keepMirrored(own.map(locate), init, parts)
+  return [...modules.map((need) => ({ ...need, next })), ...providers].map(locate)
 }
 
-/** Undefined unless it is a registry module, or a ref of a repository. */
-function findModule(
+/** Of providers that a client has not requested yet, those that it can get only from the mirror. */
+export async function keepMirrored(
+  providers: readonly Need[],
+  init: InitCommand,
+  { env, session }: NeedParts,
+): Promise<Need[]> {
+  const text = await readFile(env.TF_CLI_CONFIG_FILE ?? '', 'utf8').catch(() => '')
+  const sources = new ProviderSources(init, text, session.settings)
+  return providers.flatMap((need) => {
+    const { kind, address } = parseFullAddress(need.address)
+    return kind === 'provider' && sources.needsMirror(address, env) ? { ...need, hashes: [] } : []
+  })
+}
+
+/** Undefined unless it is a registry module or a repository. */
+export function findModule(
   { source, version = '' }: Pick<RemoteCall, 'source' | 'version'>,
   registry: Hostname,
 ): Need | undefined {
-  const parsed = parseRegistrySource(source, registry)
-  if (parsed?.kind === 'registry') return { address: formatModuleAddress(parsed.address), version }
-  const { address, ref = '' } = findRepositoryCall(source) ?? {}
-  return address && ref !== '' ? { address: formatRepositoryAddress(address), version: ref } : undefined
+  const parsed = attempt(() => parseRegistrySource(source, registry))
+  if (parsed?.kind === 'registry')
+    return { address: formatModuleAddress(parsed.address), version, directory: parsed.subfolder }
+  const call = findRepositoryCall(source)
+  return (
+    call && {
+      address: formatRepositoryAddress(call.address),
+      version: call.ref ?? DEFAULT_REF,
+      directory: call.subfolder,
+    }
+  )
 }
 
 function isInstalledFor(call: RemoteCall, { Source, Version = '' }: InstalledModule, registry: Hostname): boolean {

@@ -9,9 +9,13 @@ import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import { findRepositoryCall, formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
+import { formatModuleLine } from '../../terraform/protocol/warm-source.ts'
 import type { InitCommand } from './init-command.ts'
 import { listInstalledProviders } from './installed-providers.ts'
 import { openLockFile } from './lock-entries.ts'
+
+/** Such as that of a pull request, which `warm` does not fetch. */
+const UNLISTED_REF = /^refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/\d/
 
 const ModuleManifest = z.object({
   Modules: z.array(
@@ -38,9 +42,11 @@ export async function listInstalledItems(
   const modules = (await listInstalledModules(dataDirectory)).flatMap(({ Source: source, Version: version }) => {
     if (version)
       return isServed(source.replace(/\/.*/, '')) ? [`module ${source.replace(/\/\/.*/, '')} ${version}`] : []
-    const { address } = findRepositoryCall(source) ?? {}
+    const { address, ref, subfolder } = findRepositoryCall(source) ?? {}
     const isIncluded = address !== undefined && matchesRepository(profile.git[address.host]?.include ?? [], address)
-    return isIncluded ? [`module ${formatRepositoryAddress(address)}`] : []
+    if (!isIncluded) return []
+    const name = formatRepositoryAddress(address)
+    return [`module ${name}`, ...(UNLISTED_REF.test(ref ?? '') ? [] : [formatModuleLine(name, subfolder, ref)])]
   })
   return [...providers, ...modules]
 }

@@ -29,10 +29,20 @@ export class ProviderSources {
 
   /** Why one more filesystem mirror could change the result of this `init`; undefined if it cannot. */
   findObstacle(env: NodeJS.ProcessEnv): string | undefined {
-    const { pluginCache, installations, faults } = this.#settings
+    const { pluginCache } = this.#settings
     if (!this.#init.isOrdinary) return 'init has an option that may change where providers come from'
     if (this.#init.isDataDirectoryAmbiguous) return 'TF_DATA_DIR starts with ".." below a symbolic link'
     if (pluginCache?.text || withoutAutomaticCache(env).TF_PLUGIN_CACHE_DIR) return 'a plugin cache directory is set'
+    return this.#findOverride(env)
+  }
+
+  /** Whether the client can get this provider only through the forwarder. */
+  needsMirror(address: ProviderAddress, env: NodeJS.ProcessEnv): boolean {
+    return this.#init.isOrdinary && !this.findOtherSource(address) && !this.#findOverride(env)
+  }
+
+  #findOverride(env: NodeJS.ProcessEnv): string | undefined {
+    const { installations, faults } = this.#settings
     if (faults.length > 0 || installations.length > 1) return 'the CLI configuration has errors'
     if (installations.some(({ overrides }) => overrides.size > 0)) return 'the CLI configuration has dev_overrides'
     // A provider_installation block turns these off.

@@ -83,7 +83,7 @@ export async function runInit(
 
 async function reportNeeds(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
   const { readInitNeeds } = await import('./init-needs.ts')
-  await session.addReport({ needs: await readInitNeeds(init, env, runner.interrupted) })
+  await session.addReport({ needs: await readInitNeeds(init, { env, session }, runner.interrupted) })
 }
 
 /** The client may reinstall a version that it can choose and that was not prepared. */

@@ -13,6 +13,7 @@ import type { Providers } from '../mirror/providers/providers.ts'
 import type { Repositories } from '../mirror/repositories/repositories.ts'
 import type { Sources } from '../mirror/upstreams.ts'
 import type { View } from '../mirror/view.ts'
+import type { RepositoryFiles } from '../operations/wanted/lacks-directory.ts'
 import { baseUrlOf } from './requests/base-url.ts'
 import { exchangeOf, type HttpEnv } from './requests/exchange.ts'
 import type { HotDocuments } from './responses/hot-documents.ts'
@@ -48,6 +49,7 @@ export interface PublicAppParts extends SignInRouteParts, InstallerRouteParts, P
   readonly originOf: (incoming: IncomingMessage) => Hostname
   /** Undefined unless git repositories are served. */
   readonly repositories?: Repositories | undefined
+  readonly repositoryFiles?: RepositoryFiles | undefined
 }
 
 /** Everything that the public listener serves. */

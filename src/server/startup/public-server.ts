@@ -49,6 +49,7 @@ export async function openPublicServer(mirror: Mirror, options: PublicServerOpti
   }
   const app = createPublicApp({
     repositories: git?.repositories,
+    repositoryFiles: git?.operations,
     ...page,
     installer: () => (config.installer.enabled ? mirror.installer() : undefined),
     providers,

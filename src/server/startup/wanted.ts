@@ -1,6 +1,7 @@
 import { isMirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { parseRepositoryName } from '../../terraform/protocol/repository-address.ts'
+import { lacksDirectory } from '../operations/wanted/lacks-directory.ts'
 import { WantedRecord } from '../operations/wanted/want.ts'
 import { Wanted, type WantedStore } from '../operations/wanted/wanted.ts'
 import type { RecordStore } from '../store/record-store.ts'
@@ -27,9 +28,15 @@ export function openWanted({
       const { items, copies } = await listContents(signal)
       return [...items, ...copies].map(({ name }) => name)
     },
-    async hasRef(name, ref, signal) {
-      const finding = git?.repositories.hasRef(view, parseRepositoryName(name), ref, signal)
-      return (await finding?.catch((error: unknown) => (isGone(error) ? false : Promise.reject(error)))) === true
+    async hasCall(name, { version: ref, directory }, signal) {
+      const address = parseRepositoryName(name)
+      try {
+        if (!(await git?.repositories.hasRef(view, address, ref, signal))) return false
+        return !(await lacksDirectory(git?.operations, { address, ref, directory }, signal))
+      } catch (error) {
+        if (isGone(error)) return false
+        throw error
+      }
     },
     isInHouse: (address) => inHouse.find(address.slice(0, address.indexOf('/')) as Hostname) !== undefined,
     clientView: () => access.views.get(undefined),
@@ -39,9 +46,9 @@ export function openWanted({
   })
 }
 
-/** A repository can be purged after it was listed. */
+/** A repository can be purged or replaced after it was listed. */
 function isGone(error: unknown): boolean {
-  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
+  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND', 'VERSION_NOT_FOUND')
 }
 
 function storeIn(records: RecordStore): WantedStore {

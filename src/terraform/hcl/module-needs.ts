@@ -97,11 +97,12 @@ export async function readRootModule(
   // A directory that only tests call stays a root: it is often an example.
   const testing = { ...reading, optional: true, needs: { ...reading.needs, called: new Set<string>() } }
   for (const { file, body } of tests) {
+    const ofFile = below(testing, `test.${file.replace(/\.\w+\.\w+$/, '').replaceAll('/', '.')}`)
     for (const run of blocksOf(body, 'run')) {
       const values = [...blocksOf(body, 'variables'), ...blocksOf(run.body, 'variables')]
       for (const { body: call, line } of blocksOf(run.body, 'module')) {
         const attributes = new Map([...values.flatMap((each) => [...each.body.attributes]), ...call.attributes])
-        await readCall({ name: run.labels[0] ?? '', attributes, file, line }, { directory, scope, root: path }, testing)
+        await readCall({ name: run.labels[0] ?? '', attributes, file, line }, { directory, scope, root: path }, ofFile)
       }
     }
   }
@@ -190,7 +191,7 @@ export async function readCall(
   const asModule: Follow = (called, inner, how) => readModule(called, inner, { ...how, inputs })
   await followCall(
     { from: directory, source, version: version || undefined, origin },
-    reading,
+    below(reading, name),
     follow ?? asModule,
     caller,
   )
@@ -208,6 +209,7 @@ export async function followCall(
   const addRemote = (remote: string) =>
     void needs.calls.push({
       ...origin,
+      ...(reading.key && { key: reading.key }),
       source: remote,
       version,
       follow: async (to, inner) => void (await follow(to, inner, {})),
@@ -227,6 +229,10 @@ export async function followCall(
   // Terragrunt files and Stacks may be best effort, but that does not extend to the local modules that they name.
   const optional = kindOfFile(posix.basename(origin.file)) === 'module' ? origin.optional : reading.optional
   await follow({ tree, path }, { ...reading, optional }, { root, chain: [...chain, path] })
+}
+
+function below(reading: Reading, name: string): Reading {
+  return reading.key === undefined ? reading : { ...reading, key: reading.key ? `${reading.key}.${name}` : name }
 }
 
 async function readConfigured(

@@ -47,6 +47,8 @@ export interface RemoteCall extends Origin {
   /** As in a module block, evaluated. */
   readonly source: string
   readonly version: string | undefined
+  /** The names of the module blocks that lead here, joined by dots, as in `modules.json`. Only if the reading has a `key`. */
+  readonly key?: string
   /** Reads the called directory of the fetched package, with the arguments of this call. */
   follow(directory: Directory, reading: Reading): Promise<void>
 }
@@ -80,6 +82,8 @@ export interface Reading {
   readonly optional: boolean
   /** As in `Origin`, for everything that this root needs. */
   readonly isExtra?: boolean
+  /** The key of the module that is being read, which is empty for the root. Set it to get the keys of calls. */
+  readonly key?: string | undefined
   /** Counts the directories read for this root. Modules that call each other many times multiply. */
   readonly visits: { count: number }
   readonly signal?: AbortSignal | undefined

@@ -134,7 +134,7 @@ describe('access', () => {
       expect(html.match(/method="post" action="[^"]*"/g)).toEqual(['method="post" action="sign-out"'])
       expect(text).not.toMatch(/Purge|Refresh|Warm the cache/)
     }
-    for (const action of ['purge', 'pin', 'unpin', 'refresh', 'verify', 'warm', 'warm-preview', 'cancel'])
+    for (const action of ['purge', 'pin', 'unpin', 'refresh', 'verify', 'warm', 'warm-preview', 'cancel', 'dismiss'])
       expect((await reader.post(action, { q: 'acme/widget', text: 'acme/widget' })).status, action).toBe(403)
   })
 

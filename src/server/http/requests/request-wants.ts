@@ -14,7 +14,7 @@ export function withWants(history: RequestHistory, wanted: Wanted, sources: Sour
       history.ended(exchange, ending)
       const { error, fields, caller, client = '' } = exchange
       if (!isMirrorError(error) || error.cause instanceof HiddenByPolicy || caller === undefined) return
-      const { provider, module, program, repository, constraint, version, platform } = fields
+      const { provider, module, program, repository, constraint, version, platform, directory } = fields
       const name = provider ?? module ?? program ?? repository
       if (name === undefined || ending.incoming.headers[PROBE_HEADER.toLowerCase()] !== undefined) return
       const isRejected = error.code === 'NOT_CACHED' && sources.isSealed(name.slice(0, name.indexOf('/')))
@@ -24,6 +24,7 @@ export function withWants(history: RequestHistory, wanted: Wanted, sources: Sour
         address: repository === undefined ? name : `git::https://${name}`,
         version: constraint ?? version,
         platform,
+        directory,
         caller: fields.caller ?? client,
         project: nameOf(fields),
       })

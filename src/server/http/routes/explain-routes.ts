@@ -9,6 +9,7 @@ import {
   parseRepositoryName,
 } from '../../../terraform/protocol/repository-address.ts'
 import { findExactVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { findListableDirectory } from '../../../terraform/protocol/warm-source.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
 import { checkNeed, checkRef, type NeedParts } from '../../operations/wanted/check-need.ts'
 import { LATEST, parseWantedVersion } from '../../operations/warm/wanted-version.ts'
@@ -32,6 +33,7 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     const platform = item.kind === 'provider' && query.platform ? parsePlatform(query.platform) : undefined
     Object.assign(fields, { [item.kind]: formatItemAddress(item), constraint: text })
     if (platform !== undefined) fields.platform = formatPlatform(platform)
+    if (item.kind === 'module') noteDirectory(fields, query.directory)
     const need = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
     const version = await checkNeed(view, need, callOf(context, parts.instanceId), parts).catch((error: unknown) => {
       // Only now, because a successful request with a version would count as a fetch.
@@ -50,8 +52,16 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     if (!PLAIN_REF.test(ref) || findRepositoryCall(`${formatRepositoryAddress(address)}?ref=${ref}`)?.ref !== ref)
       throw inputError('INVALID_ADDRESS', 'a git ref', ref, 'expected a tag, a branch or a commit')
     Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: ref })
-    await checkRef(viewOf(context), { address, ref }, context.req.raw.signal, parts)
+    const directory = noteDirectory(fields, context.req.query('directory'))
+    await checkRef(viewOf(context), { address, ref, directory }, context.req.raw.signal, parts)
     return sendDocument(context, { value: {}, outcome: 'hit' })
   })
   return routes
+}
+
+/** A module whose directory has an unusual name is still wanted, without the directory. */
+function noteDirectory(fields: Record<string, string>, text: string | undefined): string | undefined {
+  const directory = findListableDirectory(text)
+  if (directory !== undefined) fields.directory = directory
+  return directory
 }

@@ -10,7 +10,7 @@ import {
 } from '../../../terraform/protocol/item-address.ts'
 import { nameNearestVersions } from '../../../terraform/protocol/missing-version.ts'
 import { formatPlatform, type Platform } from '../../../terraform/protocol/platform.ts'
-import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { isPrerelease, type Version } from '../../../terraform/protocol/versions/version.ts'
 import {
   formatVersionConstraint,
@@ -19,6 +19,7 @@ import {
   satisfies,
   type VersionConstraint,
 } from '../../../terraform/protocol/versions/version-constraint.ts'
+import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { PackageId } from '../../cache/item-name.ts'
 import type { CacheResult, Call } from '../../mirror/call.ts'
 import type { Modules } from '../../mirror/modules/modules.ts'
@@ -28,6 +29,7 @@ import type { Sources } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
 import { HiddenByPolicy, isWaitingNotice, nameOf, notFound, waitingNotice } from '../../mirror/visibility/absence.ts'
 import { isEnforced, type Objection } from '../../policy/policy.ts'
+import { type GitCall, lacksDirectory, type RepositoryFiles } from './lacks-directory.ts'
 
 /** Unlike the reason of an objection, these name no pattern and no key. */
 const CAUSES: Partial<Record<Objection['rule'], string>> = {
@@ -56,6 +58,7 @@ export interface NeedParts {
   readonly providers: Providers
   readonly modules: Modules
   readonly repositories?: Repositories | undefined
+  readonly repositoryFiles?: RepositoryFiles | undefined
   readonly sources: Sources
 }
 
@@ -100,15 +103,16 @@ export async function checkNeed(view: View, need: Need, call: Call, parts: NeedP
 }
 
 /**
- * Git itself reports a missing ref, but not that a sealed mirror's copy may be too old for it.
+ * The client itself reports a missing ref or directory, but not that a sealed mirror's copy may be too old for it.
  * @throws MirrorError `NOT_CACHED`; as `Repositories.find`
  */
 export async function checkRef(
   view: View,
-  { address: requested, ref }: { address: RepositoryAddress; ref: string },
+  call: GitCall,
   signal: AbortSignal,
-  { repositories, sources }: NeedParts,
+  { repositories, repositoryFiles, sources }: NeedParts,
 ): Promise<void> {
+  const { address: requested, ref, directory } = call
   if (repositories === undefined || !sources.isSealed(requested.host)) return
   const item = formatRepositoryAddress(requested)
   const isThere = await repositories
@@ -116,8 +120,11 @@ export async function checkRef(
     .catch((error: unknown) => {
       throw isMirrorError(error) ? withAdvice(error, item, view) : error
     })
-  if (isThere) return
-  const message = `the copy of ${item} on this sealed mirror has no ref ${ref}. Ask the mirror's operator to import a newer copy.`
+  if (isThere && !(await lacksDirectory(repositoryFiles, call, signal))) return
+  const missing = isThere
+    ? `directory ${directory} in ${ref === DEFAULT_REF ? 'its default branch' : ref}`
+    : `ref ${ref}`
+  const message = `the copy of ${item} on this sealed mirror has no ${missing}. Ask the mirror's operator to import a newer copy.`
   throw new MirrorError('NOT_CACHED', message, { item })
 }
 

@@ -29,7 +29,8 @@ export interface WantedParts {
   readonly store: WantedStore
   /** The names of all cached items and repositories; in a fleet, of the bucket. */
   readonly listCached: (signal: AbortSignal) => Promise<Iterable<string>>
-  readonly hasRef: (repository: string, ref: string, signal: AbortSignal) => Promise<boolean>
+  /** Whether a cached repository has the ref and the directory of an entry. */
+  readonly hasCall: (repository: string, want: Want, signal: AbortSignal) => Promise<boolean>
   readonly isInHouse: (address: string) => boolean
   /** What the global policy allows now. */
   readonly clientView: () => View | undefined
@@ -136,17 +137,18 @@ export class Wanted {
 
   /** Resolves to their keys. */
   async #findArrived(wants: readonly Want[], signal: AbortSignal): Promise<Set<string>> {
-    const { listCached, hasRef } = this.#parts
+    const { listCached, hasCall } = this.#parts
     const cached = Map.groupBy(await listCached(signal), (name) => addressKey(addressOf(name)))
     const arrived = new Set<string>()
-    for (const want of wants) {
-      const { address, version } = want
+    for (const same of Map.groupBy(wants, formatWant).values()) {
+      const [want] = same as [Want]
+      const { address } = want
       const names = cached.get(addressKey(address))
       if (names === undefined) continue
       const isThere = isRepositoryName(address)
-        ? want.isVague || (await hasRef(names[0] ?? address, version, signal))
+        ? want.isVague || (await hasCall(names[0] ?? address, want, signal))
         : hasVersion(want, names)
-      if (isThere) arrived.add(keyOf(want))
+      if (isThere) for (const each of same) arrived.add(keyOf(each))
     }
     return arrived
   }

@@ -31,7 +31,7 @@ import { cancelJob, jobPage, jobsPage } from './job-pages.ts'
 import { overviewPage } from './overview-page.ts'
 import { searchPage } from './search-page.ts'
 import { usagePage } from './usage-page.ts'
-import { wantedPage } from './wanted-page.ts'
+import { dismissWanted, wantedPage } from './wanted-page.ts'
 import { warmAction } from './warm-form.ts'
 
 const MAX_SIGN_IN_BYTES = 8_192
@@ -46,7 +46,12 @@ const PAGES: Readonly<Record<string, (visit: ConsoleVisit) => Promise<ConsolePag
   jobs: jobsPage,
   job: jobPage,
 }
-const ACTIONS: Readonly<Record<string, Action>> = { ...ITEM_ACTIONS, warm: warmAction, cancel: cancelJob }
+const ACTIONS: Readonly<Record<string, Action>> = {
+  ...ITEM_ACTIONS,
+  warm: warmAction,
+  cancel: cancelJob,
+  dismiss: dismissWanted,
+}
 
 export interface ConsoleParts extends ConsoleSignInParts {
   readonly operations: Operations

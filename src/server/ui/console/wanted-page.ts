@@ -1,8 +1,9 @@
 import { html } from 'hono/html'
-import { codeBlock } from '../code-block.ts'
+import { codeBlock, type Markup } from '../code-block.ts'
 import { breakable, emptyState, heading, pageOf, pager, table } from '../elements.ts'
 import { formatCount, formatMoment } from '../format.ts'
-import { type ConsolePage, type ConsoleVisit, orNotice } from './console-visit.ts'
+import type { Action } from './action.ts'
+import { type ConsolePage, type ConsoleVisit, mayChange, orNotice, postForm } from './console-visit.ts'
 
 const MAX_NAMED_CALLERS = 3
 const COMMANDS = `terramirror wanted > wanted.txt                       # at this mirror
@@ -25,11 +26,30 @@ export async function wantedPage(visit: ConsoleVisit): Promise<ConsolePage> {
       { title: 'Item', cell: ({ line }) => breakable(line) },
       { title: 'Needed by', cell: ({ callers }) => nameCallers(callers) },
       { title: 'Last', style: 'short', cell: ({ lastRequestedAt }) => formatMoment(lastRequestedAt, now) },
+      mayChange(visit) && { title: 'Action', style: 'short', cell: ({ line }) => dismissButton(visit, line) },
     ])}${pager(url, formatCount(items.length, 'item'), page)}
 ${codeBlock({ caption: 'Bring these items into an air-gapped network', code: COMMANDS })}`
   })
   const lead = 'What callers needed and this mirror does not have. An entry disappears when its item arrives.'
   return { title: 'Wanted', tab: 'Wanted', main: html`${heading('Wanted', lead)}${list}` }
+}
+
+/** What is still needed returns with its next request, so there is nothing to confirm. */
+export const dismissWanted: Action = {
+  auditName: 'clearWanted',
+  async run({ operations }, form, change) {
+    change.target = 'wanted'
+    await operations.wanted.clear(form.getAll('line'))
+    return 'wanted'
+  },
+}
+
+function dismissButton(visit: ConsoleVisit, line: string): Markup {
+  return postForm(
+    visit,
+    'dismiss',
+    html`<button name="line" value="${line}" aria-label="Dismiss ${line}">Dismiss</button>`,
+  )
 }
 
 function nameCallers(callers: readonly string[]): string {

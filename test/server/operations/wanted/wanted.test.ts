@@ -3,13 +3,14 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import type { WantedItem } from '../../../../src/admin-api/wanted.ts'
 import { parseWarmList } from '../../../../src/terraform/protocol/warm-source.ts'
-import { askAdmin } from '../../../fixtures/admin-client.ts'
+import { askAdmin, readToken } from '../../../fixtures/admin-client.ts'
 import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { startOrigin, type TestOrigin } from '../../../fixtures/origin/origin.ts'
 import { createOriginKey } from '../../../fixtures/origin/origin-key.ts'
 import { publishFiles } from '../../../fixtures/origin/sample-modules.ts'
 import { HOST } from '../../access/two-teams.ts'
 import { operate } from '../../in-house/in-house-fixture.ts'
+import { signIn } from '../../ui/console-client.ts'
 
 const WIDGET = `${HOST}/acme/widget`
 const POLICY = {
@@ -149,6 +150,29 @@ test('a typo stays until the list is cleared', async () => {
   await mirror.index('acme/widgett')
   expect(await operate(mirror, 'wanted', '--clear')).toBe(`0 ${WIDGET}t latest\n`)
   expect(await listLines(mirror)).toEqual([])
+})
+
+test('the command and the console dismiss single entries', async () => {
+  await using mirror = await start({ mode: 'sealed' })
+  for (const directory of ['a', 'b', 'c'])
+    await mirror.ask(`/v1/client/explain/${HOST}/acme/net/aws?version=>1&directory=${directory}`)
+  const [a = '', b = '', c = ''] = await listLines(mirror)
+  expect(await operate(mirror, 'wanted', '--dismiss', c, '--dismiss', 'net')).toMatch(
+    /^1 .*"net" is not on the wanted list/,
+  )
+  expect(await operate(mirror, 'wanted', '--dismiss', a)).toBe(`0 ${a}\n`)
+  const { open, post } = await signIn(mirror, await readToken(mirror))
+  expect((await open('wanted')).html).toContain(`name="line" value="${b.replace('>', '&gt;')}"`)
+  await post('dismiss', { line: b })
+  expect(await listLines(mirror)).toEqual([c])
+})
+
+test('a directory that would spoil the list is left out of its line, and a tag may be called latest', async () => {
+  await using mirror = await start({ mode: 'sealed', git: { [HOST]: { include: ['acme/*'] } } })
+  const repository = `git::https://${HOST}/acme/net`
+  for (const directory of ['a b', 'a\n', '../a', '/a', 'a?ref=b', 'a#b', 'a@1', '*', 'a'.repeat(500)])
+    await mirror.ask(`/v1/client/explain-ref?${new URLSearchParams({ repository, ref: 'latest', directory })}`)
+  expect(await listLines(mirror)).toEqual([`module ${repository} latest`])
 })
 
 test('clearing printed lines keeps the entries that arrived later', async () => {

@@ -1,0 +1,35 @@
+import { stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import type { RemoteCall } from '../../terraform/hcl/needs.ts'
+import { splitSource } from '../../terraform/protocol/module-source-parts.ts'
+import type { Session } from '../exec/session.ts'
+
+/* Where a client has put a module that is not in `modules.json`. Terraform 1.15 does not write that file if any module fails. */
+
+/** A registry may place a module in a directory of its package. */
+export async function rememberModuleLocation(session: Session, address: string, location: string): Promise<void> {
+  const { subfolder } = splitSource(location)
+  if (subfolder !== '') await session.remember(`directory of ${address}`, subfolder)
+}
+
+/** The called directory, if its package was downloaded after `modules.json` was written. */
+export async function findUnrecordedModule(
+  { key, source }: RemoteCall,
+  {
+    address,
+    dataDirectory,
+    session,
+  }: { address: string | undefined; dataDirectory: string; session: Pick<Session, 'recall'> },
+): Promise<string | undefined> {
+  if (key === undefined) return undefined
+  const top = join(dataDirectory, 'modules', key)
+  // Clients that do write the file can leave a clone at the wrong ref behind.
+  if ((await changedAt(top)) <= (await changedAt(join(dataDirectory, 'modules', 'modules.json')))) return undefined
+  const inner = join(top, (await session.recall(`directory of ${address}`)) ?? '')
+  return join((await changedAt(inner)) > 0 ? inner : top, splitSource(source).subfolder)
+}
+
+/** 0 if the path does not exist. */
+async function changedAt(path: string): Promise<number> {
+  return (await stat(path).catch(() => undefined))?.ctimeMs ?? 0
+}

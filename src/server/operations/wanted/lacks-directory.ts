@@ -1,0 +1,38 @@
+import { ConcurrencyLimit } from '../../../base/concurrency/concurrency-limit.ts'
+import { isMirrorError } from '../../../base/errors.ts'
+import { isFullCommitId, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { RepositoryOperations } from '../repositories/repository-operations.ts'
+
+const RELEASE_TAG = /^v?\d+\.\d+\.\d+$/
+/** Any client can start a check, which keeps all file names of a commit in memory. */
+const checks = new ConcurrencyLimit(2)
+
+export type RepositoryFiles = Pick<RepositoryOperations, 'openFiles'>
+
+export interface GitCall {
+  readonly address: RepositoryAddress
+  readonly ref: string
+  readonly directory?: string | undefined
+}
+
+/**
+ * Whether a cached ref lacks a directory that a newer copy could have. Commits and release tags do not change.
+ * @throws MirrorError as `openFiles`
+ */
+export async function lacksDirectory(
+  files: RepositoryFiles | undefined,
+  { address, ref, directory }: GitCall,
+  signal: AbortSignal,
+): Promise<boolean> {
+  if (files === undefined || directory === undefined || isFullCommitId(ref) || RELEASE_TAG.test(ref)) return false
+  try {
+    return await checks.run(async () => {
+      const { tree } = await files.openFiles(address, ref, signal)
+      return !tree.files.submoduleSource?.(directory) && (await tree.files.list(directory)) === undefined
+    })
+  } catch (error) {
+    // Git can still clone a commit that the mirror cannot read.
+    if (isMirrorError(error) && error.code.startsWith('MODULE_')) return false
+    throw error
+  }
+}
