@@ -46,9 +46,9 @@ export function openWanted({
   })
 }
 
-/** A repository can be purged or replaced after it was listed. */
+/** A repository can be purged after it was listed. */
 function isGone(error: unknown): boolean {
-  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND', 'VERSION_NOT_FOUND')
+  return isMirrorError(error) && error.is('NOT_CACHED', 'MODULE_NOT_FOUND')
 }
 
 function storeIn(records: RecordStore): WantedStore {

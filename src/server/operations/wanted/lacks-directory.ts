@@ -7,7 +7,7 @@ const RELEASE_TAG = /^v?\d+\.\d+\.\d+$/
 /** Any client can start a check, which keeps all file names of a commit in memory. */
 const checks = new ConcurrencyLimit(2)
 
-export type RepositoryFiles = Pick<RepositoryOperations, 'openFiles'>
+export type RepositoryFiles = Pick<RepositoryOperations, 'findCachedCommit' | 'openFiles'>
 
 export interface GitCall {
   readonly address: RepositoryAddress
@@ -27,7 +27,9 @@ export async function lacksDirectory(
   if (files === undefined || directory === undefined || isFullCommitId(ref) || RELEASE_TAG.test(ref)) return false
   try {
     return await checks.run(async () => {
-      const { tree } = await files.openFiles(address, ref, signal)
+      const found = await files.findCachedCommit(address, ref, signal)
+      if (found === undefined) return true
+      const { tree } = await files.openFiles(address, { ref, commit: found.commit }, signal)
       return !tree.files.submoduleSource?.(directory) && (await tree.files.list(directory)) === undefined
     })
   } catch (error) {
