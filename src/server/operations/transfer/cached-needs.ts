@@ -8,6 +8,7 @@ import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
 import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { originCall } from '../../mirror/call.ts'
 import type { ModuleFiles } from '../../mirror/modules/module-calls-reader.ts'
@@ -46,6 +47,17 @@ export interface CallNeeds {
   readonly problems: readonly string[]
 }
 
+/** What clients got before an import, by address: each ref with its commit, or each version. */
+export type EarlierChoices = ReadonlyMap<string, ReadonlyMap<string, string>>
+
+interface ReadOptions {
+  readonly client: Client
+  /** The commit of the repository, or the digest of a module that follows a branch. */
+  readonly state: string
+  /** Nested calls prefer these. */
+  readonly earlier?: EarlierChoices | undefined
+}
+
 export interface CachedNeedsParts extends Pick<ModuleWalkParts, 'calls'> {
   readonly modules: Pick<Modules, 'find' | 'get'>
   /** Undefined if no git repositories are served. */
@@ -76,11 +88,9 @@ export class CachedNeeds {
     return (record && (await this.#open(record)))?.directories ?? []
   }
 
-  /**
-   * `state` is the commit of a repository, or the digest of a module that follows a branch.
-   * @throws the reason of the signal
-   */
-  async read(module: WantedModule | WantedRepository, client: Client, state?: string): Promise<CallNeeds> {
+  /** @throws the reason of the signal */
+  async read(module: WantedModule | WantedRepository, options: ReadOptions): Promise<CallNeeds> {
+    const { client, state } = options
     const { defaultOrigin, log } = this.#parts
     const signal = this.#signal
     const missing: Missing[] = []
@@ -96,7 +106,7 @@ export class CachedNeeds {
       module: (id) => this.#findRecord(id, state),
       packages: async () => undefined,
     }
-    const parts = this.#walkParts(missing, (call) => (call === module ? state : undefined))
+    const parts = this.#walkParts(module, options, missing)
     const trees = await new ModuleWalk(parts, { work, follows: true, needsLfs: true }).walk([
       { module, reading: startReading({ client, defaultOrigin, signal }) },
     ])
@@ -109,7 +119,7 @@ export class CachedNeeds {
     }
   }
 
-  #walkParts(missing: Missing[], commitOf: (call: object) => string | undefined): ModuleWalkParts {
+  #walkParts(top: object, { state, earlier }: ReadOptions, missing: Missing[]): ModuleWalkParts {
     const { repositories } = this.#parts
     const lack = (item: Missing): never => {
       missing.push(item)
@@ -120,7 +130,8 @@ export class CachedNeeds {
       choice: {
         module: async ({ address: parsed, wanted, subfolder }) => {
           const address = formatModuleAddress(parsed)
-          const newest = this.#available.versionsOf(address, wanted.constraint).at(-1)
+          const matching = this.#available.versionsOf(address, wanted.constraint)
+          const newest = matching.findLast((version) => earlier?.get(address)?.has(version)) ?? matching.at(-1)
           return newest ?? lack({ address, version: wanted.text, directory: subfolder })
         },
       },
@@ -129,10 +140,10 @@ export class CachedNeeds {
         findOutage: async () => undefined,
         findCommit: async (address, call, signal) => {
           const repository = formatRepositoryAddress(address)
-          const { ref = 'HEAD', subfolder } = call
-          const commit = commitOf(call)
+          const { ref = DEFAULT_REF, subfolder } = call
+          const commit = call === top ? state : earlier?.get(repository)?.get(ref)
           const found = commit
-            ? { ref: commit, commit, isInClone: true }
+            ? { ref, commit, isInClone: true }
             : await once(this.#refs, `${repository} ${ref}`, () => repositories.findCachedCommit(address, ref, signal))
           return found ? { ...found, repository } : lack({ address: repository, version: ref, directory: subfolder })
         },

@@ -8,9 +8,6 @@ import { AvailableVersions } from './available-versions.ts'
 import { type Change, type Finding, GapCheck, shortCommit } from './gap-check.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
-/** How far back a module is compared, if its earlier versions cannot be installed either. */
-const MAX_EARLIER = 5
-
 export interface ExportReviewParts extends TransferReportParts {
   readonly pins: Pick<PinnedSets, 'refsOf'>
 }
@@ -58,7 +55,7 @@ function* listChanges(exported: AvailableVersions, earlier: AvailableVersions): 
     const newest = new Map(exported.versionsOf(address).map((version) => [coreOf(version)[0], version]))
     for (const to of newest.values()) {
       const lower = earlier.versionsOf(address).filter((version) => compareVersions(version, to) < 0)
-      if (lower.length > 0) yield { address, from: lower.slice(-MAX_EARLIER).reverse(), to }
+      if (lower.length > 0) yield { address, from: lower.reverse(), to }
     }
   }
 }

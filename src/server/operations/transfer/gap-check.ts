@@ -11,10 +11,17 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { parseWantedVersion } from '../warm/wanted-version.ts'
 import type { AvailableVersions } from './available-versions.ts'
-import { CachedNeeds, type CachedNeedsParts, type CallNeeds, type Missing } from './cached-needs.ts'
+import {
+  CachedNeeds,
+  type CachedNeedsParts,
+  type CallNeeds,
+  type EarlierChoices,
+  type Missing,
+} from './cached-needs.ts'
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
+const MAX_PREVIOUS = 5
 
 /** Clients get `to` where they got one of `from`. Both are versions, or states of `ref`. */
 export interface Change {
@@ -22,7 +29,7 @@ export interface Change {
   readonly address: string
   /** A git ref, whose states are commits. Or a module version that follows a branch, whose states are digests. */
   readonly ref?: string
-  /** Newest first. */
+  /** Newest first. Only the first five count. */
   readonly from: readonly string[]
   readonly to: string
 }
@@ -42,9 +49,11 @@ export class GapCheck {
   readonly #available: AvailableVersions
   readonly #needs: CachedNeeds
   readonly #signal: AbortSignal
+  readonly #earlier: EarlierChoices | undefined
 
-  constructor(parts: CachedNeedsParts, available: AvailableVersions, signal: AbortSignal) {
+  constructor(parts: CachedNeedsParts, available: AvailableVersions, signal: AbortSignal, earlier?: EarlierChoices) {
     this.#parts = parts
+    this.#earlier = earlier
     this.#available = available
     this.#signal = AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
     this.#needs = new CachedNeeds(parts, available, this.#signal)
@@ -75,7 +84,9 @@ export class GapCheck {
 
   #checkProvider({ address, from, to }: Change): Finding[] {
     const platformsOf = (...versions: string[]) => this.#available.platformsOf(address, versions as Version[])
-    const lacking = [...platformsOf(...from)].filter((platform) => !platformsOf(to).has(platform))
+    const lacking = [...platformsOf(...from.slice(0, MAX_PREVIOUS))].filter(
+      (platform) => !platformsOf(to).has(platform),
+    )
     return lacking.map((platform) => {
       const previous = from.find((version) => platformsOf(version).has(platform))
       const reason = `${address} ${to} lacks ${platform}, and roots without a lock file can choose it instead of ${previous}`
@@ -98,33 +109,37 @@ export class GapCheck {
 
   async #checkCall(change: Change, subfolder: string | undefined, client: Client): Promise<Finding[]> {
     const { address, ref, from, to } = change
-    const read = (at: string) => {
+    const read = (at: string, earlier?: EarlierChoices) => {
       const call = isRepositoryName(address)
         ? { address: parseRepositoryName(address), source: address, ref: shortCommit(at), subfolder }
         : { address: moduleAt(address), wanted: parseWantedVersion(ref ?? at, 'module'), subfolder }
-      return this.#needs.read(call, client, at)
+      return this.#needs.read(call, { client, state: at, earlier })
     }
-    for (const previous of from) {
-      const before = await read(previous)
-      const platforms = this.#findWorkingPlatforms(before)
+    const findings: Finding[] = []
+    // For each platform, the newest choice that works there counts.
+    let open = this.#available.platforms.size > 0 ? [...this.#available.platforms] : ['linux_amd64']
+    for (const previous of from.slice(0, MAX_PREVIOUS)) {
+      if (open.length === 0) break
+      const before = await read(previous, this.#earlier)
+      const platforms = this.#findWorkingPlatforms(before, open)
       if (platforms.length === 0) continue
+      open = open.filter((platform) => !platforms.includes(platform))
       const after = await read(to)
-      const found = [...compareCalls(before, after), ...this.#compareProviders(before, after, platforms)]
       const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
       const effect = ref === undefined ? `can replace ${previous}` : `replaces ${shortCommit(previous)}`
-      return found.map((each) => ({ ...each, reason: `${subject} ${effect}, but ${each.reason}` }))
+      for (const each of [...compareCalls(before, after), ...this.#compareProviders(before, after, platforms)])
+        findings.push({ ...each, reason: `${subject} ${effect}, but ${each.reason}` })
     }
-    return []
+    return findings
   }
 
   /** The platforms on which a call can be installed. Clients may reach a source that is not mirrored. */
-  #findWorkingPlatforms({ providers, missing, failures }: CallNeeds): string[] {
+  #findWorkingPlatforms({ providers, missing, failures }: CallNeeds, all: readonly string[]): string[] {
     if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
     const available = this.#available
     const ofProviders = Array.from(providers, ([address, { constraint }]) =>
       available.platformsOf(address, available.versionsOf(address, constraint)),
     )
-    const all = available.platforms.size > 0 ? [...available.platforms] : ['linux_amd64']
     return all.filter((platform) => ofProviders.every((platforms) => platforms.has(platform)))
   }
 

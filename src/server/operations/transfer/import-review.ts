@@ -2,7 +2,6 @@ import { z } from 'zod'
 import { type ImportedItem, TransferGap } from '../../../admin-api/transfer.ts'
 import { formatItemAddress, formatItemName, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
 import { isRepositoryName, parseRepositoryName } from '../../../terraform/protocol/repository-address.ts'
-import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { parseItemName } from '../../cache/item-name.ts'
 import { sha256 } from '../../store/digest.ts'
 import type { RecordKey, RecordStore } from '../../store/record-store.ts'
@@ -10,18 +9,24 @@ import { addressOf } from '../activity/name-query.ts'
 import { isHere } from '../jobs/job-items.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { AvailableVersions } from './available-versions.ts'
-import { type Finding, GapCheck, shortCommit } from './gap-check.ts'
+import { GapCheck } from './gap-check.ts'
+import { compareChoices, compareRefs, explainShadowed } from './import-changes.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
 const REVIEWS = 'import-reviews'
 const RETRY = '; import the file again to continue'
 
+/** Pairs of a ref and its commit, or of a version and itself. */
+const Choices = z.array(z.tuple([z.string(), z.string()]))
+
 /** What imports have yet to report about one provider, module or repository. */
 const Review = z.object({
   /** With the version, for a module version that follows a branch. */
   address: z.string(),
-  /** What clients got before: pairs of a ref and its commit, or of a version and itself. Missing once it is compared. */
-  before: z.array(z.tuple([z.string(), z.string()])).optional(),
+  /** What clients got before. Missing once it is compared. */
+  before: Choices.optional(),
+  /** What clients got before the oldest of `gaps`. */
+  beforeGaps: Choices.optional(),
   /** These are repeated for as long as they are on the wanted list. */
   gaps: z.array(TransferGap),
 })
@@ -72,45 +77,50 @@ export class ImportReview {
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
   async finish(items: readonly ImportedItem[]): Promise<TransferReport> {
     try {
-      return await this.#finish(items.filter(isHere).map(({ item }) => item))
+      const { names, available: before } = await this.#listBefore()
+      const imported = items.filter(isHere).map(({ item }) => item)
+      const available = new AvailableVersions([...names, ...imported], this.#parts.clientView())
+      const changes = imported.flatMap((name) => explainShadowed(name, before, available))
+      return joinReports([...(await this.#compareAll(available)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
       return { changes: [], gaps: [{ reason: `the changes could not be checked: ${refusalOf(err).reason}${RETRY}` }] }
     }
   }
 
-  async #finish(imported: readonly string[]): Promise<TransferReport> {
-    const { records, clientView, wanted } = this.#parts
+  async #compareAll(available: AvailableVersions): Promise<TransferReport[]> {
+    const { records, wanted } = this.#parts
     for (const name of await records.children([REVIEWS])) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
       if (stored?.before !== undefined) await this.#open(stored.address)
     }
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
-    if (reviews.length === 0) return joinReports([])
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
-    const available = new AvailableVersions([...(await this.#listBefore()).names, ...imported], clientView())
-    const check = new GapCheck(this.#parts, available, this.#signal)
+    const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
+    const check = new GapCheck(this.#parts, available, this.#signal, earlier)
     const reports: TransferReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {
-      const findings = await (isRepositoryName(review.address) || review.address.includes(' ')
-        ? compareRefs(review, await this.#readRefs(review), check)
-        : compareVersions(review, available.versionsOf(review.address), check))
-      const unchecked = findings.filter(({ kind }) => kind === 'unchecked')
-      const advised = findings.map((each) =>
-        unchecked.includes(each) ? { ...each, reason: each.reason + RETRY } : each,
-      )
+      const { address, before = [] } = review
       const open = review.gaps.filter((gap) => listed.some(({ line }) => line === gap.wanted))
+      const beforeGaps = (open.length > 0 && review.beforeGaps) || before
+      const states = { before: new Map(before), beforeGaps: new Map(beforeGaps) }
+      const findings = await (isRepositoryName(address) || address.includes(' ')
+        ? compareRefs(addressOf(address), { ...states, after: await this.#readRefs(review) }, check)
+        : compareChoices(address, { ...states, after: available.versionsOf(address) }, check))
+      const advised = findings.map((each) =>
+        each.kind === 'unchecked' ? { ...each, reason: each.reason + RETRY } : each,
+      )
       const report = joinReports([{ changes: [], gaps: open }, reportFindings(advised, 'import', this.#parts)])
       reports.push(report)
-      if (unchecked.length === 0)
-        remaining.push({ address: review.address, gaps: report.gaps.filter((gap) => gap.wanted) })
+      if (findings.every(({ kind }) => kind !== 'unchecked'))
+        remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })
     }
     // Listing saves the new entries. If the caller has left, the next import must report all of this.
     if (remaining.some(({ gaps }) => gaps.length > 0)) await wanted.list(this.#signal)
     this.#signal.throwIfAborted()
     for (const review of remaining) await this.#save(review)
-    return joinReports(reports)
+    return reports
   }
 
   async #open(address: string): Promise<Review> {
@@ -154,50 +164,6 @@ export class ImportReview {
     const isBranch = record?.state.revision.kind === 'commit' && record.state.revision.moving
     return new Map(isBranch ? [[record.version, record.state.digest]] : [])
   }
-}
-
-/** A constraint that allows a new version chose the next lower one before, if it chose any. */
-async function compareVersions(
-  { address, before = [] }: Review,
-  versions: readonly Version[],
-  check: GapCheck,
-): Promise<Finding[]> {
-  const known = new Map(before)
-  const findings: Finding[] = []
-  let previous: Version | undefined
-  for (const to of versions) {
-    if (known.has(to)) previous = to
-    else if (previous !== undefined) findings.push(...(await check.check({ address, from: [previous], to })))
-  }
-  return findings
-}
-
-async function compareRefs(
-  { address: name, before = [] }: Review,
-  refs: ReadonlyMap<string, string>,
-  check: GapCheck,
-): Promise<Finding[]> {
-  const address = addressOf(name)
-  // Without any refs, it was purged.
-  const changed = before.filter(([ref, commit]) => refs.size > 0 && refs.get(ref) !== commit)
-  const findings: Finding[] = []
-  const checked = new Set<string>()
-  for (const [ref, from] of changed) {
-    const to = refs.get(ref)
-    if (to === undefined) {
-      findings.push({
-        kind: 'gap',
-        reason: `${address} no longer has ${ref}, because its name conflicts with a newer ref`,
-      })
-      continue
-    }
-    const isChecked = checked.has(`${from} ${to}`)
-    checked.add(`${from} ${to}`)
-    if (isChecked && ref === 'HEAD') continue
-    findings.push({ kind: 'notice', reason: `${address} ${ref} moved from ${shortCommit(from)} to ${shortCommit(to)}` })
-    if (!isChecked) findings.push(...(await check.check({ address, ref, from: [from], to })))
-  }
-  return findings
 }
 
 /** An address can be too long for the name of a record. */

@@ -48,6 +48,17 @@ describe('a newer provider version that lacks a platform', () => {
     expect((await operate(gap.sealed, 'import', file, '--strict')).code).toBe(0)
   })
 
+  test('is named for a late file with an older version, and for each newer version while the gap is open', async () => {
+    await operate(gap.sealed, 'import', await exportLinuxOnly('zeta'))
+    await publishProvider('zeta', '1.0.1', '1.2.0')
+    await gap.pin('zeta', 'acme/zeta@1.0.1', ...BOTH)
+    expect((await gap.carry('zeta')).stdout).toContain(
+      '1.1.0 lacks darwin_arm64, so roots may need a lock file to get 1.0.1',
+    )
+    await gap.pin('zeta', 'acme/zeta@1.2.0')
+    expect((await gap.carry('zeta')).stdout).toContain('1.2.0 lacks darwin_arm64')
+  })
+
   test('is no longer reported once it is dismissed', async () => {
     const file = await exportLinuxOnly('beta')
     expect((await operate(gap.sealed, 'import', file, '--strict')).code).toBe(1)
@@ -160,6 +171,24 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     await gap.run('refresh', 'acme/floating/aws', '1.0.0')
     expect(await gap.run('export', gap.stage.newPath(), '--pins', 'floating')).toMatch(/gap: .*acme\/anchor/)
     expect((await gap.carry('floating')).stdout).toMatch(/1\.0\.0 moved from .*gap: .*acme\/anchor/s)
+  })
+
+  test('has its gaps named even if a branch that it calls breaks too, or an earlier gap is still open', async () => {
+    const call = moduleCalls({ m: { source: `${itemOf('pair-inner')}.git?ref=main` } })
+    const [inner, outer] = [
+      await gap.stage.publish('pair-inner'),
+      await gap.stage.publish('pair-outer', { 'call.tf': call }),
+    ]
+    const carry = async () => {
+      await gap.run('warm', itemOf('pair-inner'), itemOf('pair-outer'), '--no-follow-modules', '--pin', 'pair')
+      return (await gap.carry('pair')).stdout
+    }
+    await carry()
+    await inner.commit({ 'main.tf': requires('inner') })
+    await outer.commit({ 'main.tf': requires('outer') })
+    expect(await carry()).toContain(`needs ${HOST}/acme/outer`)
+    await inner.commit({ 'main.tf': requires('later') })
+    expect(await carry()).toContain(`needs ${HOST}/acme/later`)
   })
 
   test('is named, with what its new commit lacks', async () => {

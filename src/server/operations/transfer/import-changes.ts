@@ -1,0 +1,69 @@
+import { comparePrecedence, coreOf, type Version } from '../../../terraform/protocol/versions/version.ts'
+import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
+import type { AvailableVersions } from './available-versions.ts'
+import { type Finding, type GapCheck, shortCommit } from './gap-check.ts'
+
+/** What clients get for one address. The maps have each ref with its commit, or each version. */
+interface States<After> {
+  readonly before: ReadonlyMap<string, string>
+  /** While a gap is open, roots last worked with this state. Otherwise it equals `before`. */
+  readonly beforeGaps: ReadonlyMap<string, string>
+  readonly after: After
+}
+
+/** A constraint that allows a new version chose the next lower one before, if it chose any. `after` is sorted. */
+export async function compareChoices(
+  address: string,
+  { before, beforeGaps, after }: States<readonly Version[]>,
+  check: GapCheck,
+): Promise<Finding[]> {
+  const findings: Finding[] = []
+  for (const [index, to] of after.entries()) {
+    if (before.size === 0 || before.has(to)) continue
+    const lower = after.slice(0, index)
+    const from = [...new Set([before, beforeGaps].flatMap((known) => lower.findLast((each) => known.has(each)) ?? []))]
+    if (from.length > 0) findings.push(...(await check.check({ address, from, to })))
+  }
+  return findings
+}
+
+export async function compareRefs(
+  address: string,
+  { before, beforeGaps, after }: States<ReadonlyMap<string, string>>,
+  check: GapCheck,
+): Promise<Finding[]> {
+  // Without any refs, it was purged.
+  const changed = [...before].filter(([ref, commit]) => after.size > 0 && after.get(ref) !== commit)
+  const findings: Finding[] = []
+  const checked = new Set<string>()
+  for (const [ref, commit] of changed) {
+    const to = after.get(ref)
+    if (to === undefined) {
+      findings.push({
+        kind: 'gap',
+        reason: `${address} no longer has ${ref}, because its name conflicts with a newer ref`,
+      })
+      continue
+    }
+    const isChecked = checked.has(`${commit} ${to}`)
+    checked.add(`${commit} ${to}`)
+    if (isChecked && ref === DEFAULT_REF) continue
+    findings.push({
+      kind: 'notice',
+      reason: `${address} ${ref} moved from ${shortCommit(commit)} to ${shortCommit(to)}`,
+    })
+    const from = [...new Set([commit, beforeGaps.get(ref) ?? commit])]
+    if (!isChecked) findings.push(...(await check.check({ address, ref, from, to })))
+  }
+  return findings
+}
+
+/** Names a newer version that hides a new package. That is no gap: it breaks no root, and a lock file usually asked for the package. */
+export function explainShadowed(name: string, before: AvailableVersions, after: AvailableVersions): string[] {
+  const [address = '', version, platform] = name.split(' ') as [string, Version, string?]
+  if (platform === undefined || before.platformsOf(address, [version]).has(platform)) return []
+  const newer = before.versionsOf(address).filter((each) => comparePrecedence(each, version) > 0)
+  const newest = newer.findLast((each) => coreOf(each)[0] === coreOf(version)[0]) ?? newer.at(-1)
+  if (newest === undefined || after.platformsOf(address, [newest]).has(platform)) return []
+  return [`${address} ${newest} lacks ${platform}, so roots may need a lock file to get ${version}`]
+}
