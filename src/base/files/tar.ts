@@ -66,14 +66,14 @@ export async function* unpackTar(
       try {
         yield* archive
       } catch (error) {
+        // Thrown later, because it would discard complete entries that wait to be read.
         broken = error
-        throw error
       }
     },
     extract as unknown as Writable,
   )
   reading.catch(() => undefined)
-  const explain = (error: unknown): unknown => (error === broken || isMirrorError(error) ? error : toError(error))
+  const explain = (error: unknown): unknown => broken ?? (isMirrorError(error) ? error : toError(error))
   try {
     for await (const entry of extract) {
       const content = explained(entry[Symbol.asyncIterator]() as AsyncIterator<Uint8Array>, explain)
@@ -82,6 +82,7 @@ export async function* unpackTar(
       while ((await content.next()).done !== true);
     }
     await reading
+    if (broken !== undefined) throw broken
   } catch (error) {
     throw explain(error)
   } finally {

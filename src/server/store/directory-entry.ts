@@ -18,3 +18,9 @@ export function invalidExport(reason: string, cause?: unknown): MirrorError<'REQ
   const problem = `this is not a complete export of a mirror: ${reason}`
   return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] }, cause)
 }
+
+/** The file may be intact, but cannot be imported in this form. `reason` ends with what to do. `import` recognizes the first words. */
+export function unsupportedFile(reason: string): MirrorError<'REQUEST_INVALID'> {
+  const problem = `cannot import this file: ${reason}`
+  return new MirrorError('REQUEST_INVALID', problem, { problems: [problem] })
+}

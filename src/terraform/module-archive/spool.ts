@@ -1,4 +1,5 @@
 import type { FileHandle } from 'node:fs/promises'
+import { expandsTooMuch, MAX_RATIO } from '../../base/files/expansion-limit.ts'
 import { invalidModule } from './tree-layout.ts'
 
 export interface SpoolPlace {
@@ -9,11 +10,6 @@ export interface UnpackLimits {
   readonly unpackedBytes: number
   readonly files: number
 }
-
-/** Files of real modules compress up to 30 times; archive bombs a thousand times and more. */
-const MAX_RATIO = 200
-/** The ratio is checked only above this size. */
-const HARMLESS_BYTES = 50_000_000
 
 /** Writes all bytes. On a nearly full disk, `write` may write only some of them without an error. */
 export async function writeAll(handle: FileHandle, bytes: Uint8Array, position: number): Promise<void> {
@@ -50,7 +46,7 @@ export class Spool {
   #assertWithinLimits(): void {
     const { unpackedBytes } = this.#limits
     if (this.#size > unpackedBytes) throw invalidModule(`it unpacks to more than ${unpackedBytes} bytes`)
-    if (this.#size > HARMLESS_BYTES && this.#size > MAX_RATIO * this.#packedBytes) {
+    if (expandsTooMuch(this.#size, this.#packedBytes)) {
       throw invalidModule(`it unpacks to more than ${MAX_RATIO} times its size`)
     }
   }

@@ -1,6 +1,7 @@
 import { packTar, type TarEntry, type TarFile, unpackTar } from '../../../base/files/tar.ts'
-import { type DirectoryEntry, invalidExport } from '../directory-entry.ts'
+import { type DirectoryEntry, invalidExport, unsupportedFile } from '../directory-entry.ts'
 import { FORMAT } from './data-directory.ts'
+import { unwrapExport } from './export-wrappers.ts'
 import { findRecordKey, recordFile } from './record-path.ts'
 
 /*
@@ -42,21 +43,35 @@ function textFile(name: string, line: string): TarFile {
 }
 
 /**
- * Reads the entries of an export, in order.
+ * Reads the entries of an export, in order. It may be compressed with gzip or zstd.
  * @throws MirrorError `REQUEST_INVALID` if `archive` is not an export, is damaged or ends early, after the last complete
  *   entry; what `archive` throws
  */
 export async function* unpackDirectory(
   archive: AsyncIterable<Uint8Array>,
 ): AsyncGenerator<DirectoryEntry, void, undefined> {
-  const damaged = (cause: unknown): Error => invalidExport('it is damaged, incomplete, or not a tar file', cause)
+  const damaged = (cause: unknown): Error => invalidExport('it is damaged or incomplete', cause)
   let isWhole = false
-  for await (const { name, isFile, isDirectory, size, content } of unpackTar(archive, damaged)) {
+  let isFirst = true
+  for await (const { name, isFile, isDirectory, size, content } of unpackTar(unwrapExport(archive), damaged)) {
+    if (isFirst && isFile) {
+      assertStartsExport(name)
+      isFirst = false
+    }
     isWhole = isFile && name === FORMAT_FILE
     if (isWhole) assertOurFormat(await readText(name, size, content))
     else if (!isDirectory) yield await toEntry({ name: isFile ? name : '', size }, content)
   }
   if (!isWhole) throw invalidExport('it ends early, so it was not written or copied completely')
+}
+
+function assertStartsExport(name: string): void {
+  if (name === FORMAT_FILE || RECORD.test(name) || BLOB.test(name)) return
+  const advice =
+    'If it contains the export, extract that with "tar -xf FILE". If the export was unpacked and packed again, import the original file'
+  throw unsupportedFile(
+    `it is a tar archive that starts with ${JSON.stringify(name.slice(0, 200))}, not an export. ${advice}`,
+  )
 }
 
 async function toEntry({ name, size }: { name: string; size: number }, content: Content): Promise<DirectoryEntry> {

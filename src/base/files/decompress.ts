@@ -1,0 +1,93 @@
+import { constants, createGunzip, createZstdDecompress, type Gunzip, type ZstdDecompress } from 'node:zlib'
+import type { ByteReader } from './byte-reader.ts'
+
+const GZIP = /^1f8b/
+const ZSTD = /^28b52ffd/
+/** A zstd frame with metadata. `pzstd` writes one before each frame of data. */
+const SKIPPABLE = /^5.2a4d18/
+const RLE_BLOCK = 1
+const ZEROS = Buffer.alloc(12)
+const chunkSize = 128 * 1024
+/** The decoder keeps a window in memory. 128 MiB is enough for `--long` and `--ultra`, and is the default limit of `zstd` too. */
+const params = { [constants.ZSTD_d_windowLogMax]: 27 }
+
+/** Whether gzip or zstd data comes next. */
+export async function isCompressed(reader: ByteReader): Promise<boolean> {
+  const magic = (await reader.peek(4)).toString('hex')
+  return [GZIP, ZSTD, SKIPPABLE].some((format) => format.test(magic))
+}
+
+/**
+ * Decompresses all gzip members and zstd frames, as fast as the result is read. Ignores the zeros that tapes and `dd` add.
+ * @throws what `reader` throws; Error if the data is damaged or ends early, with zlib's `code` if the decoder failed
+ */
+export async function* decompress(reader: ByteReader): AsyncGenerator<Buffer> {
+  while (await skipZeros(reader)) {
+    const head = await reader.peek(8)
+    const magic = head.toString('hex')
+    if (GZIP.test(magic)) yield* decode(createGunzip({ chunkSize }), reader.read(), reader)
+    else if (ZSTD.test(magic)) yield* decode(createZstdDecompress({ chunkSize, params }), readFrame(reader), reader)
+    else if (SKIPPABLE.test(magic)) for await (const _ of readExactly(reader, 8 + head.readUInt32LE(4)));
+    else throw new Error('other data follows the compressed data')
+  }
+}
+
+/** False at the end of the stream. */
+async function skipZeros(reader: ByteReader): Promise<boolean> {
+  for await (const piece of reader.read()) {
+    const start = piece.findIndex((byte) => byte !== 0)
+    if (start === -1) continue
+    reader.unread(piece.subarray(start))
+    return true
+  }
+  return false
+}
+
+/** Unlike `pipeline`, puts back the input that the decoder leaves, and yields the output that precedes an error. */
+async function* decode(decoder: Gunzip | ZstdDecompress, input: AsyncIterable<Buffer>, reader: ByteReader) {
+  const feed = async (): Promise<void> => {
+    for await (const piece of input) {
+      const before = decoder.bytesWritten
+      await new Promise((resolve) => decoder.write(piece, resolve))
+      const used = decoder.bytesWritten - before
+      if (used < piece.length) return reader.unread(piece.subarray(used))
+    }
+    decoder.end()
+  }
+  const feeding = feed()
+  feeding.catch((error: Error) => decoder.destroy(error))
+  try {
+    yield* decoder as AsyncIterable<Buffer>
+  } catch (error) {
+    for (let rest: Buffer | null = decoder.read(); rest !== null; rest = decoder.read()) yield rest
+    throw error
+  }
+  await feeding
+}
+
+/**
+ * The bytes of one zstd frame (RFC 8878, section 3.1.1). Some versions of Node.js 24 silently stop after the first frame, and
+ * accept a truncated frame.
+ */
+async function* readFrame(reader: ByteReader): AsyncGenerator<Buffer> {
+  const flags = (await reader.peek(5)).readUInt8(4)
+  const isSingleSegment = (flags & 0x20) !== 0
+  const windowBytes = isSingleSegment ? 0 : 1
+  const dictionaryBytes = (1 << (flags & 3)) >> 1
+  const sizeBytes = flags >> 6 === 0 && !isSingleSegment ? 0 : 1 << (flags >> 6)
+  const checksumBytes = flags & 4
+  yield* readExactly(reader, 5 + windowBytes + dictionaryBytes + sizeBytes)
+  for (let isLast = false; !isLast; ) {
+    const next = await reader.peek(ZEROS.length)
+    // A failed copy can end in gigabytes of zeros, which would be read as empty blocks of three bytes each.
+    if (next.equals(ZEROS)) throw new Error('zeros in place of a block')
+    const header = next.readUIntLE(0, 3)
+    isLast = (header & 1) === 1
+    yield* readExactly(reader, 3 + (((header >> 1) & 3) === RLE_BLOCK ? 1 : header >> 3))
+  }
+  yield* readExactly(reader, checksumBytes)
+}
+
+async function* readExactly(reader: ByteReader, length: number): AsyncGenerator<Buffer> {
+  if (!(yield* reader.read(length))) throw new Error('unexpected end of file')
+}
