@@ -22,6 +22,7 @@ const EXAMPLES = [
 ]
 
 const NOTES = `
+An export may be compressed with gzip or zstd.
 A directory must be the output of "terraform providers mirror" or "tofu providers mirror". Its archives are verified against
 the checksums from their origins or from an earlier import. If neither is available, they must match a lock file.
 To resume an interrupted import, run it again.`
@@ -130,13 +131,20 @@ async function send(
         throw new CommandError(`cannot read ${file}: ${source.errored.message}`, { cause: error })
       }
       if (!(error instanceof Refusal) || error.status !== 400 || layout === 'mirror') throw error
-      const advice = `compare its SHA-256 with the output of "terramirror export". The items before the damage are cached`
-      throw new CommandError(`${file}: ${error.message}\n${advice}`, { cause: error })
+      throw new CommandError(`${file}: ${error.message}${adviseOn(error.message)}`, { cause: error })
     } finally {
       // A pipe that sends nothing would keep the process waiting.
       source.destroy()
     }
   })
+}
+
+function adviseOn(problem: string): string {
+  if (problem.startsWith('cannot import this file')) return ''
+  const advice = `\ncompare its SHA-256, without any compression, with the output of "terramirror export". The items that arrived completely are cached`
+  // Only mirrors that cannot decompress use these words.
+  const isOld = problem.includes('incomplete, or not a tar file')
+  return isOld ? `\nif the file is compressed, decompress it first: this mirror is too old to do that${advice}` : advice
 }
 
 function formatResult(items: readonly ImportedItem[], changes: readonly string[]): string {

@@ -55,7 +55,7 @@ const importing = createRoute({
   summary: "Imports another mirror's export, and verifies it like a download from an origin. There is no size limit.",
   tags,
   description:
-    'With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
+    'An export may be compressed with gzip or zstd. With `layout=mirror`, the tar has the files of a directory that `terraform providers mirror` wrote. Its archives must match what the origins published. If that cannot be checked, they must match a `.terraform.lock.hcl` that precedes them in the tar.',
   request: { query: ImportQuery, body: { required: true, content: archive } },
   responses: { 200: jsonResponse(ImportResult, 'The result for each item.'), default: failure },
 })

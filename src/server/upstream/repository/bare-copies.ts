@@ -1,4 +1,4 @@
-import { readdir, rm, stat, utimes } from 'node:fs/promises'
+import { mkdir, readdir, rm, stat, utimes } from 'node:fs/promises'
 import { join, sep } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../../base/errors.ts'
@@ -54,6 +54,8 @@ export interface BareCopiesParts {
   readonly shutdown: AbortSignal
 }
 
+/** These can be empty, and some backups drop empty directories. Git then no longer recognizes the repository. */
+const REQUIRED_DIRECTORIES = ['refs', 'objects', 'objects/pack']
 const MANY_PACKS = 20
 /** How often the packs of a copy in use are checked for damage. */
 const CHECK_MS = 60 * 60_000
@@ -72,6 +74,8 @@ export class BareCopies implements RepositoryCopies {
   readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: CHECK_MS })
   /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
   readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
+  /** Copies whose required directories were recently ensured. */
+  readonly #completed = new LRUCache<string, true>({ max: 10_000, ttl: 60_000 })
 
   constructor(parts: BareCopiesParts) {
     this.#parts = parts
@@ -103,10 +107,14 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async has(address: RepositoryAddress): Promise<boolean> {
-    return await stat(join(this.#directoryOf(address), 'HEAD')).then(
-      () => true,
-      () => false,
-    )
+    const copy = this.#directoryOf(address)
+    if ((await inodeOf(join(copy, 'HEAD'))) === undefined) return false
+    if (!this.#completed.has(copy)) {
+      // Not recursive, which would bring back a copy that was just deleted.
+      for (const name of REQUIRED_DIRECTORIES) await mkdir(join(copy, name)).catch(() => undefined)
+      this.#completed.set(copy, true)
+    }
+    return true
   }
 
   async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
@@ -321,6 +329,6 @@ async function findRepositories(directory: string, below = ''): Promise<string[]
   return (await Promise.all(nested)).flat()
 }
 
-async function inodeOf(directory: string): Promise<number | undefined> {
-  return (await stat(directory).catch(() => undefined))?.ino
+async function inodeOf(path: string): Promise<number | undefined> {
+  return (await stat(path).catch(() => undefined))?.ino
 }

@@ -1,10 +1,11 @@
+import { execFileSync } from 'node:child_process'
 import { readdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import { sha256 } from '../../../../src/server/store/digest.ts'
 import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
 import { damage, GitStage, itemOf, moveRelease, operate } from '../../../fixtures/git-stage.ts'
-import type { TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
 import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
 
 const ready = gitHttpBackend() !== undefined
@@ -129,6 +130,17 @@ describe.skipIf(!ready)('a sealed mirror', () => {
     const [{ outcome, code }] = JSON.parse((await operate(sealed, 'import', file, '--json')).stdout).items
     return code ?? outcome
   }
+
+  test('serves its repositories after a restore that dropped empty directories', async () => {
+    await stage.publish('restored')
+    await using sealed = await startMirror(stage.options({ mode: 'sealed' }))
+    await take(sealed, await exportOf('restored'))
+    await sealed.stop()
+    execFileSync('find', [sealed.dataDir, '-type', 'd', '-empty', '-delete'])
+    await sealed.start()
+    expect(await stage.clone(sealed, 'restored')).toBe('# one')
+    expect(await operate(sealed, 'verify')).toMatchObject({ code: 0 })
+  })
 
   /** An export with any bytes in place of a bundle. */
   async function forge(address: string, bytes: Buffer, digest = sha256(bytes)): Promise<string> {

@@ -5,6 +5,7 @@ import { mkdir, mkdtempDisposable, readdir, readFile, rm, stat, writeFile } from
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
+import { gzipSync } from 'node:zlib'
 import { afterAll, beforeAll, describe, expect, test, vi } from 'vitest'
 import type { ImportedItem } from '../../../../src/admin-api/transfer.ts'
 import { Release as ReleaseRecord } from '../../../../src/server/mirror/providers/release-record.ts'
@@ -444,6 +445,16 @@ describe('what is brought from elsewhere is believed no more than an origin', ()
     }
     const outcomes = Object.values(await importInto(inside))
     expect(new Set(outcomes)).toEqual(new Set(['held', 'done']))
+  })
+
+  test('a compressed export is imported, and another wrapper is named without a word of damage', async () => {
+    const path = join(folder, 'wrapped')
+    await writeFile(path, gzipSync(await readFile(file)))
+    expect(await importInto(online, path)).toMatchObject({ [ITEM]: 'held' })
+    await writeFile(path, (await online.archive('acme/widget', '1.0.0', CURRENT_PLATFORM)).body)
+    const { code, stderr } = await run(online, 'import', path)
+    expect([code, stderr]).toEqual([1, expect.stringContaining('unzip FILE')])
+    expect(stderr).not.toMatch(/damage|SHA-256/)
   })
 
   test('a client that leaves in the middle is in the audit, and not as a fault of the mirror', async () => {
