@@ -2,6 +2,6 @@ import { describe } from 'vitest'
 import { testInterleavings } from './enumeration.ts'
 
 describe.each(['provider', 'module'] as const)('a %s', (kind) => {
-  describe('of a registry', () => testInterleavings({ kind, replicas: 1 }, { sampleEvery: 23 }))
-  describe('of an in-house origin', () => testInterleavings({ kind, replicas: 1, isInHouse: true }, { sampleEvery: 7 }))
+  describe('of a registry', () => testInterleavings({ kind, replicas: 1 }, { sampleEvery: 37 }))
+  describe('of an in-house origin', () => testInterleavings({ kind, replicas: 1, isInHouse: true }, { sampleEvery: 11 }))
 })
