@@ -23,6 +23,7 @@ const UNSTEADY = /^(?:discovery|download|sums|signature) /
 const FUNCTIONS = `
 umask 022
 previous() { node "$PREVIOUS" "$@"; }
+next() { node "$NEXT" "$@"; }
 admin() { terramirror "$@" --server "$ADMIN" --ca-file "$TERRAMIRROR_CA_FILE"; }
 fetch() { curl -fsS --cacert "$TERRAMIRROR_CA_FILE" "$@"; }
 api() { route=$1; shift; fetch -H "Authorization: Bearer $TERRAMIRROR_ADMIN_TOKEN" "$@" "$ADMIN"admin/api/v1/"$route"; }
@@ -67,6 +68,8 @@ async function runScript(script: Script, program: string, setting: Setting): Pro
   const cwd = join(folder.path, 'src', 'my checkout')
   await rm(cwd, { recursive: true, force: true })
   await write(cwd, script.files ?? {})
+  // A script changes this repository, so each run needs its own.
+  if (script.steps.includes('$BUSY')) laptop.env.BUSY = (await setting.stage.publish('busy')).path
   origin.reset()
 
   const run = (command: string) => runStep(laptop, `${FUNCTIONS}set -a\n${script.env ?? ''}\n${command}`, cwd)
@@ -95,6 +98,7 @@ async function equip(laptop: Laptop, program: string, { stage, site, builds }: S
     PATH,
     PROGRAM: program,
     PREVIOUS: builds.previous,
+    NEXT: builds.next,
     no_proxy: 'localhost',
     NODE_COMPILE_CACHE: builds.compileCache,
     NODE_OPTIONS: NO_PUBLIC_ROOTS.NODE_OPTIONS,

@@ -1,8 +1,23 @@
 import { requireProviders } from '../../client/laptop.ts'
+import { itemOf } from '../../fixtures/git-stage.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
+import { moduleCalls } from '../../fixtures/module-client.ts'
 import { CURRENT_PLATFORM } from '../../fixtures/terraform-cli.ts'
 import type { Script } from '../script.ts'
 import { INFRASTRUCTURE, NET, PROVIDER, REPOSITORY, WIDGET } from './checkouts.ts'
+
+const BUSY = itemOf('busy')
+const BY_BRANCH_AND_COMMIT = {
+  ...INFRASTRUCTURE,
+  'busy.tf': moduleCalls({ branch: { source: `${BUSY}.git?ref=main` }, commit: { source: `${BUSY}.git?ref=COMMIT` } }),
+}
+/** Commit IDs differ between runs, so the root is completed outside the checkout. */
+const PREPARE_ROOT = `
+  cd "$BUSY"; git checkout -qb feature; echo '# feature' > main.tf; commit; git checkout -q main
+  cp -r . ~/root; sed -i "s/COMMIT/$(git -C "$BUSY" rev-parse feature)/" ~/root/busy.tf`
+const INITIALIZE_ROOT = `
+  cd ~/root; terramirror exec -- terraform init
+  cd ~/root/.terraform/modules; grep -x '# one' branch/main.tf; grep -x '# feature' commit/main.tf`
 
 /** From the guides for operations, monitoring, the admin API and air gaps. */
 export const OPERATOR_SCRIPTS: readonly Script[] = [
@@ -46,6 +61,29 @@ export const OPERATOR_SCRIPTS: readonly Script[] = [
       admin import ~/mirror.tar --json
       terramirror exec -- terraform init
       terramirror export - --local --since 14d | admin import -`,
+  },
+  {
+    name: 'air-gap-newer-export',
+    since: '2db78cd',
+    mirror: { mode: 'sealed' },
+    files: BY_BRANCH_AND_COMMIT,
+    steps: `
+      ${PREPARE_ROOT}
+      next warm ~/root --local --strict --pin infra --platform ${CURRENT_PLATFORM}
+      cd "$BUSY"; git branch -D feature; echo '# moved' > main.tf; commit
+      next refresh ${BUSY} --local
+      next export - --local --pins infra | admin import -
+      ${INITIALIZE_ROOT}`,
+  },
+  {
+    name: 'air-gap-older-export',
+    mirror: { mode: 'sealed' },
+    files: BY_BRANCH_AND_COMMIT,
+    steps: `
+      ${PREPARE_ROOT}
+      previous warm ~/root --local --strict --pin infra --platform ${CURRENT_PLATFORM}
+      previous export - --local --pins infra | admin import -
+      ${INITIALIZE_ROOT}`,
   },
   {
     name: 'air-gap-wanted',
