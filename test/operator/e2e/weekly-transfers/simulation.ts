@@ -1,0 +1,115 @@
+import { vi } from 'vitest'
+import type { AirGap, Transfer } from './air-gap.ts'
+import { getModules } from './clients.ts'
+import { Company, type Surroundings } from './company.ts'
+import { createDeck } from './deck.ts'
+import { MODULES, PROVIDERS, REPOSITORIES } from './internet.ts'
+import type { Team } from './teams.ts'
+
+const DAY_MS = 86_400_000
+
+export const EVENTS = {
+  'provider of the roots appears': ({ internet }) => internet.releaseProvider('cloud'),
+  'provider appears': ({ internet, random }) => internet.releaseProvider(random.pick(PROVIDERS)),
+  'module appears': ({ internet, random }) => internet.releaseModule(random.pick(MODULES)),
+  'version is withdrawn': ({ internet }) => internet.withdraw(),
+  'default branch moves': ({ internet, random }) => internet.push(random.pick(REPOSITORIES), 'main'),
+  'tag moves': ({ internet, random }) => internet.releaseRepository(random.pick(REPOSITORIES)),
+  'branch moves': ({ internet }) => internet.push('stack', internet.feature),
+  'branch is rebased': ({ internet }) => internet.rebaseFeature(),
+} satisfies Record<string, (world: Surroundings) => Promise<string> | string | undefined>
+
+const WEEKS = ['plain', 'outage', 'lost', 'late', 'repeated', 'whole cache'] as const
+
+/** Decides what happens in each week. `Date` must be fake. */
+export class Simulation {
+  readonly #world: Surroundings
+  readonly #airGap: AirGap
+  readonly #company: Company
+  readonly #drawEvent: () => keyof typeof EVENTS
+  readonly #drawWeek: () => (typeof WEEKS)[number]
+  readonly #imported: Transfer[] = []
+  readonly #delayed: Transfer[] = []
+  #halfWeeks = 0
+
+  constructor(world: Surroundings, airGap: AirGap) {
+    this.#world = world
+    this.#airGap = airGap
+    this.#company = new Company(world)
+    this.#drawEvent = createDeck(Object.keys(EVENTS) as (keyof typeof EVENTS)[], world.random)
+    this.#drawWeek = createDeck(WEEKS, world.random)
+  }
+
+  async run(weeks: number): Promise<void> {
+    const { journal, internet, random } = this.#world
+    const company = this.#company
+    journal.record('origin starts', ...(await internet.populate()))
+    for (const roots of [3, 3]) {
+      const team = company.addTeam(roots)
+      await this.#import(await company.export(team.name, await company.pin(team)))
+    }
+    for (journal.week = 1; journal.week <= weeks; journal.week++) {
+      await this.#passDays(5)
+      if ([4, 30].includes(journal.week)) company.addPlatform()
+      const team = [2, 20].includes(journal.week) ? company.addTeam(2) : random.pick(company.teams)
+      if (journal.week % 7 === 0) company.replaceRoot(team, random.pick(team.roots))
+      await this.#transfer(team)
+      if (journal.week % 3 === 0 && this.#airGap.failures.length > 0) await this.#bringWanted()
+    }
+  }
+
+  async #transfer(team: Team): Promise<void> {
+    const { stage, online, internet, random, journal } = this.#world
+    const week = this.#drawWeek()
+    if (team.failedWarms > 0) await this.#company.repair(team)
+    if (week === 'outage') {
+      journal.record('provider appears', await internet.releaseProvider('cloud'))
+      const kind = ['archive', random.pick(['git', 'module-download', 'versions'] as const)] as const
+      stage.origin.fault({ kind }, { status: 500 })
+      journal.record('origin fails', String(kind))
+    }
+    const promised = await this.#company.pin(team)
+    stage.origin.reset()
+
+    // Online clients bring the changes into the cache before the export.
+    await this.#passDays(2)
+    await Promise.all(team.roots.map((root) => getModules(online, root, team.client)))
+    const transfer = await (week === 'whole cache' ? this.#company.export() : this.#company.export(team.name, promised))
+    if (transfer === undefined) return
+    if (week === 'late') this.#delayed.push(transfer)
+    if (week === 'late' || week === 'lost') return journal.record(`transfer is ${week}`, transfer.name)
+
+    await this.#import(transfer)
+    for (const late of this.#delayed.splice(0)) await this.#importOld('late file arrives', late)
+    if (week === 'repeated') await this.#importOld('import is repeated', random.pickLate(this.#imported))
+  }
+
+  async #bringWanted(): Promise<void> {
+    const { list, reported } = await this.#airGap.takeWanted()
+    const isComplete = list === '' || (await this.#company.pinWanted(list))
+    if (list !== '') await this.#import(await this.#company.export('wanted'))
+    if (isComplete) this.#airGap.checkDelivered(reported)
+  }
+
+  async #importOld(event: string, transfer: Transfer): Promise<void> {
+    this.#world.journal.record(event, transfer.name)
+    await this.#import(transfer)
+  }
+
+  async #import(transfer: Transfer | undefined): Promise<void> {
+    if (transfer === undefined) return
+    this.#imported.push(transfer)
+    await this.#airGap.receive(transfer, this.#company.uses)
+  }
+
+  async #passDays(days: number): Promise<void> {
+    const { journal, internet } = this.#world
+    // Rarely enough for roots to follow a branch for a while. The odd period alternates between before and after a warm.
+    if (++this.#halfWeeks % 17 === 10) journal.record('branch is deleted', await internet.deleteFeature())
+    for (const event of [this.#drawEvent(), this.#drawEvent()]) {
+      const details = await EVENTS[event](this.#world)
+      if (details !== undefined) journal.record(event, details)
+    }
+    vi.setSystemTime(Date.now() + days * DAY_MS)
+  }
+}

@@ -1,0 +1,54 @@
+import { expect, onTestFinished, test, vi } from 'vitest'
+import { GitStage } from '../../../fixtures/git-stage.ts'
+import { hasPrograms } from '../../../prerequisites.ts'
+import { createRandom } from '../../../server/chaos/random.ts'
+import { AirGap } from './air-gap.ts'
+import { Internet } from './internet.ts'
+import { Journal } from './journal.ts'
+import { EVENTS, Simulation } from './simulation.ts'
+import { ROOT_KINDS } from './teams.ts'
+
+const { HEAVY, SEED } = process.env
+const WEEKS = HEAVY ? 52 : 6
+const SEEDS = SEED ? [Number(SEED)] : HEAVY ? [1, 2, 3] : [1]
+
+/** A run without one of these proves too little. If a change to the simulation loses one in the short run, try other seeds. */
+const EXPECTED = [
+  ...Object.keys(EVENTS),
+  ...[...ROOT_KINDS, 'Terraform', 'OpenTofu'].map((trait) => `${trait} still works`),
+  'branch is deleted',
+  'platform is added',
+  'warm fails',
+  'cache is exported',
+  'transfer is lost',
+  'late file arrives',
+  'import is repeated',
+  'ref moves as announced',
+  'root fails as announced',
+  'round trip repairs',
+]
+
+test.runIf(hasPrograms('git', 'terraform', 'tofu')).each(SEEDS)(
+  `in ${WEEKS} weeks, no transfer breaks a root without naming what it lacks (SEED=%i)`,
+  async (seed) => {
+    const [random, journal] = [createRandom(seed), new Journal()]
+    vi.useFakeTimers({ toFake: ['Date'], shouldAdvanceTime: true })
+    onTestFinished(() => {
+      vi.useRealTimers()
+      // Vitest shows this only after a failure.
+      console.log([`SEED=${seed}`, ...journal.lines].join('\n'), journal.counts)
+    })
+    await using stage = await GitStage.open()
+    await using online = await stage.start()
+    await using sealed = await stage.start({ mode: 'sealed' })
+    const world = { stage, online, random, journal, internet: new Internet(stage, random) }
+
+    await new Simulation(world, new AirGap(sealed, stage, journal)).run(WEEKS)
+
+    expect(journal.violations).toEqual([])
+    expect(EXPECTED.filter((event) => !journal.counts[event])).toEqual([])
+    expect(journal.counts['promise is kept']).toBeGreaterThan(WEEKS)
+    expect(journal.counts['root still works']).toBeGreaterThan(5 * WEEKS)
+  },
+  WEEKS * 60_000,
+)
