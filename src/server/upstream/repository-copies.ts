@@ -52,7 +52,7 @@ export interface Bundle {
   readonly head?: string | undefined
   /** When the origin was seen with these refs, in milliseconds since 1970. Bundles of older releases have no date. */
   readonly seenAt?: number | undefined
-  /** Replaces `seenAt` for single refs, by their full names. */
+  /** Replaces `seenAt` for single refs, by their full names. `HEAD` dates the choice of the default branch. */
   readonly refDates?: Readonly<Record<string, number>> | undefined
 }
 

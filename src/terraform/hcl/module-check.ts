@@ -27,7 +27,7 @@ export interface CheckOptions extends Omissions {
 const MAX_TOTAL_BYTES = 32_000_000
 const MAX_FINDINGS = 20
 /** Callers do not use these directories, and test fixtures are often broken on purpose. */
-export const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
+const SAMPLES = /(?:^|\/)(?:examples?|tests?|testdata|fixtures?|templates?|\.[^/]+)(?:\/|$)/i
 const BLOCK_TYPE =
   /^(?:terraform|language|provider|variable|locals|output|module|resource|data|ephemeral|action|moved|removed|import|check)$/
 const NOT_UTF8 = '\ufffd'

@@ -6,7 +6,7 @@ export const PinnedRef = z.object({
   repository: z.string(),
   ref: z.string().regex(/^[^\p{Cc} ]+$/u),
   commit: z.string().regex(/^[0-9a-f]{40,64}$/),
-  seenAt: z.string().optional(),
+  seenAt: z.iso.datetime().optional(),
   isDefault: z.boolean().optional(),
 })
 export type PinnedRef = z.infer<typeof PinnedRef>

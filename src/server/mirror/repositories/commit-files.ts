@@ -21,6 +21,8 @@ export interface CommitFiles {
   readonly submodules: readonly string[]
   /** The path of one file that is stored in Git LFS, if there is any. */
   readonly lfsFile: string | undefined
+  /** Reads many directories with one git process, instead of one for each. */
+  preload(directories: readonly string[]): Promise<void>
 }
 
 /**
@@ -90,7 +92,11 @@ export async function openCommitFiles(
     },
     describe: (path) => `${formatRepositoryAddress(address)} ${ref ?? 'HEAD'} //${path}`,
   })
-  return { tree, lfsFile, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
+  const preload = (directories: readonly string[]) =>
+    withTree(async (each) => {
+      for (const directory of directories) await tree.once(`load ${directory}`, () => load(directory, each))
+    })
+  return { tree, lfsFile, preload, submodules: submodules.map((submodule) => sourceOf(submodule, address, '')) }
 }
 
 /** Reads the small files only if a `.gitattributes` uses Git LFS. Such rules are often left over from a template. */

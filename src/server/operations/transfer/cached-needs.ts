@@ -1,13 +1,20 @@
+import { posix } from 'node:path'
 import { LRUCache } from 'lru-cache'
 import { each } from '../../../base/concurrency/each.ts'
 import type { Log } from '../../../base/log.ts'
 import { once } from '../../../base/once.ts'
+import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
 import { startReading } from '../../../terraform/hcl/needs.ts'
+import { joinPath, parentOf } from '../../../terraform/hcl/source-tree.ts'
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
 import { formatModuleAddress } from '../../../terraform/protocol/module-address.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatRepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import {
+  findRepositoryCall,
+  formatRepositoryAddress,
+  type RepositoryAddress,
+} from '../../../terraform/protocol/repository-address.ts'
 import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { ModuleId } from '../../cache/item-name.ts'
 import { originCall } from '../../mirror/call.ts'
@@ -17,6 +24,7 @@ import type { Modules } from '../../mirror/modules/modules.ts'
 import type { CommitFiles } from '../../mirror/repositories/commit-files.ts'
 import { notCached } from '../../mirror/upstreams.ts'
 import type { View } from '../../mirror/view.ts'
+import { repositoryNotServed } from '../../mirror/view.ts'
 import type { FoundRef } from '../../upstream/repository-copies.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 import type { Want } from '../wanted/want.ts'
@@ -88,6 +96,24 @@ export class CachedNeeds {
     return (record && (await this.#open(record)))?.directories ?? []
   }
 
+  /** The directories whose configuration files differ between two commits, also in submodules. @throws GitFailed, MirrorError */
+  async listChangedDirectories(address: RepositoryAddress, commits: readonly [string, string]): Promise<string[]> {
+    const paths = (await this.#parts.repositories?.diff(address, commits, this.#signal)) ?? []
+    const directories = [
+      ...new Set(paths.filter((path) => kindOfFile(posix.basename(path)) === 'module').map(parentOf)),
+    ]
+    const sides = await Promise.all(commits.map((commit) => this.#openCommit(address, commit)))
+    for (const files of sides) await files.preload(directories)
+    for (const path of paths) {
+      const [from, to] = sides.map(({ tree }) => findRepositoryCall(tree.files.submoduleSource?.(path) ?? ''))
+      if (from?.ref === undefined) continue
+      // The walk reports a submodule or a commit that is missing.
+      const inner = await this.listChangedDirectories(from.address, [from.ref, to?.ref ?? from.ref]).catch(() => [])
+      directories.push(path, ...inner.map((directory) => joinPath(path, directory)))
+    }
+    return [...new Set(directories)]
+  }
+
   /** @throws the reason of the signal */
   async read(module: WantedModule | WantedRepository, options: ReadOptions): Promise<CallNeeds> {
     const { client, state } = options
@@ -147,10 +173,7 @@ export class CachedNeeds {
             : await once(this.#refs, `${repository} ${ref}`, () => repositories.findCachedCommit(address, ref, signal))
           return found ? { ...found, repository } : lack({ address: repository, version: ref, directory: subfolder })
         },
-        openFiles: (address, at, signal) =>
-          once(this.#commits, `${formatRepositoryAddress(address)} ${at.commit}`, () =>
-            repositories.openFiles(address, at, signal),
-          ),
+        openFiles: (address, { commit }) => this.#openCommit(address, commit),
       },
     }
   }
@@ -161,6 +184,13 @@ export class CachedNeeds {
     if ((await modules.find(view, id)) === undefined) await modules.get(view, id, originCall(this.#signal))
     const record = await modules.find(view, id)
     return record && { ...record, state: record.earlier.find((state) => state.digest === digest) ?? record.state }
+  }
+
+  #openCommit(address: RepositoryAddress, commit: string): Promise<CommitFiles> {
+    const open = () =>
+      this.#parts.repositories?.openFiles(address, { ref: commit, commit }, this.#signal) ??
+      Promise.reject(repositoryNotServed(address))
+    return once(this.#commits, `${formatRepositoryAddress(address)} ${commit}`, open)
   }
 
   #open(record: ModuleRecord): Promise<ModuleFiles | null | undefined> {

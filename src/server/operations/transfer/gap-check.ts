@@ -1,7 +1,3 @@
-import { posix } from 'node:path'
-import { kindOfFile } from '../../../terraform/hcl/file-names.ts'
-import { SAMPLES } from '../../../terraform/hcl/module-check.ts'
-import { parentOf } from '../../../terraform/hcl/source-tree.ts'
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
 import { findKind, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
@@ -22,6 +18,8 @@ import {
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
 const MAX_PREVIOUS = 5
+/** Directories that no root calls. A `test` further down is often an environment. */
+const SAMPLES = /(?:^|\/)(?:examples?|tests|testdata|fixtures|\.[^/]+)(?:\/|$)|^test(?:\/|$)/i
 
 /** Clients get `to` where they got one of `from`. Both are versions, or states of `ref`. */
 export interface Change {
@@ -75,10 +73,10 @@ export class GapCheck {
       const alike = Map.groupBy(found, ({ missing, reason }) => JSON.stringify(missing ?? reason))
       return [...alike.values()].flatMap((same) => same.slice(0, 1))
     } catch (err) {
-      if (this.#signal.aborted)
-        return [{ kind: 'unchecked', reason: `not all changes could be checked in ${CHECK_MS / 1000} seconds` }]
-      this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
-      return [{ kind: 'unchecked', reason: `${describe(change, to)} could not be checked: ${refusalOf(err).reason}` }]
+      const { aborted } = this.#signal
+      if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
+      const cause = aborted ? `the limit of ${CHECK_MS / 1000} seconds was reached` : refusalOf(err).reason
+      return [{ kind: 'unchecked', reason: explainUnchecked(describe(change, to), cause) }]
     }
   }
 
@@ -101,10 +99,8 @@ export class GapCheck {
       const id = { address: moduleAt(address), version: (ref ?? previous) as Version }
       return (await this.#needs.listDirectories(id, previous)).filter(isCalled)
     }
-    const files =
-      (await this.#parts.repositories?.diff(parseRepositoryName(address), [previous, to], this.#signal)) ?? []
-    const changed = files.filter((file) => kindOfFile(posix.basename(file)) === 'module').map(parentOf)
-    return [undefined, ...new Set(changed.filter(isCalled))]
+    const changed = await this.#needs.listChangedDirectories(parseRepositoryName(address), [previous, to])
+    return [undefined, ...changed.filter(isCalled)]
   }
 
   async #checkCall(change: Change, subfolder: string | undefined, client: Client): Promise<Finding[]> {
@@ -161,6 +157,10 @@ export class GapCheck {
       }
     }
   }
+}
+
+export function explainUnchecked(subject: string, cause = 'unknown error'): string {
+  return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
 }
 
 function compareCalls(before: CallNeeds, { missing, failures, problems }: CallNeeds): Finding[] {

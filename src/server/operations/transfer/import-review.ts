@@ -9,12 +9,11 @@ import { addressOf } from '../activity/name-query.ts'
 import { isHere } from '../jobs/job-items.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { AvailableVersions } from './available-versions.ts'
-import { GapCheck } from './gap-check.ts'
+import { explainUnchecked, GapCheck } from './gap-check.ts'
 import { compareChoices, compareRefs, explainShadowed } from './import-changes.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
 const REVIEWS = 'import-reviews'
-const RETRY = '; import the file again to continue'
 
 /** Pairs of a ref and its commit, or of a version and itself. */
 const Choices = z.array(z.tuple([z.string(), z.string()]))
@@ -84,7 +83,7 @@ export class ImportReview {
       return joinReports([...(await this.#compareAll(available)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
-      return { changes: [], gaps: [{ reason: `the changes could not be checked: ${refusalOf(err).reason}${RETRY}` }] }
+      return { changes: [], gaps: [{ reason: explainUnchecked('the changes', refusalOf(err).reason) }] }
     }
   }
 
@@ -108,13 +107,9 @@ export class ImportReview {
       const findings = await (isRepositoryName(address) || address.includes(' ')
         ? compareRefs(addressOf(address), { ...states, after: await this.#readRefs(review) }, check)
         : compareChoices(address, { ...states, after: available.versionsOf(address) }, check))
-      const advised = findings.map((each) =>
-        each.kind === 'unchecked' ? { ...each, reason: each.reason + RETRY } : each,
-      )
-      const report = joinReports([{ changes: [], gaps: open }, reportFindings(advised, 'import', this.#parts)])
+      const report = joinReports([{ changes: [], gaps: open }, reportFindings(findings, 'import', this.#parts)])
       reports.push(report)
-      if (findings.every(({ kind }) => kind !== 'unchecked'))
-        remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })
+      remaining.push({ address, beforeGaps, gaps: report.gaps.filter((gap) => gap.wanted) })
     }
     // Listing saves the new entries. If the caller has left, the next import must report all of this.
     if (remaining.some(({ gaps }) => gaps.length > 0)) await wanted.list(this.#signal)

@@ -107,10 +107,10 @@ export async function withNewerRefs(
   const cached = isOlder ? stored : withoutReplaced(stored, offered)
   const bundled = isOlder ? withoutReplaced(offered, stored) : offered
   const ahead: string[] = []
+  const isOlderRef = async (ref: string) => (ref in refDates ? await isOlderThanCopy(refDates[ref], cwd) : isOlder)
   const isAhead = async (ref: string, own: string, other: string): Promise<boolean> =>
     own !== other &&
-    ((ref in refDates ? await isOlderThanCopy(refDates[ref], cwd) : isOlder) ??
-      (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
+    ((await isOlderRef(ref)) ?? (await succeeds(git.run(['merge-base', '--is-ancestor', other, own], { cwd }))))
   const merge = async <T>(
     prefix: string,
     own: Iterable<[string, T]>,
@@ -129,7 +129,7 @@ export async function withNewerRefs(
   const releases = releasesOf(cached)
   const movingTags = [...cached.tags].filter(([tag]) => !releases.has(tag))
   const refs = {
-    head: isOlder ? await readHead(git, cwd) : bundled.head,
+    head: (await isOlderRef('HEAD')) ? await readHead(git, cwd) : bundled.head,
     branches: await merge('refs/heads/', cached.branches, bundled.branches, (commit) => commit),
     tags: await merge('refs/tags/', movingTags, bundled.tags, ({ commit }) => commit),
   }

@@ -11,7 +11,7 @@ export function applyPinnedRefs(
   { own, all }: ExportedRefs,
 ): { readonly refs: Refs } & Pick<Bundle, 'seenAt' | 'refDates'> {
   const commits = objectsOf(current, 'commit')
-  const dates = new Map<string, number>()
+  const dates = new Map<string, number | undefined>()
   let refs = current
   for (const { ref, commit, isDefault, seenAt: warmedAt } of [...all, ...own]) {
     const pinned = parseRefs(`${commit} ${ref}`)
@@ -25,12 +25,19 @@ export function applyPinnedRefs(
       branches: new Map([...others.branches, ...pinned.branches]),
       tags: new Map([...others.tags, ...tags]),
     }
-    const date = isCurrent || warmedAt === undefined ? seenAt : Date.parse(warmedAt)
-    if (date !== undefined) dates.set(ref, date)
+    const date = warmedAt === undefined ? seenAt : Date.parse(warmedAt)
+    dates.set(ref, isCurrent ? seenAt : date)
+    if (isDefault) dates.set('HEAD', ref === current.head ? seenAt : date)
   }
+  if (seenAt === undefined || dates.size === 0) return { refs, seenAt }
+  // With today's date, this export would keep out that of a later warm.
+  const isHeldBack = own.some(
+    ({ ref, isDefault }) => (dates.get(ref) ?? seenAt) < seenAt || (isDefault && ref !== current.head),
+  )
+  const lastWarm = own.at(-1)?.seenAt
   return {
     refs,
-    seenAt: seenAt && Math.min(seenAt, ...own.flatMap(({ ref }) => dates.get(ref) ?? [])),
-    refDates: dates.size === 0 ? undefined : Object.fromEntries(dates),
+    seenAt: isHeldBack && lastWarm !== undefined ? Date.parse(lastWarm) : seenAt,
+    refDates: Object.fromEntries(Array.from(dates, ([ref, date = seenAt]) => [ref, date])),
   }
 }

@@ -191,6 +191,25 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     expect(await carry()).toContain(`needs ${HOST}/acme/later`)
   })
 
+  test('is compared in its submodules too', async () => {
+    const vendor = await gap.stage.publish('vendor', { 'envs/test/main.tf': '' })
+    const commits = [
+      vendor.git('rev-parse', 'HEAD'),
+      await vendor.commit({ 'envs/test/main.tf': requires('vendored') }),
+    ]
+    const parent = await gap.stage.publish('parent', {
+      '.gitmodules': '[submodule "v"]\npath = v\nurl = ../vendor.git\n',
+    })
+    let output = ''
+    for (const commit of commits) {
+      parent.git('update-index', '--add', '--cacheinfo', `160000,${commit},v`)
+      parent.git('commit', '--quiet', '-m', 'bump')
+      await gap.pin('parent', itemOf('parent'))
+      output = (await gap.carry('parent')).stdout
+    }
+    expect(output).toMatch(/gap: .* \/\/v\/envs\/test .*acme\/vendored/)
+  })
+
   test('is named, with what its new commit lacks', async () => {
     const repository = await gap.stage.publish('moving', { 'main.tf': '', 'db/main.tf': '', 'old/main.tf': '' })
     const carry = async () => {

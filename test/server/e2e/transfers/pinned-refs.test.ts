@@ -75,6 +75,19 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     expect(await gap.checkOut('ordered', 'main')).toBe('# two')
   })
 
+  test('does not bring back an earlier default branch, nor does a stale ref keep out a newer one', async () => {
+    const [repository] = await publishBranch('renamed')
+    await gap.pin('before', source('renamed'))
+    await gap.pin('after', source('renamed', 'fix'))
+    await gap.carry('before')
+    repository.git('branch', '-D', 'fix')
+    repository.git('checkout', '--quiet', '-b', 'trunk')
+    await repository.commit({ 'main.tf': '# two' })
+    await operate(gap.online, 'warm', source('renamed'), source('renamed', 'fix'), '--pin', 'after')
+    for (const set of ['after', 'before']) await gap.carry(set)
+    expect(await gap.checkOut('renamed', 'HEAD')).toBe('# two')
+  })
+
   test('fails and names a pinned commit that neither the mirror nor the origin has', async () => {
     const [repository, commit] = await publishBranch('gone')
     await gap.pin('gone', source('gone', 'fix'))
