@@ -241,7 +241,7 @@ describe('a download that fails after its first bytes were handed out', () => {
   })
 
   test('a client that retries at once gets a new download, however slow the cleanup of the failed one is', async () => {
-    const disk = new FullDisk('commit')
+    const disk = new FullDisk('append')
     await using mirror = await startProgressive({
       wrapBlobs: (blobs) => ({ ...disk.wrap(blobs), delete: (digest) => delay(300).then(() => blobs.delete(digest)) }),
     })
