@@ -5,11 +5,12 @@ import type { PublishedItem } from '../published.ts'
 import { shortRefName } from '../repositories/cached-refs.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { AvailableVersions } from './available-versions.ts'
-import { type Change, type Finding, GapCheck, shortCommit } from './gap-check.ts'
+import type { Finding } from './compare-needs.ts'
+import { type Change, GapCheck, shortCommit } from './gap-check.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
 export interface ExportReviewParts extends TransferReportParts {
-  readonly pins: Pick<PinnedSets, 'refsOf'>
+  readonly pins: Pick<PinnedSets, 'refsOf' | 'setsOf'>
 }
 
 /** The contents of an export, and what the other mirror probably has. */
@@ -67,14 +68,16 @@ async function reviewRefs(
   { pins, repositories }: ExportReviewParts,
   signal: AbortSignal,
 ): Promise<Finding[]> {
-  const warmed = pins.refsOf(name).filter(({ ref, commit }) => ref !== commit)
+  const warmed = pins
+    .setsOf(name)
+    .flatMap((set) => pins.refsOf(name, [set]).flatMap((each) => (each.ref === each.commit ? [] : { ...each, set })))
   if (warmed.length === 0 || repositories === undefined) return []
   // The export itself repairs or reports a damaged copy.
   const current = await repositories.readRefs(address, signal).catch(() => new Map<string, string>())
   const releases = await repositories.releaseTags(address)
   const exported = new Map([...(pinned?.all ?? []), ...(pinned?.own ?? [])].map((each) => [each.ref, each]))
   const findings: Finding[] = []
-  for (const { ref: fullName, commit, seenAt = '' } of warmed) {
+  for (const { ref: fullName, commit, seenAt = '', set } of warmed) {
     const ref = shortRefName(fullName)
     const held = releases.has(ref) ? undefined : exported.get(fullName)
     const to = held?.commit ?? current.get(ref)
@@ -83,7 +86,9 @@ async function reviewRefs(
     if (to !== current.get(ref))
       notice(`is exported as it was warmed, at ${shortCommit(to)}, although it has changed since`)
     if (to === commit || seenAt > (held?.seenAt ?? seenAt)) continue
-    notice(`moves from the pinned commit ${shortCommit(commit)} to ${shortCommit(to)}`)
+    notice(
+      `moves to ${shortCommit(to)}, but the pin set ${set} was warmed at ${shortCommit(commit)}; warm or delete that set`,
+    )
     findings.push(...(await check.check({ address: name, ref, from: [commit], to })))
   }
   return findings

@@ -133,7 +133,7 @@ export class Export {
     const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, signal)
     const gaps = warnings.length + report.gaps.length
     warnings.push(
-      ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ' (added to the wanted list)' : ''}`),
+      ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ` (wanted: ${wanted})` : ''}`),
       ...report.changes,
     )
     if (gaps > 0) log.warn({ warnings }, 'an export lacks items')

@@ -7,13 +7,8 @@ import type { Version } from '../../../terraform/protocol/versions/version.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { parseWantedVersion } from '../warm/wanted-version.ts'
 import type { AvailableVersions } from './available-versions.ts'
-import {
-  CachedNeeds,
-  type CachedNeedsParts,
-  type CallNeeds,
-  type EarlierChoices,
-  type Missing,
-} from './cached-needs.ts'
+import { CachedNeeds, type CachedNeedsParts, type EarlierChoices } from './cached-needs.ts'
+import { compareNeeds, type Finding, findWorkingPlatforms } from './compare-needs.ts'
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
@@ -30,15 +25,6 @@ export interface Change {
   /** Newest first. Only the first five count. */
   readonly from: readonly string[]
   readonly to: string
-}
-
-/** What a change means for roots that worked before it. */
-export interface Finding {
-  readonly reason: string
-  /** `notice`: such roots fail with the origins too. `unchecked`: the effect is unknown. */
-  readonly kind: 'gap' | 'notice' | 'unchecked'
-  /** What would close the gap. */
-  readonly missing?: Missing
 }
 
 /** Finds what a version or commit lacks that the previous choice had. All checks of one object share a time limit. */
@@ -117,69 +103,21 @@ export class GapCheck {
     for (const previous of from.slice(0, MAX_PREVIOUS)) {
       if (open.length === 0) break
       const before = await read(previous, this.#earlier)
-      const platforms = this.#findWorkingPlatforms(before, open)
+      const platforms = findWorkingPlatforms(before, open, this.#available)
       if (platforms.length === 0) continue
       open = open.filter((platform) => !platforms.includes(platform))
       const after = await read(to)
       const subject = `${describe(change, to)}${subfolder ? ` //${subfolder}` : ''}`
       const effect = ref === undefined ? `can replace ${previous}` : `replaces ${shortCommit(previous)}`
-      for (const each of [...compareCalls(before, after), ...this.#compareProviders(before, after, platforms)])
+      for (const each of compareNeeds({ before, after }, platforms, this.#available))
         findings.push({ ...each, reason: `${subject} ${effect}, but ${each.reason}` })
     }
     return findings
-  }
-
-  /** The platforms on which a call can be installed. Clients may reach a source that is not mirrored. */
-  #findWorkingPlatforms({ providers, missing, failures }: CallNeeds, all: readonly string[]): string[] {
-    if (missing.length > 0 || [...failures.values()].some(({ outcome }) => outcome !== 'refused')) return []
-    const available = this.#available
-    const ofProviders = Array.from(providers, ([address, { constraint }]) =>
-      available.platformsOf(address, available.versionsOf(address, constraint)),
-    )
-    return all.filter((platform) => ofProviders.every((platforms) => platforms.has(platform)))
-  }
-
-  *#compareProviders(before: CallNeeds, after: CallNeeds, platforms: readonly string[]): Generator<Finding> {
-    for (const [address, { text, constraint }] of after.providers) {
-      const earlier = before.providers.get(address)
-      if (earlier?.text === text) continue
-      const matching = this.#available.versionsOf(address, constraint)
-      const has = this.#available.platformsOf(address, matching.slice(-1))
-      const lacking = platforms.filter((platform) => !has.has(platform))
-      for (const platform of lacking) yield lacks({ address, version: matching.at(-1) ?? text, platform })
-      const rejected = this.#available
-        .versionsOf(address, earlier?.constraint)
-        .findLast((each) => !matching.includes(each))
-      if (rejected === undefined || lacking.length === platforms.length) continue
-      yield {
-        kind: 'notice',
-        reason: `needs ${address} ${text}, so roots that lock or require ${rejected} must upgrade`,
-      }
-    }
   }
 }
 
 export function explainUnchecked(subject: string, cause = 'unknown error'): string {
   return `${subject} could not be checked: ${cause}. Test your roots with warm --strict on the sealed mirror`
-}
-
-function compareCalls(before: CallNeeds, { missing, failures, problems }: CallNeeds): Finding[] {
-  const failed = [...failures].flatMap(([item, { reason }]) =>
-    before.failures.has(item) ? [] : `${item} fails: ${reason}`,
-  )
-  const unknown =
-    problems.length > before.problems.length ? problems.filter((each) => !before.problems.includes(each)) : []
-  const others = [...failed, ...unknown.map((reason) => `is not covered: ${reason}`)]
-  return [...missing.map(lacks), ...others.map((reason): Finding => ({ kind: 'gap', reason }))]
-}
-
-function lacks(missing: Missing): Finding {
-  const { address, version, platform } = missing
-  return {
-    kind: 'gap',
-    reason: `needs ${address} ${version}${platform ? ` for ${platform}` : ''}, which is missing`,
-    missing,
-  }
 }
 
 function describe({ address, ref }: Change, at: string): string {

@@ -1,7 +1,9 @@
+import { findKind } from '../../../terraform/protocol/item-address.ts'
 import { comparePrecedence, coreOf, type Version } from '../../../terraform/protocol/versions/version.ts'
 import { DEFAULT_REF } from '../../../terraform/protocol/warm-source.ts'
 import type { AvailableVersions } from './available-versions.ts'
-import { type Finding, type GapCheck, shortCommit } from './gap-check.ts'
+import type { Finding } from './compare-needs.ts'
+import { type GapCheck, shortCommit } from './gap-check.ts'
 
 /** What clients get for one address. The maps have each ref with its commit, or each version. */
 interface States<After> {
@@ -22,7 +24,11 @@ export async function compareChoices(
     if (before.size === 0 || before.has(to)) continue
     const lower = after.slice(0, index)
     const from = [...new Set([before, beforeGaps].flatMap((known) => lower.findLast((each) => known.has(each)) ?? []))]
-    if (from.length > 0) findings.push(...(await check.check({ address, from, to })))
+    if (from.length === 0) continue
+    // No lock file holds a module back, and it can break a root in other ways, such as by its `required_version`.
+    if (findKind(address) === 'module')
+      findings.push({ kind: 'notice', reason: `${address} ${to} can replace ${from[0]}` })
+    findings.push(...(await check.check({ address, from, to })))
   }
   return findings
 }

@@ -2,7 +2,7 @@ import type { TransferGap } from '../../../admin-api/transfer.ts'
 import type { View } from '../../mirror/view.ts'
 import type { Wanted } from '../wanted/wanted.ts'
 import type { CachedNeedsParts } from './cached-needs.ts'
-import type { Finding } from './gap-check.ts'
+import type { Finding } from './compare-needs.ts'
 
 /** What a transfer changes for clients. */
 export interface TransferReport {

@@ -138,7 +138,23 @@ describe.skipIf(gitHttpBackend() === undefined)('a newer module version', () => 
       }),
     )
     await gap.export('acme/quiet/aws', '--strict')
-    expect((await gap.carry('quiet')).code).toBe(0)
+    expect(await gap.carry('quiet')).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining('1.1.0 can replace 1.0.0'),
+    })
+  })
+
+  test('that leaves only a higher major version of a provider has a gap', async () => {
+    await publishProvider('major', '1.0.0', '1.5.0', '2.0.0')
+    for (const version of ['1.0.0', '1.5.0']) {
+      await gap.pin(
+        'major',
+        'acme/major@1.0.0',
+        await publishModule('major', version, { 'main.tf': requires('major', `>= ${version}`) }),
+      )
+      await gap.carry('major')
+    }
+    expect(await listWanted('major')).toEqual([`${HOST}/acme/major ~> 1.0, >= 1.5.0 linux_amd64`])
   })
 
   test('that rules out a provider version says so, and needs the platforms of that version', async () => {
