@@ -30,7 +30,8 @@ import type { Rows } from '../operations/kinds/kind.ts'
 import type { PublishedPage } from '../operations/published.ts'
 import type { RepositoryQuery } from '../operations/repositories/repository-stock.ts'
 import type { FleetPage, StockQuery } from '../operations/stock.ts'
-import type { ExportSelection, PreparedExport } from '../operations/transfer/export.ts'
+import type { PreparedExport } from '../operations/transfer/export.ts'
+import type { ExportSelection } from '../operations/transfer/export-selection.ts'
 import type { TransferReport } from '../operations/transfer/transfer-report.ts'
 
 /*

@@ -14,6 +14,8 @@ import type { Mirror } from './assemble-mirror.ts'
 
 /** How long an import waits for an in-house origin's list. */
 const LIST_WAIT_MS = 10_000
+/** The same for the inventory and a fleet's index. After that, it imports without looking for gaps. */
+const INVENTORY_MS = 40_000
 
 /** Creates the operations that carry items from one mirror to another. */
 export function createTransfer(
@@ -28,7 +30,8 @@ export function createTransfer(
     defaultOrigin: config.defaultOrigin,
     clientView: () => access.views.get(undefined),
   }
-  const listAvailable = async (signal: AbortSignal): Promise<string[]> => {
+  const listAvailable = async (leaving: AbortSignal): Promise<string[]> => {
+    const signal = AbortSignal.any([leaving, AbortSignal.timeout(INVENTORY_MS)])
     await inventory.whenComplete(signal)
     const shared = await fleet?.stock.contents(signal)
     const published = await inHouse.listPublished({ waitMs: LIST_WAIT_MS })

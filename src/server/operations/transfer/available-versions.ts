@@ -1,3 +1,5 @@
+import { unlessInvalid } from '../../../base/errors.ts'
+import { once } from '../../../base/once.ts'
 import type { Client } from '../../../terraform/protocol/client-configuration.ts'
 import { clientOfRegistry } from '../../../terraform/protocol/default-registry.ts'
 import type { Hostname } from '../../../terraform/protocol/hostname.ts'
@@ -18,6 +20,7 @@ export class AvailableVersions {
   /** The clients whose default registry has any item. */
   readonly clients = new Set<Client>()
   readonly #addresses = new Map<string, Map<Version, string[]>>()
+  readonly #allowed = new Map<string, Version[]>()
   readonly #view: View | undefined
 
   /** `names` are those of cached items. Versions that `view` bans do not count. */
@@ -40,16 +43,22 @@ export class AvailableVersions {
 
   /** Oldest first. Without a constraint, all except pre-releases, which no root chooses by itself. */
   versionsOf(address: string, constraint: VersionConstraint = ANY_VERSION): Version[] {
-    const item = parseFullAddress(address)
-    const filter = this.#view?.filter
-    const isAllowed = (version: Version) =>
-      !filter || filter.narrow(item, parseWantedVersion(version, item.kind).constraint)
-    const versions = [...(this.#addresses.get(address)?.keys() ?? [])]
-    return sortVersions(versions.filter((version) => satisfies(version, constraint) && isAllowed(version)))
+    const allowed = once(this.#allowed, address, () =>
+      sortVersions(this.#addresses.get(address)?.keys() ?? []).filter((version) => !this.#isBanned(address, version)),
+    )
+    return allowed.filter((version) => satisfies(version, constraint))
   }
 
   /** The platforms that any of some versions has. */
   platformsOf(address: string, versions: readonly Version[]): Set<string> {
     return new Set(versions.flatMap((version) => this.#addresses.get(address)?.get(version) ?? []))
+  }
+
+  #isBanned(address: string, version: Version): boolean {
+    const filter = this.#view?.filter
+    if (filter === undefined) return false
+    const item = parseFullAddress(address)
+    const exact = unlessInvalid(() => parseWantedVersion(version, item.kind))
+    return exact !== undefined && filter.narrow(item, exact.constraint) === undefined
   }
 }

@@ -7,7 +7,6 @@ import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import type { CachedItem } from '../../cache/inventory/cached-item.ts'
 import type { Inventory } from '../../cache/inventory/inventory.ts'
 import { asPackage, parseItemName } from '../../cache/item-name.ts'
-import { pinKey, pinnableForms } from '../../cache/pins/pinned-item.ts'
 import type { PinnedSets } from '../../cache/pins/pinned-sets.ts'
 import type { PackageHashes } from '../../mirror/providers/package-hashes.ts'
 import type { NamedCopy } from '../../mirror/repositories/repository-space.ts'
@@ -20,36 +19,13 @@ import { type ListPublished, type PublishedItem, withPublished } from '../publis
 import { exportBundle } from '../repositories/bundle-record.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { type ExportReviewParts, type ReviewedExport, reviewExport } from './export-review.ts'
+import { type ExportSelection, explainMissingPins, hasPrefix } from './export-selection.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
 import { toMirrorDirectory } from './mirror-directory-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
 const RECONCILE_MS = 120_000
 const ORIGIN_WAIT_MS = 60_000
-const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)?$/
-
-/** Which items to export. All given conditions must match. */
-export interface ExportSelection {
-  /**
-   * Only items whose name starts with this; empty for all. A complete version or platform at its end must match exactly, so `1.2.1`
-   * does not select 1.2.10.
-   */
-  readonly prefix: string
-  /**
-   * `mirror`: provider packages as `terraform providers mirror` lays them out, without modules. By default, the layout that
-   * another mirror imports, with all evidence.
-   */
-  readonly layout?: 'export' | 'mirror' | undefined
-  /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
-  readonly scope?: 'fleet' | 'replica' | undefined
-  /** Only items in this set of pins. */
-  readonly pins?: string | undefined
-  /**
-   * Only items cached at this time or later, in milliseconds since 1970. An uncached in-house item always counts: the export caches
-   * it, and a copied file can have any date.
-   */
-  readonly since?: number | undefined
-}
 
 /** An export that is ready to be written. */
 export interface PreparedExport {
@@ -121,13 +97,13 @@ export class Export {
     const isProvider = ({ id }: SelectedItem) => asPackage(id) && !findProgramAt(id.address.hostname)
     const selected = this.#select(selection, all).filter((each) => !isMirror || isProvider(each))
     const items = await this.#fetchLost(selected, warnings, signal)
-    warnings.push(...(await this.#explainMissingPins(selection, [...all, ...(shared?.copies ?? [])])))
+    const set = selection.pins === undefined ? undefined : this.#parts.pins.get(selection.pins)
+    const cached = [...all, ...(shared?.copies ?? []), ...((await this.#parts.repositories?.all()) ?? [])]
+    if (set !== undefined) warnings.push(...explainMissingPins(set, selection.prefix, cached))
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
     const copies: ExportedCopy[] = []
     for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
-      const pinned = selection.pins
-        ? await this.#parts.repositories?.findExportedRefs(copy, selection.pins, signal)
-        : undefined
+      const pinned = set && (await this.#parts.repositories?.findExportedRefs(copy, set.name, signal))
       copies.push({ ...copy, pinned })
     }
     const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, signal)
@@ -205,23 +181,6 @@ export class Export {
     })
   }
 
-  /** A pin set can name items that were never fetched, such as those of a lock file. */
-  async #explainMissingPins(
-    { prefix, pins: set }: ExportSelection,
-    items: readonly { readonly name: string }[],
-  ): Promise<string[]> {
-    if (set === undefined) return []
-    const { pins, repositories } = this.#parts
-    const all = [...items, ...((await repositories?.all()) ?? [])]
-    const cached = new Set(all.flatMap(({ name }) => pinnableForms(name)))
-    const { items: pinned = [], incomplete } = pins.get(set) ?? {}
-    const missing = pinned
-      .filter((item) => hasPrefix(item, prefix) && !cached.has(pinKey(item)))
-      .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
-    if (incomplete === undefined) return missing
-    return [`the pin set ${set} is incomplete, because ${incomplete}; fix that, and warm it again`, ...missing]
-  }
-
   /** A set does not record when each item joined it, so an item that was cached long ago may be new to the other mirror. */
   async #explainEarlierPins(
     selection: ExportSelection,
@@ -297,10 +256,6 @@ export class Export {
 }
 
 type SelectedItem = (CachedItem | PublishedItem) & { readonly id: ItemVersion }
-
-function hasPrefix(name: string, prefix: string): boolean {
-  return `${name} `.startsWith(ENDS_WITH_VERSION_OR_PLATFORM.test(prefix) ? `${prefix} ` : prefix)
-}
 
 /** For a name that both have, the bucket's entry counts. Sorted, so that the packages of a provider stay together. */
 function unite<T extends { readonly name: string }>(own: readonly T[], shared: readonly T[]): readonly T[] {

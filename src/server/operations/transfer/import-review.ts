@@ -53,17 +53,15 @@ export class ImportReview {
     this.#signal = signal
   }
 
-  /** Call it before a version is imported. @throws MirrorError `STORAGE_FAILED`, `BUCKET_*` */
+  /** Call it before a version is imported. @throws MirrorError `STORAGE_FAILED` */
   async beforeVersion(item: ItemVersion): Promise<void> {
     if (item.kind === 'module') await this.beforeRefs(formatItemName(item))
     const review = await this.#open(formatItemAddress(item))
     if (review.before !== undefined) return
-    const versions = (await this.#listBefore()).available.versionsOf(review.address)
-    if (!versions.includes(item.version))
-      await this.#begin(
-        review,
-        versions.map((version) => [version, version]),
-      )
+    // `finish` reports a failure.
+    const versions = (await this.#listBefore().catch(() => undefined))?.available.versionsOf(review.address) ?? []
+    const choices = versions.map((version): [string, string] => [version, version])
+    if (!versions.includes(item.version)) await this.#begin(review, choices)
   }
 
   /** Call it before a repository is imported. @throws MirrorError `STORAGE_FAILED` */
@@ -140,13 +138,10 @@ export class ImportReview {
 
   #listBefore(): Promise<{ names: string[]; available: AvailableVersions }> {
     const { listAvailable, clientView } = this.#parts
-    this.#before ??= listAvailable(this.#signal).then(
-      (names) => ({ names, available: new AvailableVersions(names, clientView()) }),
-      (error: unknown) => {
-        this.#before = undefined
-        throw error
-      },
-    )
+    this.#before ??= listAvailable(this.#signal).then((names) => ({
+      names,
+      available: new AvailableVersions(names, clientView()),
+    }))
     return this.#before
   }
 

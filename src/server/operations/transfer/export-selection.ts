@@ -1,0 +1,45 @@
+import { pinKey, pinnableForms } from '../../cache/pins/pinned-item.ts'
+import type { PinnedSet } from '../../cache/pins/pinned-set.ts'
+
+const ENDS_WITH_VERSION_OR_PLATFORM = / \d+(?:\.\d+){2,}(?:[-+]\S+)?(?: \w+_\w+)?$/
+
+/** Which items to export. All given conditions must match. */
+export interface ExportSelection {
+  /**
+   * Only items whose name starts with this; empty for all. A complete version or platform at its end must match exactly, so `1.2.1`
+   * does not select 1.2.10.
+   */
+  readonly prefix: string
+  /**
+   * `mirror`: provider packages as `terraform providers mirror` lays them out, without modules. By default, the layout that
+   * another mirror imports, with all evidence.
+   */
+  readonly layout?: 'export' | 'mirror' | undefined
+  /** In a fleet, `replica` leaves out what this replica has not cached. Default: `fleet`. */
+  readonly scope?: 'fleet' | 'replica' | undefined
+  /** Only items in this set of pins. */
+  readonly pins?: string | undefined
+  /**
+   * Only items cached at this time or later, in milliseconds since 1970. An uncached in-house item always counts: the export caches
+   * it, and a copied file can have any date.
+   */
+  readonly since?: number | undefined
+}
+
+export function hasPrefix(name: string, prefix: string): boolean {
+  return `${name} `.startsWith(ENDS_WITH_VERSION_OR_PLATFORM.test(prefix) ? `${prefix} ` : prefix)
+}
+
+/** A pin set can be incomplete, or name items that were never fetched, such as those of a lock file. */
+export function explainMissingPins(
+  { name: set, items, incomplete }: PinnedSet,
+  prefix: string,
+  cached: readonly { readonly name: string }[],
+): string[] {
+  const keys = new Set(cached.flatMap(({ name }) => pinnableForms(name)))
+  const missing = items
+    .filter((item) => hasPrefix(item, prefix) && !keys.has(pinKey(item)))
+    .map((item) => `${item} is left out: it is pinned, but not cached; warm it, and export again`)
+  if (incomplete === undefined) return missing
+  return [`the pin set ${set} is incomplete, because ${incomplete}; fix that, and warm it again`, ...missing]
+}
