@@ -46,7 +46,8 @@ export interface ArchiveFetch {
 
 /**
  * Fetches an archive that is not cached: resolves what its origin published, then downloads, verifies and stores it.
- * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so their retry starts anew.
+ * The caller serves it, and ends `progress`. Readers learn of a final failure only then, so that their retry
+ * starts a new download.
  * @throws MirrorError as `Archives.open`
  */
 export async function fetchArchive(
