@@ -33,7 +33,7 @@ listen:
 
 dataDir: ./data # archives, checksums, signatures and records; safe to copy
 #stateDir: ./data/state # TLS keys and other private state; never share it between instances; default: state in dataDir
-mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
+#mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
 # The origin for names without a host in commands, and for source addresses that begin with this
 # mirror's own host: rarely needed, see docs/configuration.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.

@@ -25,6 +25,7 @@ export function takeReloadable(running: Config, wanted: Config): Config {
     upstream,
     verification,
     installer,
+    strictAccess: wanted.strictAccess,
     // A replica builds its caches of the bucket with these times.
     freshness: running.shared === undefined ? wanted.freshness : running.freshness,
     archives: { ...running.archives, maxArchiveSize, recheckAfter },

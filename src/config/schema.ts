@@ -11,6 +11,7 @@ import { checkGitHosts, gitHost } from './git-schema.ts'
 import { readHost, readRegistryHost, readRegistryHostPattern } from './host-key.ts'
 import { listen } from './listen-schema.ts'
 import { expiredKeys, hostCredentials, origin, signatures } from './origin-schema.ts'
+import { parent } from './parent-schema.ts'
 import { policyRules } from './policy-schema.ts'
 import { prefetch } from './prefetch-schema.ts'
 import { programs } from './programs-schema.ts'
@@ -73,7 +74,13 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
     )
     checkAuth(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     const origin = parseHostname(defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
-    return { ...config, admin, stateDir, origins, defaultOrigin: origin }
+    const mode = config.mode ?? (config.seed === undefined ? 'online' : 'sealed')
+    if (config.seed !== undefined && (config.parent !== undefined || mode === 'online')) {
+      const other = config.parent === undefined ? '"mode: online"' : 'parent'
+      const message = `cannot be combined with ${other}, because a mirror with a seed fetches nothing; remove one of them`
+      context.addIssue({ code: 'custom', path: ['seed'], message })
+    }
+    return { ...config, mode, admin, stateDir, origins, defaultOrigin: origin }
   })
 }
 
@@ -103,10 +110,19 @@ export function createSections(directory: string) {
         'The directory for TLS keys and other private state. Never share it between instances. Default: `state` in `dataDir`.',
       example: '/var/lib/terramirror-state',
     }),
-    mode: choice(['online', 'sealed'])
-      .prefault('online')
+    mode: choice(['online', 'sealed']).exactOptional().meta({
+      description:
+        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service. Default: `online`, or `sealed` with `seed`.',
+      example: 'sealed',
+    }),
+    seed: path.exactOptional().meta({
+      description: 'An export, or a directory of exports, that a [sidecar](sidecar.md) imports before it is ready.',
+      example: '/seed',
+    }),
+    parent: parent(path)
+      .exactOptional()
       .describe(
-        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service.',
+        'Another Terramirror, from which a [sidecar](sidecar.md) fetches everything instead of from the origins.',
       ),
     defaultOrigin: host(readRegistryHost).exactOptional().meta({
       description:
@@ -198,6 +214,7 @@ export function createSections(directory: string) {
       .describe(
         'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}`, `git: {}` or `programs: {}` to allow that type.',
       ),
+    strictAccess: flag().prefault(false).describe('Turns warnings about access rules into errors.'),
     admin: admin(path),
     verify: section({
       every: timeOrOff(HOUR, 3650 * DAY)
