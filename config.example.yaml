@@ -34,6 +34,12 @@ listen:
 dataDir: ./data # archives, checksums, signatures and records; safe to copy
 #stateDir: ./data/state # TLS keys and other private state; never share it between instances; default: state in dataDir
 #mode: online # online, or sealed for air-gapped networks: fetches nothing; serves cached items and in-house origins
+# A sidecar in an air-gapped subnet has either a seed or a parent; see docs/sidecar.md.
+#seed: /seed # an export, or a directory of exports, to import before the mirror is ready; implies mode: sealed
+#parent: # another Terramirror, from which everything is fetched
+  #url: https://mirror.example.com/ # the parent's URL
+  #caFile: ./parent-ca.pem # trusted in addition to the public roots
+  #tokenFile: ./parent-token # a client token or a JWT; read again when it changes
 # The origin for names without a host in commands, and for source addresses that begin with this
 # mirror's own host: rarely needed, see docs/configuration.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.

@@ -79,6 +79,8 @@ export interface ErrorFields {
   MODULE_INVALID: { reason: string; upstreamUrl?: string }
   /** This machine could not start git, or killed it. */
   GIT_UNAVAILABLE: { reason: string }
+  /** The parent of a sidecar responded with 401 or 403. */
+  PARENT_DENIED: { host: string; upstreamUrl: string; upstreamStatus: number }
   /** Mirrors that are chained in a loop. */
   MIRROR_LOOP: { hops: readonly string[] }
 
@@ -216,7 +218,8 @@ export function inputError<C extends 'HOSTILE_INPUT' | 'INVALID_ADDRESS'>(
   return new MirrorError(code, `not ${expected}: ${JSON.stringify(input)}: ${reason}`, { input, reason })
 }
 
-const NOT_FOUND = [
+/** See `isNotFound`. */
+export const NOT_FOUND = [
   'PROVIDER_NOT_FOUND',
   'MODULE_NOT_FOUND',
   'VERSION_NOT_FOUND',
@@ -234,6 +237,11 @@ export type NotFoundCode = (typeof NOT_FOUND)[number]
  */
 export function isNotFound(error: unknown): error is MirrorError<NotFoundCode> {
   return isMirrorError(error) && error.is(...NOT_FOUND)
+}
+
+/** True if the parent of a sidecar has denied a request, or does not offer an item. Unlike an outage, this applies to cached items too. */
+export function isFromParent(error: unknown): error is MirrorError & { fields: { isFromParent: true } } {
+  return isMirrorError(error) && 'isFromParent' in error.fields
 }
 
 /** The codes for what was published, but failed verification. */

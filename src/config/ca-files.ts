@@ -15,9 +15,10 @@ export async function readCaFiles(config: Config): Promise<ReadonlyMap<string, s
 }
 
 /** The CA files that the configuration names, each with the path of its section. */
-function listCaFiles({ upstream, origins, programs = {}, hosts }: Config): { path: KeyPath; caFile: string }[] {
+function listCaFiles({ upstream, parent, origins, programs = {}, hosts }: Config): { path: KeyPath; caFile: string }[] {
   const sections: [KeyPath, { caFile?: string }][] = [
     [['upstream'], upstream],
+    [['parent'], parent ?? {}],
     ...Object.entries(origins).map(([host, origin]): [KeyPath, OriginConfig] => [['origins', host], origin]),
     ...Object.entries(programs).map(([name, site]): [KeyPath, typeof site] => [['programs', name], site]),
     ...Object.entries(hosts).map(([host, known]): [KeyPath, typeof known] => [['hosts', host], known]),

@@ -12,6 +12,7 @@ import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
+import { listReplacedByParent } from './parent-settings.ts'
 import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
 import { type Config, createSchema, createSections } from './schema.ts'
 import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
@@ -85,6 +86,7 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
   const isServed = (host: string, section: 'origins' | 'git') =>
     findOriginKey(Object.keys(parsed.data[section]), host) !== undefined
   for (const { path, problem } of [
+    ...listReplacedByParent(parsed.data),
     ...listEmptyPolicies(parsed.data.policies),
     ...listIdleRules(parsed.data, isServed),
     ...listOpenIdentities(parsed.data.auth),

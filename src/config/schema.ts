@@ -80,6 +80,16 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
       const message = `cannot be combined with ${other}, because a mirror with a seed fetches nothing; remove one of them`
       context.addIssue({ code: 'custom', path: ['seed'], message })
     }
+    if (config.parent !== undefined && (config.mode === 'sealed' || config.shared !== undefined)) {
+      const other = config.shared
+        ? 'shared, because a bucket would be a second source'
+        : '"mode: sealed", which fetches nothing'
+      context.addIssue({
+        code: 'custom',
+        path: ['parent'],
+        message: `cannot be combined with ${other}; remove one of them`,
+      })
+    }
     return { ...config, mode, admin, stateDir, origins, defaultOrigin: origin }
   })
 }

@@ -21,6 +21,7 @@ import { checkGitClient } from './git-client.ts'
 import { findLockState, judgeLock } from './lock.ts'
 import { createOriginChecks } from './origins.ts'
 import { findOtherUser } from './other-user.ts'
+import { checkParent } from './parent.ts'
 import { checkProxy } from './proxy.ts'
 import { checkListener } from './public-listener.ts'
 import { checkSecretFiles } from './secret-files.ts'
@@ -89,6 +90,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
       : [{ name: 'git', run: (signal: AbortSignal) => checkGitClient(context, signal) }]),
     ...createBucketChecks(context),
     ...createOriginChecks(context),
+    ...(config.parent ? [{ name: 'parent', run: (signal: AbortSignal) => checkParent(context, signal) }] : []),
     ...clientChecks,
   ]
   return [...findings, ...(await run(checks))]

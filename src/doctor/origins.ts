@@ -41,6 +41,8 @@ export function createOriginChecks(context: CheckContext): readonly Check[] {
 
 function createRemoteChecks(origins: readonly NamedOrigin[], context: CheckContext): Check[] {
   const { config, isOffline } = context
+  // `checkParent` replaces these checks.
+  if (config.parent !== undefined) return [{ name: 'clock', run: async () => [await judgeClock([], context)] }]
   if (config.mode === 'sealed' || isOffline) {
     const why = isOffline ? 'no origin is contacted (--offline)' : 'the mirror is sealed and contacts no origin'
     return [

@@ -4,7 +4,7 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage, type Serv
 import type { AddressInfo } from 'node:net'
 import { pipeline } from 'node:stream/promises'
 import { parseJsonObject } from '../../base/json.ts'
-import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
+import { ERROR_CODE_HEADER, UNFETCHABLE } from '../../terraform/protocol/client-profile.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
 import { type HttpRequest, readBody } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
@@ -18,8 +18,6 @@ import { findLocatedModule, findRepository, type Traffic } from './traffic.ts'
 const REQUEST_HEADERS =
   /^(?:accept|content-(?:type|length|encoding)|user-agent|range|if-.+|git-protocol|x-terraform-version|terramirror-revalidate)$/
 const RESPONSE_HEADERS = /^(?:content-.+|accept-ranges|etag|retry-after|x-terraform-get|terramirror-cache)$/
-/** The mirror allows a repository but cannot fetch it. Git may have credentials that the mirror lacks. */
-const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
 const DOWNLOAD_METADATA = /^v1\/providers\/(?:[^/]+\/){4}download\/[^/]+\/[^/]+$/
 
 /** A plain HTTP server on loopback that passes requests to a mirror. The caller disposes of it. */

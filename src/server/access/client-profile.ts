@@ -51,7 +51,8 @@ export async function allowsDirectDownload(
 ): Promise<boolean> {
   const key = findOriginKey(Object.keys(config.origins), item.address.hostname)
   const { filesystem, networkMirror, allowedHosts } = config.origins[key ?? ''] ?? {}
-  if (config.mode === 'sealed' || (filesystem ?? networkMirror ?? allowedHosts) !== undefined) return false
+  if (config.mode === 'sealed' || (config.parent ?? filesystem ?? networkMirror ?? allowedHosts) !== undefined)
+    return false
   const isUnknown = async () =>
     item.kind === 'provider' ||
     !(

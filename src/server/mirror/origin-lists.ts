@@ -1,7 +1,7 @@
 import { LRUCache } from 'lru-cache'
 import { createDeadline } from '../../base/concurrency/deadline.ts'
 import { type Refresh, Revalidator } from '../../base/concurrency/revalidator.ts'
-import { type ErrorCode, type ErrorFields, isMirrorError, isNotFound, MirrorError } from '../../base/errors.ts'
+import { isFromParent, isMirrorError, isNotFound, MirrorError, type NotFoundCode } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { isYoung } from '../../base/runtime/age.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
@@ -13,6 +13,7 @@ import type { CacheResult, Call } from './call.ts'
 import type { ClientWork } from './client-work.ts'
 import { type FreshnessFor, whileYoung } from './freshness.ts'
 import { refreshFor } from './patience.ts'
+import { reviveError, storeError } from './stored-error.ts'
 
 /** A list of versions as an origin gives it. */
 export interface OriginList {
@@ -196,7 +197,12 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       })
       return await this.#remember(address, { at, found: { list } })
     } catch (error) {
-      if (isNotFound(error)) return await this.#remember(address, { at: now(), found: { absent: error } })
+      // A denial replaces the list, but is never fresh: the next request may have a new token.
+      if (isAbsence(error))
+        return await this.#remember(address, {
+          at: error.code === 'PARENT_DENIED' ? 0 : now(),
+          found: { absent: error },
+        })
       if (abandoned.aborted) throw error
       if (isMirrorError(error)) onBackOff?.(address.hostname, now() + freshness().backOffMs)
       log.warn({ document: key, err: error }, 'could not refresh the version list of an origin')
@@ -206,10 +212,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
 
   async #remember(address: Address, entry: Entry<List>): Promise<Entry<List>> {
     const { at, found } = entry
-    const stored =
-      'list' in found
-        ? { at, value: found.list }
-        : { at, absent: { code: found.absent.code, message: found.absent.message, fields: found.absent.fields } }
+    const stored = 'list' in found ? { at, value: found.list } : { at, absent: storeError(found.absent) }
     await this.#parts.cache.set(this.#key(address), stored)
     this.#kind.onChange?.(address)
     return entry
@@ -227,7 +230,7 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
       return { at, found: { list } }
     }
     const absent = 'absent' in stored ? reviveError(stored.absent) : undefined
-    return isNotFound(absent) ? { at, found: { absent } } : undefined
+    return isAbsence(absent) ? { at, found: { absent } } : undefined
   }
 
   /** The age from which a list is trusted when a version is missing in it: now, or the last refresh that this caused. */
@@ -257,13 +260,10 @@ function listOf<List>({ found }: Entry<List>): List {
   return found.list
 }
 
-function reviveError(stored: unknown): MirrorError | undefined {
-  if (isMirrorError(stored)) return stored
-  if (typeof stored !== 'object' || stored === null || !('code' in stored) || !('message' in stored)) return undefined
-  const { code, message } = stored
-  const fields = 'fields' in stored && typeof stored.fields === 'object' && stored.fields !== null ? stored.fields : {}
-  if (typeof code !== 'string' || typeof message !== 'string') return undefined
-  return new MirrorError(code as ErrorCode, message, fields as ErrorFields[ErrorCode])
+function isAbsence(
+  error: unknown,
+): error is MirrorError<NotFoundCode | 'NOT_CACHED' | 'ORIGIN_NOT_ALLOWED' | 'PARENT_DENIED'> {
+  return isNotFound(error) || isFromParent(error)
 }
 
 /** Undefined if no list is remembered. */

@@ -2,6 +2,7 @@ import { MirrorError } from '../../base/errors.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { SignedChecksums } from '../../terraform/protocol/release-claim.ts'
 import type { ModuleUpstream } from '../upstream/module-upstream.ts'
+import type { Parent } from '../upstream/parent-upstream.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 
 /** Where content that is not cached can come from. Always decided for one origin or git host, in `server/startup/foundation.ts`. */
@@ -10,6 +11,8 @@ export interface Sources {
   isSealed(host: string): boolean
   /** True if there is any source: the origin, or the bucket of a fleet. Otherwise only an import adds content. */
   canFetch(host: string): boolean
+  /** Only a sidecar has it. Undefined for its own in-house origins. */
+  readonly parentOf?: ((host: string) => Parent | undefined) | undefined
 }
 
 /** The upstream for the providers of an allowed origin; undefined exactly if `Sources.isSealed`. */

@@ -39,7 +39,7 @@ export function originClientOptions(
   const { token, address, allowedHosts } = settings
   return {
     hostname,
-    ...(token === undefined ? {} : { token }),
+    ...(token === undefined ? {} : { token: () => token }),
     ...(address === undefined ? {} : { address: splitAddress(address) }),
     ...(allowedHosts === undefined ? {} : { allowedHosts }),
     ...(proxy === undefined ? {} : { proxy }),

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { LRUCache } from 'lru-cache'
 import { MirrorError } from '../../base/errors.ts'
 import { readCaFiles } from '../../config/ca-files.ts'
+import { originAt, programAt } from '../../config/parent-settings.ts'
 import type { Config, OriginConfig } from '../../config/schema.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { findOriginKey } from '../../terraform/protocol/origin-key.ts'
@@ -18,6 +19,8 @@ import type { ModuleLimits, ModuleUpstream } from '../upstream/module-upstream.t
 import { NetworkMirrorUpstream } from '../upstream/network-mirror/network-mirror-upstream.ts'
 import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
+import { ParentClient } from '../upstream/parent/parent-client.ts'
+import { TokenFile } from '../upstream/parent/token-file.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
 import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
@@ -69,6 +72,8 @@ interface Origin {
 export class OriginUpstreams implements AsyncDisposable {
   readonly #parts: OriginUpstreamsParts
   #pem: ReadonlyMap<string, string>
+  readonly #parentToken: TokenFile | undefined
+  #parent: ParentClient | undefined
   readonly #clients = new Set<OriginClient>()
   /** Origins that the configuration names. Hosts that clients invent never evict them. */
   readonly #named = new Map<string, Origin>()
@@ -76,14 +81,21 @@ export class OriginUpstreams implements AsyncDisposable {
   #matched = this.#createMatched()
   readonly #repositories = new Map<string, GitRepositories>()
 
-  private constructor(parts: OriginUpstreamsParts, pem: ReadonlyMap<string, string>) {
+  private constructor(
+    parts: OriginUpstreamsParts,
+    pem: ReadonlyMap<string, string>,
+    parentToken: TokenFile | undefined,
+  ) {
     this.#parts = parts
+    this.#parentToken = parentToken
     this.#pem = pem
   }
 
-  /** Reads the CA files that the configuration names. @throws MirrorError `CONFIGURATION` */
+  /** Reads the CA files and the token file that the configuration names. @throws MirrorError `CONFIGURATION` */
   static async create(parts: OriginUpstreamsParts): Promise<OriginUpstreams> {
-    return new OriginUpstreams(parts, await readCaFiles(parts.config))
+    const tokenFile = parts.config.parent?.tokenFile
+    const token = tokenFile === undefined ? undefined : await TokenFile.open(tokenFile, parts.log)
+    return new OriginUpstreams(parts, await readCaFiles(parts.config), token)
   }
 
   /**
@@ -108,6 +120,7 @@ export class OriginUpstreams implements AsyncDisposable {
       const retired = [...this.#clients]
       setTimeout(() => void Promise.all(retired.map((client) => this.#close(client))), RETIRE_MS).unref()
       this.#pem = pem
+      this.#parent = undefined
       this.#named.clear()
       this.#sites.clear()
       this.#matched = this.#createMatched()
@@ -116,7 +129,8 @@ export class OriginUpstreams implements AsyncDisposable {
   }
 
   #createMatched(): LRUCache<string, Origin> {
-    return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose: ({ client }) => void this.#close(client) })
+    const dispose = ({ client }: Origin): void => void (client === this.#parent || this.#close(client))
+    return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose })
   }
 
   /** Where the providers of an allowed origin, or the releases of a program, come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
@@ -130,6 +144,15 @@ export class OriginUpstreams implements AsyncDisposable {
     return this.#origin(hostname).modules
   }
 
+  /** The client of a sidecar's parent. A reload may replace it. */
+  parent(): ParentClient {
+    const { parent } = this.#parts.config
+    if (parent === undefined) throw new Error('this mirror has no parent')
+    this.#parent ??= new ParentClient(parent.url, createOriginClient(this.#parentOptions(parent)), this.#parentToken)
+    this.#clients.add(this.#parent)
+    return this.#parent
+  }
+
   #origin(hostname: Hostname): Origin {
     const known = this.#named.get(hostname) ?? this.#matched.get(hostname)
     if (known !== undefined) return known
@@ -139,19 +162,18 @@ export class OriginUpstreams implements AsyncDisposable {
     }
     const { config, memory, states, now, log } = this.#parts
     const options = this.#clientOptions(hostname, settings)
-    const client = createOriginClient(options)
-    this.#clients.add(client)
+    const client = this.#connect(options)
+    const { networkMirror, services } = config.parent ? originAt(config.parent, hostname) : settings
     const discovery = new Discovery({
       hostname,
       client,
-      overrides: settings.services,
+      overrides: services,
       memory,
       freshForMs: config.freshness.discovery,
       graceMs: DISCOVERY_GRACE_MS,
       now,
       log,
     })
-    const { networkMirror, services } = settings
     const upstream =
       networkMirror === undefined
         ? new RegistryUpstream({ hostname, client, discovery, maxArchiveBytes: config.archives.maxArchiveSize })
@@ -170,13 +192,16 @@ export class OriginUpstreams implements AsyncDisposable {
   #releaseSite(program: Program): ProviderUpstream {
     const known = this.#sites.get(program)
     if (known !== undefined) return known
-    const { programs, archives } = this.#parts.config
-    const { url, ...settings } = { allowPrivateAddresses: false, ...programs?.[program.name] }
+    const { programs, archives, parent } = this.#parts.config
+    const { url, ...settings } = {
+      allowPrivateAddresses: false,
+      ...programs?.[program.name],
+      ...(parent && programAt(parent, program)),
+    }
     const { host } = new URL(url ?? `https://${program.site}`)
     const options = this.#clientOptions(host as Hostname, { ...settings, allowHttp: false })
     // The makers' files are public, and a token for private repositories at github.com could only be rejected.
-    const client = createOriginClient(url === undefined ? { ...options, hosts: new Map() } : options)
-    this.#clients.add(client)
+    const client = this.#connect(url === undefined ? { ...options, hosts: new Map() } : options)
     const site = new ReleaseSiteUpstream({ program, url, client, maxArchiveBytes: archives.maxArchiveSize })
     this.#sites.set(program, site)
     return site
@@ -228,7 +253,7 @@ export class OriginUpstreams implements AsyncDisposable {
     { ca, ...settings }: ConnectionSettings & { readonly ca: readonly string[] },
     work: (client: OriginClient) => Promise<T>,
   ): Promise<T> {
-    const options = this.#clientOptions(hostname, settings)
+    const options = originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
     const client = createOriginClient({ ...options, ca: [...ca, ...options.ca], hosts: new Map() })
     this.#clients.add(client)
     return await work(client).finally(() => this.#close(client))
@@ -243,8 +268,27 @@ export class OriginUpstreams implements AsyncDisposable {
     if (this.#clients.delete(client)) await client.close()
   }
 
+  #connect(options: OriginClientOptions): OriginClient {
+    const client = this.#parts.config.parent ? this.parent() : createOriginClient(options)
+    this.#clients.add(client)
+    return client
+  }
+
   #clientOptions(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
-    return originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
+    const { parent } = this.#parts.config
+    return parent
+      ? this.#parentOptions(parent)
+      : originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
+  }
+
+  /** No link or redirect can lead to another host. */
+  #parentOptions(parent: NonNullable<Config['parent']>): OriginClientOptions {
+    const settings = { ...parent, allowedHosts: [], allowHttp: false, allowPrivateAddresses: true }
+    const options = originClientOptions(new URL(parent.url).host as Hostname, settings, {
+      ...this.#parts,
+      pem: this.#pem,
+    })
+    return { ...options, hosts: new Map(), ...(this.#parentToken && { token: this.#parentToken.current }) }
   }
 }
 

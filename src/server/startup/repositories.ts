@@ -1,11 +1,13 @@
 import { join } from 'node:path'
+import { gitHostAt } from '../../config/parent-settings.ts'
 import type { RepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { formatRepositoryAddress } from '../../terraform/protocol/repository-address.ts'
 import { matchesRepository } from '../../terraform/protocol/repository-patterns.ts'
 import { FrozenTags } from '../mirror/repositories/frozen-tags.ts'
+import { createParentSource } from '../mirror/repositories/parent-source.ts'
 import { Renames } from '../mirror/repositories/renames.ts'
 import { Repositories } from '../mirror/repositories/repositories.ts'
-import { createOriginSource } from '../mirror/repositories/repository-source.ts'
+import { createOriginSource, type RepositorySourceParts } from '../mirror/repositories/repository-source.ts'
 import { RepositorySpace } from '../mirror/repositories/repository-space.ts'
 import { RepositoryUpdates } from '../mirror/repositories/repository-updates.ts'
 import { Spellings } from '../mirror/repositories/spellings.ts'
@@ -35,7 +37,7 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
   const stored = { copies, space, tags: new FrozenTags(records, log), renames: new Renames(records, log), sources, log }
   const fleetSource = fleet?.shareRepositories(stored)
   const isAllowed = (address: RepositoryAddress): boolean => isIncluded(parts, address)
-  const source = fleetSource ?? createOriginSource(stored)
+  const source = fleetSource ?? createSource(parts, stored)
   const isCaseSensitive = (host: string): boolean => parts.config.git[host]?.caseSensitive === true
   const spellings = new Spellings({ ...stored, source, isAllowed, isCaseSensitive })
   const common = { ...stored, source, spellings, usage, pins, isAllowed, shutdown, now }
@@ -43,6 +45,12 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
   fleetSource?.follow(updates)
   const operations = createRepositoryOperations({ ...common, hosts: () => parts.config.git, updates })
   return { repositories: new Repositories({ ...common, updates }), operations, updates }
+}
+
+function createSource({ config, upstreams, dataDirectory }: Foundation, stored: RepositorySourceParts) {
+  const origin = createOriginSource(stored)
+  if (config.parent === undefined || upstreams === undefined) return origin
+  return createParentSource(origin, { parent: () => upstreams.parent(), cache: dataDirectory.metadata })
 }
 
 function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
@@ -56,9 +64,11 @@ function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {
       return upstreams.repositoriesOf(host)
     },
     settingsOf: (host) => {
-      const { url = `https://${host}/`, commitsById = host === 'github.com' ? 'pullRequests' : 'any' } =
-        config.git[host] ?? {}
-      return { base: url, allowsUnlisted: commitsById === 'any' }
+      const { url = `https://${host}/`, commitsById = host === 'github.com' ? 'pullRequests' : 'any' } = {
+        ...config.git[host],
+        ...(config.parent && gitHostAt(config.parent, host)),
+      }
+      return { base: url, allowsUnlisted: commitsById === 'any', isMirror: config.parent !== undefined }
     },
     mayFollow: (from, to) =>
       isIncluded(parts, to) && [...access.views.values()].every((view) => hides(view, from) || !hides(view, to)),

@@ -101,7 +101,7 @@ function createModules(foundation: Foundation, lists: OriginListsParts, fleet: F
   const observer = metrics.verification
   const fetches = new ModuleFetches({ ...common, lists: moduleLists, recorder: moduleRecorder, observer, shutdown })
   const moduleArchives = new ModuleArchives({ ...common, fetches, freshness: lists.freshness, clientWork })
-  const modules = new Modules({ lists: moduleLists, archives: moduleArchives, usage })
+  const modules = new Modules({ lists: moduleLists, archives: moduleArchives, usage, sources })
   return { modules, moduleLists, moduleArchives, moduleRecorder }
 }
 

@@ -1,4 +1,5 @@
 import { type Authority, authorityOf, parseAuthority } from '../../base/net/authority.ts'
+import type { Reloadable } from '../../base/runtime/reloadable.ts'
 
 /** Credentials for one host: a bearer token or `user:password`. */
 export interface HostCredentials {
@@ -27,24 +28,24 @@ export interface Credentials {
  */
 export function createCredentials(
   hostname: string,
-  token: string | undefined,
+  token: Reloadable<string> | undefined,
   hosts: ReadonlyMap<string, HostCredentials>,
 ): Credentials {
   const own = parseAuthority(hostname)
-  const ownHeader = token === undefined ? undefined : `Bearer ${token}`
   const headers = new Map<Authority, string>()
   for (const [host, credentials] of hosts) {
     const header = formatAuthorization(credentials)
     if (header !== undefined) headers.set(parseAuthority(host), header)
   }
-  const secrets = [{ token }, ...hosts.values()].flatMap(secretsOf)
   return {
     redact: (body) => {
+      const secrets = [{ token: token?.() }, ...hosts.values()].flatMap(secretsOf)
       const text = body.toString('utf8')
       return Buffer.from(secrets.reduce((shown, secret) => shown.replaceAll(secret, '(redacted)'), text))
     },
     find({ url, trusted }) {
       const authority = authorityOf(url)
+      const ownHeader = token && `Bearer ${token()}`
       if (authority === own && ownHeader !== undefined) return ownHeader
       return headers.get(authority) ?? (trusted ? ownHeader : undefined)
     },

@@ -1,6 +1,7 @@
 import type { Dispatcher } from 'undici'
 import { Budget } from '../../base/concurrency/budget.ts'
 import type { BasicLogin } from '../../base/net/basic-login.ts'
+import { ERROR_CODE_HEADER } from '../../terraform/protocol/client-profile.ts'
 import { contentEncodings, readBody } from './body.ts'
 import { failureOf, tooLarge } from './failure.ts'
 import { hedge } from './hedge.ts'
@@ -70,6 +71,7 @@ async function fetchOnce(rules: OriginRules, job: DocumentJob): Promise<Document
     status: response.status,
     mediaType: mediaTypeOf(response),
     terraformGet: findHeader(response, 'x-terraform-get'),
+    errorCode: findHeader(response, ERROR_CODE_HEADER),
     body,
   }
 }

@@ -119,7 +119,7 @@ function certificateFailure(error: unknown, url: URL): MirrorError {
   const subject = codeOf(error) === 'UND_ERR_PRX_TLS' ? `the proxy for ${url.host}` : url.host
   const message =
     `The certificate of ${subject} is not trusted: ${describe(error)} (${place.upstreamUrl}). ` +
-    'If a private CA issued it, set caFile to that CA, for the origin or under hosts or upstream'
+    'If a private CA issued it, set caFile to that CA, for the origin or parent, or under hosts or upstream'
   return new MirrorError('UPSTREAM_TLS', message, place, withoutAdvice(error))
 }
 

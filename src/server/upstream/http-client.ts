@@ -26,6 +26,8 @@ export interface DocumentRequest {
   readonly login?: BasicLogin | undefined
   /** URL-encoded fields. They make the request a POST, which is sent only once. */
   readonly form?: string
+  /** Tells another mirror that no client needs the item. */
+  readonly isProbe?: boolean
 }
 
 /** A complete response of any status. */
@@ -37,6 +39,8 @@ export interface DocumentResponse {
   readonly mediaType: string
   /** The header `X-Terraform-Get`, which says where the files of a module are. */
   readonly terraformGet: string | undefined
+  /** As another mirror states it for git. */
+  readonly errorCode?: string | undefined
   readonly body: Buffer
 }
 

@@ -2,8 +2,10 @@ import { Budget } from '../../base/concurrency/budget.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { createProxySelector, type ProxySettings } from '../../base/net/proxy.ts'
+import type { Reloadable } from '../../base/runtime/reloadable.ts'
 import { formatHops, HOPS_HEADER } from '../../terraform/protocol/hops.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
+import { PROBE_HEADER } from '../../terraform/protocol/probe.ts'
 import { openArchive } from './archive.ts'
 import { createCredentials } from './credentials.ts'
 import type { DispatcherOptions, Dispatchers } from './dispatchers.ts'
@@ -26,7 +28,7 @@ export interface OriginClientOptions {
    */
   readonly address?: { readonly host: string; readonly port: number }
   /** Bearer token of the origin. Goes to `hostname` and to what `DocumentRequest.trusted` names. */
-  readonly token?: string
+  readonly token?: Reloadable<string>
   readonly allowHttp: boolean
   /** Permits private, loopback, unique-local and CGNAT addresses; link-local and metadata addresses never. */
   readonly allowPrivateAddresses: boolean
@@ -104,7 +106,7 @@ class GuardedOriginClient implements OriginClient {
     return await fetchDocument(this.#rules, {
       url,
       dispatcher,
-      headers: { ...this.#headers(request.hops), accept },
+      headers: { ...this.#headers(request.hops), accept, ...(request.isProbe && { [PROBE_HEADER]: '1' }) },
       trusted,
       login: request.login,
       form: request.form,

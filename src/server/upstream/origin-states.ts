@@ -148,7 +148,7 @@ class OriginRecord implements OriginWatch {
 
 /** Other codes concern a single item, or a fault of our own. */
 function isFailureOfOrigin(code: ErrorCode): boolean {
-  return code.startsWith('UPSTREAM_') || code === 'MIRROR_LOOP'
+  return code.startsWith('UPSTREAM_') || code === 'MIRROR_LOOP' || code === 'PARENT_DENIED'
 }
 
 function textOf(ms: number): string {

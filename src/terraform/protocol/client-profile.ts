@@ -15,6 +15,9 @@ export const REQUIRE_IDENTITY_HEADER = 'terramirror-require-identity'
 /** Has the error code in an error response for git, whose body is plain text. */
 export const ERROR_CODE_HEADER = 'terramirror-error'
 
+/** The codes for a repository that the mirror allows but cannot fetch. `exec` then sends git to the origin, because git may have credentials that the mirror lacks. */
+export const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
+
 /** Clients write these names into configuration files, so they must not need escaping. */
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)
 const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)

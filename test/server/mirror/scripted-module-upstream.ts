@@ -151,7 +151,7 @@ export function createModuleParts(
     log,
     freshness: () => freshness,
   })
-  const modules = new Modules({ lists, archives, usage })
+  const modules = new Modules({ ...single, lists, archives, usage })
   return {
     ...{ used, upstream, clock, blobs, holds, records, inventory },
     ...{ cachedModules, lists, recorder, archives, modules, lines, observed },

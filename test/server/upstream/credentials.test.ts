@@ -9,7 +9,7 @@ test('the token of the origin goes to its own host only, not along a redirect', 
   await using server = await startServer((_request, response) =>
     response.writeHead(302, { location: `https://${cdn}:${away.port}/file` }).end(),
   )
-  await using client = await startClient(server, { token: 'origin-token', allowPrivateAddresses: true })
+  await using client = await startClient(server, { token: () => 'origin-token', allowPrivateAddresses: true })
   await client.fetchDocument(documentRequest(`https://${origin}/x`))
   const stream = await client.openArchive(archiveRequest(`https://${origin}/x.zip`))
   for await (const _ of stream);
@@ -20,7 +20,7 @@ test('the token of the origin goes to its own host only, not along a redirect', 
 test('the same name on another port is another host', async () => {
   await using other = await startServer((_request, response) => response.end('{}'))
   await using client = await startClient(undefined, {
-    token: 'origin-token',
+    token: () => 'origin-token',
     hosts: new Map([[cdn, { token: 'for-443' }]]),
     allowPrivateAddresses: true,
   })
@@ -37,7 +37,7 @@ test('a trusted service host gets the token of the origin until the first redire
     else if (request.url === '/second') response.writeHead(302, { location: `https://127.0.0.1:${away.port}/` }).end()
     else response.end('{}')
   })
-  await using client = await startClient(undefined, { token: 'origin-token', allowPrivateAddresses: true })
+  await using client = await startClient(undefined, { token: () => 'origin-token', allowPrivateAddresses: true })
   await client.fetchDocument(documentRequest(`https://${cdn}:${service.port}/start`, { trusted: true }))
   expect(service.requests.map(({ url, headers }) => [url, headers.authorization])).toEqual([
     ['/start', 'Bearer origin-token'],
@@ -53,7 +53,7 @@ test('credentials of hosts go to exactly that host, on redirects too', async () 
     response.writeHead(307, { location: `https://${cdn}:${away.port}/` }).end(),
   )
   await using client = await startClient(server, {
-    token: 'origin-token',
+    token: () => 'origin-token',
     allowPrivateAddresses: true,
     hosts: new Map([[`${cdn}:${away.port}`, { basic: 'user:pass:word' }]]),
   })
@@ -80,7 +80,7 @@ test('no credential is sent after a redirect from https to http', async () => {
 
 test('errors show neither the token nor the query of a signed URL, at any depth', async () => {
   await using server = await startServer((request) => request.socket.destroy())
-  await using client = await startClient(server, { token: 'origin-token' })
+  await using client = await startClient(server, { token: () => 'origin-token' })
   const error = await failureOf(client.fetchDocument(documentRequest(`https://${origin}/x?signature=secret-query`)))
   expect(error.is('UPSTREAM_UNREACHABLE') && error.fields).toEqual({ host: origin, upstreamUrl: `https://${origin}/x` })
   const everything = inspect(error, { depth: 20, showHidden: true })

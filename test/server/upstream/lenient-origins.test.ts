@@ -88,7 +88,7 @@ describe('the token of the origin', () => {
       if ('authorization' in request.headers === wantsToken) response.end('archive')
       else response.writeHead(status, headers).end()
     })
-    await using client = await startClient(server, { token: 'secret' })
+    await using client = await startClient(server, { token: () => 'secret' })
     const { bytes } = await readArchive(await client.openArchive(archiveRequest(url + query)))
     expect([bytes.toString(), server.requests.map((each) => 'authorization' in each.headers)]).toEqual([
       'archive',

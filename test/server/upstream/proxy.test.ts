@@ -26,7 +26,7 @@ test.each(['http', 'https'])(
     })
     await using proxy = await startProxy(server.port, { tls: scheme === 'https' })
     await using client = await startClient(undefined, {
-      token: 'origin-token',
+      token: () => 'origin-token',
       proxy: { httpsProxy: `${scheme}://user:p%40ss@localhost:${proxy.port}`, noProxy: '' },
     })
     expect((await client.fetchDocument(documentRequest(`https://${origin}/away`))).body.toString()).toBe('{}')

@@ -4,7 +4,7 @@ import { setImmediate } from 'node:timers/promises'
 import { RESPONSE_ALREADY_SENT } from '@hono/node-server/utils/response'
 import { type Context, Hono } from 'hono'
 import { isMirrorError, MirrorError } from '../../../base/errors.ts'
-import { ERROR_CODE_HEADER } from '../../../terraform/protocol/client-profile.ts'
+import { ERROR_CODE_HEADER, UNFETCHABLE } from '../../../terraform/protocol/client-profile.ts'
 import { REVALIDATE_HEADER } from '../../../terraform/protocol/git-rules.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { Repositories } from '../../mirror/repositories/repositories.ts'
@@ -23,9 +23,12 @@ const MAX_STALL_MS = 60_000
 
 /**
  * Git's smart protocol over HTTP, for reading only: `info/refs`, then `git-upload-pack`. Errors are plain text, because git
- * prints that, and Terraform prints what git does.
+ * prints that, and Terraform prints what git does. With `hasParent`, no error sends `exec` to the origin.
  */
-export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STALL_MS): Hono<HttpEnv> {
+export function createGitRoutes(
+  repositories: Repositories,
+  { hasParent = false, maxStallMs = MAX_STALL_MS } = {},
+): Hono<HttpEnv> {
   const routes = new Hono<HttpEnv>()
   const bodies = new GitRequestBodies()
 
@@ -67,8 +70,9 @@ export function createGitRoutes(repositories: Repositories, maxStallMs = MAX_STA
     })
     if (context.req.method === 'POST' && isMirrorError(error) && error.is('MODULE_NOT_FOUND')) return errorPacket(body)
     context.env.outgoing.statusMessage = reasonPhrase
-    const code = isMirrorError(exchange.error) ? { [ERROR_CODE_HEADER]: exchange.error.code } : {}
-    return new Response(body, { status, headers: { ...headers, ...code } })
+    const code = isMirrorError(exchange.error) ? exchange.error.code : undefined
+    const isShown = code !== undefined && !(hasParent && UNFETCHABLE.test(code))
+    return new Response(body, { status, headers: { ...headers, ...(isShown && { [ERROR_CODE_HEADER]: code }) } })
   })
 
   return routes

@@ -50,7 +50,7 @@ export class ModuleLists {
 
   /**
    * All versions that a client may choose, ascending. While the origin is down or has dropped the module: the cached
-   * versions. Sealed: only the cached versions.
+   * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `MODULE_NOT_FOUND`, `NO_MODULE_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
   async list(address: ModuleAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
@@ -60,7 +60,7 @@ export class ModuleLists {
 
   /** The same versions, with the source that the origin names. @throws MirrorError as `list` */
   async describe(address: ModuleAddress, call: Call): Promise<CacheResult<DescribedModule>> {
-    const cached = await this.#cachedModules.cachedVersions(address)
+    const cached = this.#sources.parentOf?.(address.hostname) ? [] : await this.#cachedModules.cachedVersions(address)
     const withoutOrigin = async () => {
       const { entries, failure } = await this.#fleet.all(address, { call, hasOwn: cached.length > 0 })
       return { versions: await this.#restoreOrder(address, cached, entries), failure }

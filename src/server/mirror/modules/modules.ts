@@ -7,7 +7,10 @@ import type { UseObserver } from '../../cache/inventory/usage.ts'
 import { formatModuleName, type ModuleId } from '../../cache/item-name.ts'
 import type { OpenBlob } from '../../store/blob-store.ts'
 import type { CacheResult, Call } from '../call.ts'
+import { ownCall } from '../call.ts'
+import type { Sources } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
+import { ifParentLists } from '../visibility/parent-listing.ts'
 import type { ModuleArchiveFacts, ModuleArchives, ModulePointer } from './module-archives.ts'
 import type { ModuleLists } from './module-lists.ts'
 import type { ModuleRecord, ModuleState } from './module-record.ts'
@@ -16,6 +19,7 @@ export interface ModulesParts {
   readonly lists: ModuleLists
   readonly archives: ModuleArchives
   readonly usage: UseObserver
+  readonly sources: Sources
 }
 
 /**
@@ -54,14 +58,14 @@ export class Modules {
 
   /** The archive of a module version, which is cached, also in a fleet's bucket, when this returns. @throws MirrorError as `ModuleArchives.get` */
   async get(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModuleState>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.getShared(id, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.getShared(id, call))
     this.#parts.usage.touch(formatModuleName(id), 0)
     return result
   }
 
   /** Where clients get a module version. @throws MirrorError as `ModuleArchives.locate` */
   async locate(view: View, id: ModuleId, call: Call): Promise<CacheResult<ModulePointer>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.locate(id, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.locate(id, call))
     // The client fetches the archive next, so it counts as used.
     this.#parts.usage.touch(formatModuleName(id), 0)
     return result
@@ -74,7 +78,7 @@ export class Modules {
 
   /** Opens an archive by its digest. The caller disposes of it. @throws MirrorError as `ModuleArchives.open` */
   async openArchive(view: View, id: ModuleId, digest: Sha256, call: Call): Promise<CacheResult<OpenBlob>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, digest, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, digest, call))
     this.#parts.usage.touch(formatModuleName(id))
     return result
   }
@@ -85,22 +89,27 @@ export class Modules {
    * @throws MirrorError as `ModuleArchives.openLatest`
    */
   async openLatestArchive(view: View, id: ModuleId, call: Call): Promise<CacheResult<OpenBlob>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.openLatest(id, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.openLatest(id, call))
     this.#parts.usage.touch(formatModuleName(id))
     return result
   }
 
   /** What `openArchive` would give, without opening it. @throws MirrorError as `ModuleArchives.describe` */
   async describeArchive(view: View, id: ModuleId, digest: Sha256): Promise<CacheResult<ModuleArchiveFacts>> {
-    return await ifVisible(view, itemOf(id), undefined, () => this.#parts.archives.describe(id, digest))
+    return await this.#ifVisible(view, id, undefined, () => this.#parts.archives.describe(id, digest))
   }
 
   /** Waits until nothing is being fetched from any origin. */
   async idle(): Promise<void> {
     await Promise.all([this.#parts.archives.idle(), this.#parts.lists.idle()])
   }
+
+  #ifVisible<T>(view: View, id: ModuleId, call: Call | undefined, work: () => Promise<CacheResult<T>>) {
+    const item = itemOf(id)
+    return ifVisible(view, item, call, () => ifParentLists(item, call ?? ownCall(), this.#parts, work))
+  }
 }
 
-function itemOf({ address, version }: ModuleId): ItemVersion {
+function itemOf({ address, version }: ModuleId): ItemVersion & { kind: 'module' } {
   return { kind: 'module', address, version }
 }

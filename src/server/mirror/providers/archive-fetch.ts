@@ -173,10 +173,13 @@ function isFinal(error: MirrorError, previous: unknown): boolean {
   return error.fields.actual === previous.fields.actual
 }
 
-/** True for wrong bytes or a dead link: newer documents may lead to the right ones. */
+/** True for wrong bytes, a dead link or a link to a former source: newer documents may lead to the right ones. */
 function mayBeOutdated(error: unknown): boolean {
   if (!isMirrorError(error)) return false
-  return error.is('CHECKSUM_MISMATCH') || (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)
+  return (
+    error.is('CHECKSUM_MISMATCH', 'UPSTREAM_REFUSED') ||
+    (error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)
+  )
 }
 
 function releaseKeepsChanging(id: PackageId): MirrorError<'UPSTREAM_INVALID'> {

@@ -55,7 +55,7 @@ export class ProviderLists {
 
   /**
    * All versions that a client may choose, ascending. While the origin is down or has dropped the provider: the cached
-   * versions. Sealed: only the cached versions.
+   * versions. Sealed: only the cached versions. In a sidecar: only the parent's last list.
    * @throws MirrorError `PROVIDER_NOT_FOUND`, `NO_PROVIDER_SERVICE`, `NOT_CACHED`, `UPSTREAM_*`
    */
   async list(address: ProviderAddress, call: Call): Promise<CacheResult<readonly Version[]>> {
@@ -105,7 +105,9 @@ export class ProviderLists {
   }
 
   async #join(address: ProviderAddress, call: Call): Promise<CacheResult<JoinedVersions>> {
-    const cached = await this.#cachedProviders.installableVersions(address)
+    const cached = this.#sources.parentOf?.(address.hostname)
+      ? []
+      : await this.#cachedProviders.installableVersions(address)
     const join = (shared: readonly VersionEntry[], origin?: ProviderVersions): JoinedVersions => {
       const others = [...(origin?.versions ?? []), ...shared].map(({ version }) => version)
       return { versions: sortVersions(new Set([...others, ...cached])), origin, shared }

@@ -14,6 +14,7 @@ import { alsoWhile, type CacheResult, type Call } from '../call.ts'
 import type { Epoch } from '../epochs.ts'
 import { notCached, type Sources } from '../upstreams.ts'
 import { findVisible, ifVisible, listVisible, type View } from '../view.ts'
+import { ifParentLists } from '../visibility/parent-listing.ts'
 import type { ArrivingArchive } from './archive-progress.ts'
 import type { ArchiveFacts, ArchiveRequest, Archives } from './archives.ts'
 import type { CachedProviders } from './cached-providers.ts'
@@ -88,7 +89,7 @@ export class Providers {
 
   /** What the origin tells people and tools about one version. @throws MirrorError as `VersionDetails.get` */
   async describeVersion(view: View, id: ReleaseId, call: Call): Promise<CacheResult<JsonObject>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.details.get(id, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.details.get(id, call))
     const { versions } = result.value
     if (!view.filter?.isEnforced || !Array.isArray(versions)) return result
     // The public registry names all other versions here too.
@@ -104,7 +105,7 @@ export class Providers {
    *   about it
    */
   async listPackages(view: View, id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
-    return await ifVisible(view, itemOf(id), call, () => this.#listPackages(id, call))
+    return await this.#ifVisible(view, id, call, () => this.#listPackages(id, call))
   }
 
   async #listPackages(id: ReleaseId, call: Call): Promise<CacheResult<readonly ListedPackage[]>> {
@@ -136,18 +137,18 @@ export class Providers {
 
   /** What the origin said about one package, for clients that authenticate it themselves. @throws MirrorError as `DownloadDocuments.get` */
   async getDownload(view: View, id: PackageId, call: Call): Promise<CacheResult<DownloadFacts>> {
-    return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.get(id, call))
+    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.get(id, call))
   }
 
   /** SHA256SUMS or a signature, byte for byte. @throws MirrorError as `DownloadDocuments.readChecksums` */
   async readChecksums(view: View, id: ReleaseId, digest: Sha256, call: Call): Promise<CacheResult<Uint8Array>> {
-    return await ifVisible(view, itemOf(id), call, () => this.#parts.downloads.readChecksums(id, digest, call))
+    return await this.#ifVisible(view, id, call, () => this.#parts.downloads.readChecksums(id, digest, call))
   }
 
   /** The SHA256SUMS that covers all platforms of a program, or its signature. @throws MirrorError as `Releases.get`, `readChecksums` */
   async readSigned(view: View, id: ReleaseId, file: keyof Checksums, call: Call): Promise<CacheResult<Uint8Array>> {
     const { releases, downloads } = this.#parts
-    return await ifVisible(view, itemOf(id), call, async () => {
+    return await this.#ifVisible(view, id, call, async () => {
       const result = await releases.get(id, call)
       // If the release has grown, the platform that was added last has the newest files.
       const published = Object.values(result.value.release.platforms).at(-1)
@@ -159,7 +160,7 @@ export class Providers {
 
   /** Opens an archive, after downloading it if necessary. The caller disposes of it. @throws MirrorError as `Archives.open` */
   async openArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<OpenBlob>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.open(id, call))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.open(id, call))
     if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return result
   }
@@ -171,19 +172,19 @@ export class Providers {
     call: Call,
     options: { sized: boolean },
   ): Promise<CacheResult<OpenBlob | ArrivingArchive>> {
-    const result = await ifVisible(view, itemOf(id), call, () => this.#parts.archives.follow(id, call, options))
+    const result = await this.#ifVisible(view, id, call, () => this.#parts.archives.follow(id, call, options))
     if (!call.isProbe) this.#parts.usage.touch(formatPackageName(id))
     return result
   }
 
   /** What `openArchive` would give, without opening it. @throws MirrorError as `Archives.describe` */
   async describeArchive(view: View, id: PackageId, call: Call): Promise<CacheResult<ArchiveFacts>> {
-    return await ifVisible(view, itemOf(id), call, () => this.#parts.archives.describe(id, call))
+    return await this.#ifVisible(view, id, call, () => this.#parts.archives.describe(id, call))
   }
 
   /** Makes sure that an archive is cached, without opening it. @throws MirrorError as `Archives.get` */
   async getArchive(view: View, id: PackageId, options: ArchiveRequest): Promise<CacheResult<ArchiveRecord>> {
-    return await ifVisible(view, itemOf(id), options.call, () => this.#parts.archives.get(id, options))
+    return await this.#ifVisible(view, id, options.call, () => this.#parts.archives.get(id, options))
   }
 
   /** The record of an archive if it is cached. @throws MirrorError as `Archives.find` */
@@ -197,13 +198,13 @@ export class Providers {
       value: await this.#parts.archives.getDigest(id, call),
       outcome: 'hit',
     })
-    return (await ifVisible(view, itemOf(id), call, get)).value
+    return (await this.#ifVisible(view, id, call, get)).value
   }
 
   /** Every file that the origin published for a version. @throws MirrorError as `listPackages` */
   async listPublishedFiles(view: View, id: ReleaseId, call: Call): Promise<PublishedFile[]> {
     const { releases, hashes } = this.#parts
-    const { release } = (await ifVisible(view, itemOf(id), call, () => releases.get(id, call))).value
+    const { release } = (await this.#ifVisible(view, id, call, () => releases.get(id, call))).value
     const files = new Map(
       [...release.files, ...Object.values(release.platforms)].map((file) => [file.filename, file.digest]),
     )
@@ -240,9 +241,14 @@ export class Providers {
     await this.#parts.lists.idle()
     await this.#parts.hashes.close()
   }
+
+  #ifVisible<T>(view: View, id: ReleaseId | PackageId, call: Call, work: () => Promise<CacheResult<T>>) {
+    const item = itemOf(id)
+    return ifVisible(view, item, call, () => ifParentLists(item, call, this.#parts, work))
+  }
 }
 
-function itemOf(id: ReleaseId | PackageId): ItemVersion {
+function itemOf(id: ReleaseId | PackageId): ItemVersion & { kind: 'provider' } {
   return { ...id, kind: 'provider' }
 }
 

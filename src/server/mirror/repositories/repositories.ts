@@ -76,10 +76,10 @@ export class Repositories {
    * was renamed to an address that the caller may not use; `OVERLOADED`; what `send` throws
    */
   async answer(view: View, address: RepositoryAddress, request: UploadPackRequest, send: Send): Promise<void> {
-    const { space, copies } = this.#parts
+    const { space, copies, source } = this.#parts
     const { body, signal } = request
     await space.use(address, async () => {
-      if (!(await copies.has(address))) await this.#refresh(address)
+      if (source.assertOffered || !(await copies.has(address))) await this.#refresh(address)
       if (body !== undefined) await this.#refreshRefs(address, findPullRequestRefs(body))
       await this.#assertNewNameVisible(view, address)
       // Refs are quick, and do not wait for packs.
@@ -103,6 +103,13 @@ export class Repositories {
   }
 
   async #refresh(address: RepositoryAddress, revalidate = false): Promise<CacheOutcome> {
+    const { source, updates } = this.#parts
+    const outcome = await this.#updateIfDue(address, revalidate)
+    await source.assertOffered?.(address, updates.last(address)?.failure)
+    return outcome
+  }
+
+  async #updateIfDue(address: RepositoryAddress, revalidate: boolean): Promise<CacheOutcome> {
     const { copies, updates, sources, now } = this.#parts
     const isCached = (await copies.has(address)) || (await updates.restore(address))
     const last = updates.last(address)

@@ -1,3 +1,4 @@
+import type { MirrorError } from '../../../base/errors.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { IncomingBundle, RepositoryCopies, UpdatedCopy, UpdateOptions } from '../../upstream/repository-copies.ts'
 import { notCached, type Sources } from '../upstreams.ts'
@@ -34,6 +35,8 @@ export interface RepositorySource {
    * @throws MirrorError `BUCKET_*`
    */
   listShared?(host: string, options: { readonly isRequired: boolean }): Promise<string[]>
+  /** Throws unless clients may have the copy. `failure` is that of the last fetch. */
+  assertOffered?(address: RepositoryAddress, failure: MirrorError | undefined): Promise<void>
   fetch(address: RepositoryAddress, request: FetchRequest, signal: AbortSignal): Promise<UpdatedCopy>
   import(address: RepositoryAddress, bundle: IncomingBundle, signal: AbortSignal): Promise<UpdatedCopy>
   /** Deletes the copy, and with `forget` its frozen tags. Returns the freed bytes. */

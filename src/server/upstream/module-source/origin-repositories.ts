@@ -13,7 +13,12 @@ export type OriginRepositoriesOptions = Pick<GitRepositoriesOptions, 'workspaces
 /** Creates access to the git repositories that an origin's documents point to, under the same rules as its other requests. */
 export function createOriginRepositories(client: OriginClientOptions, git: OriginRepositoriesOptions): GitRepositories {
   const { hostname, token, address, allowedHosts, ca, userAgent, idleTimeoutMs, retries, observer, log } = client
-  const own = git.credentials.get(hostname) ?? (token === undefined ? undefined : { token })
+  const current = token && {
+    get token() {
+      return token()
+    },
+  }
+  const own = git.credentials.get(hostname) ?? current
   return new GitRepositories({
     ...git,
     credentials: own === undefined ? git.credentials : new Map([...git.credentials, [hostname, own]]),

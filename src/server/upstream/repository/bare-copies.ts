@@ -44,7 +44,9 @@ export interface BareCopiesParts {
   /** Git under the rules of a host. */
   readonly repositoriesOf: (host: string) => GitRepositories
   /** The URL below which a host has its repositories, and which commits may be requested from it. */
-  readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted'>
+  readonly settingsOf: (
+    host: string,
+  ) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
   readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
   /** The commits that pin sets record. */
@@ -119,7 +121,7 @@ export class BareCopies implements RepositoryCopies {
 
   async update(address: RepositoryAddress, options: UpdateOptions): Promise<UpdatedCopy> {
     const { repositoriesOf, settingsOf, mayFollow, pinnedOf } = this.#parts
-    const { base, allowsUnlisted } = settingsOf(address.host)
+    const { base, ...rules } = settingsOf(address.host)
     const { wanted = [], signal } = options
     const copy = this.#directoryOf(address)
     const lost = this.#lost.get(copy) ?? new Set()
@@ -132,7 +134,7 @@ export class BareCopies implements RepositoryCopies {
         const updated = await this.#follow(address, remote, options)
         await writeRefsDate(copy, seenAt)
         if (wanted.length === 0) return updated
-        return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), allowsUnlisted })
+        return await this.#addWanted(updated, remote, copy, { wanted, listed: parseOtherRefs(listing), ...rules })
       })
       .catch(explainAbsence)
       .finally(() => this.#responses.forget(this.#directoryOf(address)))

@@ -11,6 +11,8 @@ export interface Wanted {
   readonly listed: ReadonlyMap<string, string>
   /** Also requests commits that the remote does not list. At GitHub, those include the commits of every fork. */
   readonly allowsUnlisted: boolean
+  /** The remote is another mirror, which updates the ref of a pull request only when it is fetched by name. */
+  readonly isMirror?: boolean
 }
 
 /**
@@ -21,13 +23,15 @@ export interface Wanted {
 export async function fetchWanted(
   remote: Remote,
   cwd: string,
-  { wanted, listed, allowsUnlisted }: Wanted,
+  { wanted, listed, allowsUnlisted, isMirror }: Wanted,
 ): Promise<boolean> {
   const own = parseOtherRefs(await listRefs(remote.git, cwd))
   const listedIds = new Set(listed.values())
   const fetched = new Map<string, string>()
   for (const name of wanted) {
-    const [ref, id] = isFullCommitId(name) ? [KEPT_REFS + name, name] : [name, listed.get(name)]
+    const [ref, id] = isFullCommitId(name)
+      ? [KEPT_REFS + name, name]
+      : [name, isMirror ? await fetchNamed(remote, cwd, name) : listed.get(name)]
     if (id === undefined || own.get(ref) === id) continue
     // The copy may have the commit from a deleted branch, even if the remote no longer hands it out.
     const walk = ['rev-list', '--quiet', '--objects', `${id}^{commit}`, '--not', '--all']
@@ -44,4 +48,10 @@ export async function fetchWanted(
   await writeRefs(remote.git, cwd, fetched)
   await remote.git.run(['pack-refs', '--all'], { cwd })
   return true
+}
+
+/** Fetches the commit of a ref, and changes no ref. Undefined if that fails. */
+async function fetchNamed({ git, url }: Remote, cwd: string, ref: string): Promise<string | undefined> {
+  if (!(await succeeds(git.run(['fetch', '--quiet', '--no-tags', '--', url.href, ref], { cwd })))) return undefined
+  return (await git.run(['rev-parse', 'FETCH_HEAD'], { cwd })).trim()
 }

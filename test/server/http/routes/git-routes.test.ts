@@ -19,7 +19,7 @@ async function serve(repositories: Partial<Repositories>, maxStallMs?: number): 
   const find: Repositories['find'] = async (_view, address) => address
   const app = new Hono<HttpEnv>().route(
     GIT_BASE,
-    createGitRoutes({ find, ...repositories } as Repositories, maxStallMs),
+    createGitRoutes({ find, ...repositories } as Repositories, { maxStallMs }),
   )
   const listener = createPublicListener(app, {
     ...openToAll,

@@ -178,7 +178,7 @@ export function createWarm(options: WarmOptions = {}) {
   const recorder = new ModuleRecorder({ ...single, ...common, holds: parts.holds })
   const fetches = new ModuleFetches({ ...single, ...common, recorder })
   const archives = new ModuleArchives({ ...single, ...common, fetches, freshness: () => freshness })
-  const modules = new Modules({ lists, archives, usage: { touch: () => undefined } })
+  const modules = new Modules({ ...single, lists, archives, usage: { touch: () => undefined } })
   const calls = new ModuleCallsReader({ records, blobs, shutdown: shutdown.signal, log })
   const warm = new Warm({
     sources: { isSealed: () => sealed, canFetch: () => !sealed },

@@ -1,0 +1,38 @@
+import { type Program, RELEASES_PATH } from '../terraform/protocol/programs.ts'
+import type { Config, OriginConfig } from './schema.ts'
+import type { KeyPath } from './schema-path.ts'
+
+/* The settings that `parent` stands for. They are derived for each host, because an origin may be a pattern. */
+
+type ParentConfig = NonNullable<Config['parent']>
+
+/** Where a sidecar fetches the providers and modules of an origin. */
+export function originAt({ url }: ParentConfig, hostname: string): Pick<OriginConfig, 'services' | 'networkMirror'> {
+  const name = encodeURIComponent(hostname)
+  return { services: { 'providers.v1': `${url}v1/providers/${name}/`, 'modules.v1': `${url}v1/modules/${name}/` } }
+}
+
+/** Where it fetches the repositories of a git host. The parent decides which commits it serves. */
+export function gitHostAt({ url }: ParentConfig, host: string): { url: string; commitsById: 'any' } {
+  return { url: `${url}git/${host}/`, commitsById: 'any' }
+}
+
+/** Where it fetches a program. */
+export function programAt({ url }: ParentConfig, { site }: Program): { url: string } {
+  return { url: url + RELEASES_PATH + site }
+}
+
+/** The settings that say how to connect to anything but the parent. */
+export function listReplacedByParent(config: Config): { path: KeyPath; problem: string }[] {
+  if (config.parent === undefined) return []
+  const find = (section: 'origins' | 'git' | 'programs', keys: readonly string[]): KeyPath[] =>
+    Object.entries(config[section] ?? {}).flatMap(([name, settings]) =>
+      keys.filter((key) => Object.keys(settings[key] ?? {}).length > 0).map((key) => [section, name, key]),
+    )
+  return [
+    ...find('origins', ['token', 'address', 'services', 'networkMirror', 'caFile', 'allowedHosts']),
+    ...find('git', ['address', 'commitsById']),
+    ...find('programs', ['url', 'caFile']),
+    ...Object.keys(config.hosts).map((host) => ['hosts', host]),
+  ].map((path) => ({ path, problem: 'has no effect, because everything comes from the parent; set it there' }))
+}

@@ -1,0 +1,39 @@
+import { isMirrorError } from '../base/errors.ts'
+import { parseJsonObject } from '../base/json.ts'
+import { CLIENT_PROFILE_PATH, ClientProfile } from '../terraform/protocol/client-profile.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import type { CheckContext } from './check-context.ts'
+import { type Finding, findingsAbout } from './finding.ts'
+import { openUpstreams } from './origins.ts'
+
+/** Checks that a sidecar reaches its parent, and that the parent offers it everything that it is configured to serve. */
+export async function checkParent(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
+  const about = findingsAbout('parent')
+  const { parent, origins, git, programs } = context.config
+  let body: Buffer
+  try {
+    await using upstreams = await openUpstreams(context)
+    if (context.isOffline) return [about.skipped('the parent is not contacted (--offline)')]
+    body = await upstreams.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [] })
+  } catch (error) {
+    if (!isMirrorError(error)) throw error
+    return [about.problem(error.message, 'Check parent.url, parent.caFile and parent.tokenFile.')]
+  }
+  const { data: profile } = ClientProfile.safeParse(parseJsonObject(body))
+  if (profile === undefined) return [about.problem(`${parent?.url} is not a Terramirror`, 'Check parent.url.')]
+  const findings = [about.ok(`${parent?.url} serves this sidecar${profile.identity ? ` as ${profile.identity}` : ''}`)]
+  if (profile.ignoresToken) {
+    const text = 'the parent does not know the token, and treats this sidecar as anonymous'
+    findings.push(about.warning(text, 'Check parent.tokenFile, and "auth" at the parent.'))
+  }
+  const isOffered = (key: string): boolean =>
+    findOriginKey(profile.origins, key) !== undefined || profile.origins.some((host) => findOriginKey([key], host))
+  const missing = [
+    ...Object.keys(origins).filter((key) => origins[key]?.filesystem === undefined && !isOffered(key)),
+    ...Object.keys(git).flatMap((host) => (host in profile.git ? [] : `git repositories of ${host}`)),
+    ...(programs && !profile.programs ? ['programs'] : []),
+  ]
+  if (missing.length === 0) return findings
+  const remedy = "Add them to the parent's configuration and to the sidecar's policy there, or remove them here."
+  return [...findings, about.warning(`the parent does not offer ${missing.join(', ')}`, remedy)]
+}

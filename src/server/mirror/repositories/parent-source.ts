@@ -1,0 +1,46 @@
+import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import type { MetadataCache } from '../../store/metadata-cache.ts'
+import type { Parent } from '../../upstream/parent-upstream.ts'
+import { reviveError, storeError } from '../stored-error.ts'
+import type { RepositorySource } from './repository-source.ts'
+
+const OFFERED = 'offered'
+
+/** The source of a sidecar. It remembers the parent's last response for each repository, so that a ban outlasts outages and restarts. */
+export function createParentSource(
+  origin: RepositorySource,
+  { parent, cache }: { parent: Reloadable<Parent>; cache: MetadataCache },
+): RepositorySource {
+  const keyOf = (address: RepositoryAddress): string => `parent ${formatRepositoryAddress(address)}`
+  return {
+    ...origin,
+    async fetch(address, request, signal) {
+      await parent().refreshToken()
+      try {
+        const updated = await origin.fetch(address, request, signal)
+        await cache.set(keyOf(address), OFFERED)
+        return updated
+      } catch (error) {
+        if (!isMirrorError(error) || !error.is('MODULE_NOT_FOUND', 'UPSTREAM_STATUS')) throw error
+        // Git does not pass on the parent's error code.
+        const path = `git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`
+        await parent()
+          .assertHas(path, { signal, hops: [] })
+          .catch(async (reason: MirrorError) => {
+            await cache.set(keyOf(address), storeError(reason))
+            throw reason
+          })
+        // This 404 is not the parent's, so it is an outage.
+        throw error.code === 'MODULE_NOT_FOUND' ? (error.cause ?? error) : error
+      }
+    },
+    async assertOffered(address, failure) {
+      const last = await cache.get(keyOf(address))
+      if (last === OFFERED) return
+      const message = `the parent has not confirmed ${formatRepositoryAddress(address)} yet; try again`
+      throw reviveError(last) ?? failure ?? new MirrorError('UPSTREAM_TIMEOUT', message, {})
+    },
+  }
+}

@@ -1,0 +1,16 @@
+import { type ErrorCode, type ErrorFields, isMirrorError, MirrorError } from '../../base/errors.ts'
+
+/** An error as JSON, for the metadata cache. */
+export function storeError({ code, message, fields }: MirrorError): object {
+  return { code, message, fields }
+}
+
+/** The inverse of `storeError`. Undefined for any other value. */
+export function reviveError(stored: unknown): MirrorError | undefined {
+  if (isMirrorError(stored)) return stored
+  if (typeof stored !== 'object' || stored === null || !('code' in stored) || !('message' in stored)) return undefined
+  const { code, message } = stored
+  const fields = 'fields' in stored && typeof stored.fields === 'object' && stored.fields !== null ? stored.fields : {}
+  if (typeof code !== 'string' || typeof message !== 'string') return undefined
+  return new MirrorError(code as ErrorCode, message, fields as ErrorFields[ErrorCode])
+}

@@ -1,0 +1,50 @@
+import { isMirrorError } from '../../../base/errors.ts'
+import { formatItemAddress, type ItemVersion } from '../../../terraform/protocol/item-address.ts'
+import { EXPLAIN_PATH } from '../../../terraform/protocol/missing-version.ts'
+import { formatPlatform } from '../../../terraform/protocol/platform.ts'
+import type { Version } from '../../../terraform/protocol/versions/version.ts'
+import { alsoWhile, type CacheResult, type Call } from '../call.ts'
+import type { Sources } from '../upstreams.ts'
+
+/** The version lists of one kind. */
+interface Lists<Address> {
+  list(address: Address, call: Call): Promise<CacheResult<readonly Version[]>>
+  getVersion(id: { address: Address; version: Version }, call: Call): Promise<unknown>
+}
+
+/**
+ * In a sidecar, runs `work` only if the parent's last list has the version, so that the parent's bans apply to cached files too.
+ * @throws MirrorError the parent's reason for what is missing; as `Lists`; what `work` throws
+ */
+export async function ifParentLists<Item extends ItemVersion, T>(
+  item: Item,
+  call: Call,
+  { lists, sources }: { lists: Lists<Item['address']>; sources: Sources },
+  work: () => Promise<CacheResult<T>>,
+): Promise<CacheResult<T>> {
+  const parent = sources.parentOf?.(item.address.hostname)
+  if (parent === undefined) return await work()
+  try {
+    const listed = await lists.list(item.address, call)
+    if (!listed.value.includes(item.version)) await lists.getVersion(item, call)
+    return alsoWhile(await work(), listed.isCurrent ?? never)
+  } catch (error) {
+    if (!isUnexplainedMiss(error)) throw error
+    // Only the parent knows whether it is banned or not cached. The request also puts it on the parent's wanted list.
+    const query = new URLSearchParams({ version: item.version })
+    if (item.platform !== undefined) query.set('platform', formatPlatform(item.platform))
+    const path = `${EXPLAIN_PATH}${encodeURI(formatItemAddress(item))}?${query}`
+    await parent.assertHas(path, { signal: call.deadline.signal, hops: call.hops })
+    throw error
+  }
+}
+
+function isUnexplainedMiss(error: unknown): boolean {
+  if (!isMirrorError(error)) return false
+  if (error.is('UPSTREAM_STATUS')) return error.fields.upstreamStatus < 500
+  return error.is('VERSION_NOT_FOUND', 'PLATFORM_NOT_FOUND', 'NOT_CACHED')
+}
+
+function never(): false {
+  return false
+}

@@ -1,0 +1,101 @@
+import { isFromParent, MirrorError, NOT_FOUND } from '../../../base/errors.ts'
+import { parseJsonObject } from '../../../base/json.ts'
+import { placeOf } from '../failure.ts'
+import type { ArchiveRequest, DocumentRequest, DocumentResponse, OriginClient } from '../http-client.ts'
+import type { Parent } from '../parent-upstream.ts'
+import type { ArchiveStream, UpstreamRequest } from '../provider-upstream.ts'
+import type { TokenFile } from './token-file.ts'
+
+const MAX_BYTES = 1_000_000
+/** The parent's errors that are as true for the clients of its sidecar. */
+const ABSENCES = [...NOT_FOUND, 'NOT_CACHED', 'ORIGIN_NOT_ALLOWED'] as const
+/** Of providers and modules, or of a program. */
+const VERSION_LIST = /\/(?:versions)?$/
+const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
+
+/**
+ * The client that all origins of a sidecar share. It sends the current token, and tells the parent's own responses from those of a
+ * reverse proxy whose parent is down. All requests throw `PARENT_DENIED` for a 401 or 403, and those for version lists throw the
+ * parent's error for a 404. See `isFromParent`.
+ */
+export class ParentClient implements OriginClient, Parent {
+  readonly #url: string
+  readonly #client: OriginClient
+  readonly #token: TokenFile | undefined
+
+  /** `client` must send the current value of `token`. */
+  constructor(url: string, client: OriginClient, token: TokenFile | undefined) {
+    this.#url = url
+    this.#client = client
+    this.#token = token
+  }
+
+  async fetchDocument(request: DocumentRequest): Promise<DocumentResponse> {
+    const url = String(request.url)
+    await this.refreshToken()
+    // The metadata of all platforms is fetched, but only a client's own platform belongs on the parent's wanted list.
+    const response = await this.#client.fetchDocument({ ...request, isProbe: DOWNLOAD_METADATA.test(url) })
+    const { status } = response
+    const isFailure = status === 404 && (VERSION_LIST.test(url) || readError(response) === undefined)
+    if (isFailure || status === 401 || status === 403) throw this.#errorOf(response)
+    return response
+  }
+
+  async openArchive(request: ArchiveRequest): Promise<ArchiveStream> {
+    await this.refreshToken()
+    return await this.#client.openArchive(request)
+  }
+
+  /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
+  async get(path: string, request: UpstreamRequest): Promise<Buffer> {
+    const response = await this.fetchDocument({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
+    if (response.status !== 200) throw this.#errorOf(response)
+    return response.body
+  }
+
+  async assertHas(path: string, request: UpstreamRequest): Promise<void> {
+    await this.get(path, request).catch((error: unknown) => {
+      if (isFromParent(error)) throw error
+    })
+  }
+
+  async refreshToken(): Promise<void> {
+    await this.#token?.refresh()
+  }
+
+  close(): Promise<void> {
+    return this.#client.close()
+  }
+
+  #errorOf(response: DocumentResponse): MirrorError {
+    const { status, url } = response
+    const { code, text } = readError(response) ?? {}
+    const said = text === undefined ? '' : ` (${text})`
+    const place = { ...placeOf(url), upstreamStatus: status }
+    const fields = { ...place, isFromParent: true }
+    if (status === 401 || status === 403) {
+      const advice = this.#token ? 'check the token in parent.tokenFile' : 'set parent.tokenFile'
+      const message = `the parent ${url.host} denied this sidecar with status ${status}${said}; ${advice}`
+      return new MirrorError('PARENT_DENIED', message, fields)
+    }
+    const absence = ABSENCES.find((each) => each === code)
+    if (absence !== undefined) {
+      const names = { item: url.pathname, address: url.pathname, hostname: url.host }
+      return new MirrorError(absence, `the parent ${url.host} says: ${text}`, { ...fields, ...names })
+    }
+    const message = `${place.upstreamUrl} returned status ${status}${said}; check that the parent is running at parent.url`
+    return new MirrorError('UPSTREAM_STATUS', message, place)
+  }
+}
+
+/** Undefined unless a mirror has sent the error. */
+function readError({ body, errorCode }: DocumentResponse): { code: string; text: string } | undefined {
+  const forGit = /^terramirror: (.+)/.exec(body.toString())?.[1]
+  if (forGit !== undefined) return { code: errorCode ?? 'MODULE_NOT_FOUND', text: toLine(forGit) }
+  const { code, error, request_id: id } = parseJsonObject(body) ?? {}
+  return id && typeof code === 'string' && typeof error === 'string' ? { code, text: toLine(error) } : undefined
+}
+
+function toLine(text: string): string {
+  return text.replaceAll(/\p{C}+/gu, ' ').slice(0, 600)
+}
