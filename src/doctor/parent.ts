@@ -14,7 +14,7 @@ export async function checkParent(context: CheckContext, signal: AbortSignal): P
   try {
     await using upstreams = await openUpstreams(context)
     if (context.isOffline) return [about.skipped('the parent is not contacted (--offline)')]
-    body = await upstreams.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [] })
+    body = await upstreams.clients.parent().get(CLIENT_PROFILE_PATH, { signal, hops: [] })
   } catch (error) {
     if (!isMirrorError(error)) throw error
     return [about.problem(error.message, 'Check parent.url, parent.caFile and parent.tokenFile.')]

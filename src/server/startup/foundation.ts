@@ -106,7 +106,7 @@ function createSources(
   return {
     isSealed,
     canFetch: (host: string) => hasBucket || !isSealed(host),
-    parentOf: config.parent && ((host: string) => upstreamsOf(host)?.parent()),
+    parentOf: config.parent && ((host: string) => upstreamsOf(host)?.clients.parent()),
     providers: (host: Hostname) => inHouse.find(host)?.providers ?? upstreamsOf(host)?.for(host),
     modules: (host: Hostname) => inHouse.find(host)?.modules ?? upstreamsOf(host)?.modulesFor(host),
     signer: {

@@ -26,7 +26,7 @@ export type ConnectionSettings = Pick<
 >
 
 /** The contents of the configured CA files, by path. */
-type CaFiles = ReadonlyMap<string, string>
+export type CaFiles = ReadonlyMap<string, string>
 
 /** Translates the configuration into the limits, proxy, trust and credentials of the client for one origin. */
 export function originClientOptions(

@@ -17,28 +17,20 @@ import { createOriginRepositories } from '../upstream/module-source/origin-repos
 import type { Workspaces } from '../upstream/module-source/workspace.ts'
 import type { ModuleLimits, ModuleUpstream } from '../upstream/module-upstream.ts'
 import { NetworkMirrorUpstream } from '../upstream/network-mirror/network-mirror-upstream.ts'
-import { createOriginClient, type OriginClientOptions } from '../upstream/origin-client.ts'
+import type { OriginClientOptions } from '../upstream/origin-client.ts'
 import type { OriginStates } from '../upstream/origin-states.ts'
-import { ParentClient } from '../upstream/parent/parent-client.ts'
-import { TokenFile } from '../upstream/parent/token-file.ts'
 import type { ProviderUpstream } from '../upstream/provider-upstream.ts'
 import { RegistryModuleUpstream } from '../upstream/registry/registry-module-upstream.ts'
 import { RegistryUpstream } from '../upstream/registry/registry-upstream.ts'
 import { ReleaseSiteUpstream } from '../upstream/release-site/release-site-upstream.ts'
 import { watchModules, watchProviders } from '../upstream/watched-upstream.ts'
-import {
-  type ConnectionParts,
-  type ConnectionSettings,
-  gitCredentials,
-  originClientOptions,
-} from './origin-connections.ts'
+import { OriginClients } from './origin-clients.ts'
+import { type ConnectionParts, gitCredentials } from './origin-connections.ts'
 
 /** How long a request waits for a new discovery document before it uses the expired one. */
 const DISCOVERY_GRACE_MS = 1_500
 /** Clients can invent hosts below a pattern such as `*.corp.example`, so the number of connected ones has a limit. */
 const MAX_MATCHED_ORIGINS = 256
-/** How long downloads may use the connections of a configuration that was replaced. */
-const RETIRE_MS = 6 * 3_600_000
 /** Archives of a network mirror that wait for their client take space from the cache. */
 const MAX_KEPT_BYTES = 256_000_000
 /** More than any real module has, and few enough to handle at once. */
@@ -71,31 +63,21 @@ interface Origin {
 /** The upstreams of all configured origins. Each is created at first use, with its own connections and rules. */
 export class OriginUpstreams implements AsyncDisposable {
   readonly #parts: OriginUpstreamsParts
-  #pem: ReadonlyMap<string, string>
-  readonly #parentToken: TokenFile | undefined
-  #parent: ParentClient | undefined
-  readonly #clients = new Set<OriginClient>()
+  readonly clients: OriginClients
   /** Origins that the configuration names. Hosts that clients invent never evict them. */
   readonly #named = new Map<string, Origin>()
   readonly #sites = new Map<Program, ProviderUpstream>()
   #matched = this.#createMatched()
   readonly #repositories = new Map<string, GitRepositories>()
 
-  private constructor(
-    parts: OriginUpstreamsParts,
-    pem: ReadonlyMap<string, string>,
-    parentToken: TokenFile | undefined,
-  ) {
+  private constructor(parts: OriginUpstreamsParts, clients: OriginClients) {
     this.#parts = parts
-    this.#parentToken = parentToken
-    this.#pem = pem
+    this.clients = clients
   }
 
   /** Reads the CA files and the token file that the configuration names. @throws MirrorError `CONFIGURATION` */
   static async create(parts: OriginUpstreamsParts): Promise<OriginUpstreams> {
-    const tokenFile = parts.config.parent?.tokenFile
-    const token = tokenFile === undefined ? undefined : await TokenFile.open(tokenFile, parts.log)
-    return new OriginUpstreams(parts, await readCaFiles(parts.config), token)
+    return new OriginUpstreams(parts, await OriginClients.create(parts))
   }
 
   /**
@@ -114,13 +96,10 @@ export class OriginUpstreams implements AsyncDisposable {
       freshness.discovery,
       archives.maxArchiveSize,
     ]
-    const isSame = isDeepStrictEqual([pem, connections(next)], [this.#pem, connections(this.#parts.config)])
+    const isSame = isDeepStrictEqual([pem, connections(next)], [this.clients.pem, connections(this.#parts.config)])
     return () => {
       if (isSame) return
-      const retired = [...this.#clients]
-      setTimeout(() => void Promise.all(retired.map((client) => this.#close(client))), RETIRE_MS).unref()
-      this.#pem = pem
-      this.#parent = undefined
+      this.clients.retire(pem)
       this.#named.clear()
       this.#sites.clear()
       this.#matched = this.#createMatched()
@@ -129,8 +108,7 @@ export class OriginUpstreams implements AsyncDisposable {
   }
 
   #createMatched(): LRUCache<string, Origin> {
-    const dispose = ({ client }: Origin): void => void (client === this.#parent || this.#close(client))
-    return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose })
+    return new LRUCache({ max: MAX_MATCHED_ORIGINS, dispose: ({ client }) => void this.clients.release(client) })
   }
 
   /** Where the providers of an allowed origin, or the releases of a program, come from. @throws MirrorError `ORIGIN_NOT_ALLOWED` */
@@ -144,15 +122,6 @@ export class OriginUpstreams implements AsyncDisposable {
     return this.#origin(hostname).modules
   }
 
-  /** The client of a sidecar's parent. A reload may replace it. */
-  parent(): ParentClient {
-    const { parent } = this.#parts.config
-    if (parent === undefined) throw new Error('this mirror has no parent')
-    this.#parent ??= new ParentClient(parent.url, createOriginClient(this.#parentOptions(parent)), this.#parentToken)
-    this.#clients.add(this.#parent)
-    return this.#parent
-  }
-
   #origin(hostname: Hostname): Origin {
     const known = this.#named.get(hostname) ?? this.#matched.get(hostname)
     if (known !== undefined) return known
@@ -161,8 +130,8 @@ export class OriginUpstreams implements AsyncDisposable {
       throw new MirrorError('ORIGIN_NOT_ALLOWED', `${hostname} is not among the configured origins`, { hostname })
     }
     const { config, memory, states, now, log } = this.#parts
-    const options = this.#clientOptions(hostname, settings)
-    const client = this.#connect(options)
+    const options = this.clients.optionsFor(hostname, settings)
+    const client = this.clients.open(options)
     const { networkMirror, services } = config.parent ? originAt(config.parent, hostname) : settings
     const discovery = new Discovery({
       hostname,
@@ -199,9 +168,9 @@ export class OriginUpstreams implements AsyncDisposable {
       ...(parent && programAt(parent, program)),
     }
     const { host } = new URL(url ?? `https://${program.site}`)
-    const options = this.#clientOptions(host as Hostname, { ...settings, allowHttp: false })
+    const options = this.clients.optionsFor(host as Hostname, { ...settings, allowHttp: false })
     // The makers' files are public, and a token for private repositories at github.com could only be rejected.
-    const client = this.#connect(url === undefined ? { ...options, hosts: new Map() } : options)
+    const client = this.clients.open(url === undefined ? { ...options, hosts: new Map() } : options)
     const site = new ReleaseSiteUpstream({ program, url, client, maxArchiveBytes: archives.maxArchiveSize })
     this.#sites.set(program, site)
     return site
@@ -240,55 +209,18 @@ export class OriginUpstreams implements AsyncDisposable {
     if (settings === undefined) throw new Error(`${host} is not in the "git" section of the configuration`)
     const url = new URL(settings.url ?? `https://${host}/`)
     const authority = url.protocol === 'ssh:' ? `${url.hostname}:${url.port || 22}` : url.host
-    const options = this.#clientOptions(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
+    const options = this.clients.optionsFor(authority as Hostname, { ...settings, allowHttp: false, allowedHosts: [] })
     const credentials = gitCredentials(options, config)
     const repositories = createOriginRepositories(options, { credentials, workspaces, limits: moduleLimits(config) })
     this.#repositories.set(host, repositories)
     return repositories
   }
 
-  /** Runs `work` with a guarded client for a host that is not a registry. `ca` are more PEM texts to trust. */
-  async withClient<T>(
-    hostname: Hostname,
-    { ca, ...settings }: ConnectionSettings & { readonly ca: readonly string[] },
-    work: (client: OriginClient) => Promise<T>,
-  ): Promise<T> {
-    const options = originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
-    const client = createOriginClient({ ...options, ca: [...ca, ...options.ca], hosts: new Map() })
-    this.#clients.add(client)
-    return await work(client).finally(() => this.#close(client))
-  }
+  readonly withClient: OriginClients['withClient'] = (...request) => this.clients.withClient(...request)
 
   /** Closes every connection. */
   async [Symbol.asyncDispose](): Promise<void> {
-    await Promise.all([...this.#clients].map((client) => this.#close(client)))
-  }
-
-  async #close(client: OriginClient): Promise<void> {
-    if (this.#clients.delete(client)) await client.close()
-  }
-
-  #connect(options: OriginClientOptions): OriginClient {
-    const client = this.#parts.config.parent ? this.parent() : createOriginClient(options)
-    this.#clients.add(client)
-    return client
-  }
-
-  #clientOptions(hostname: Hostname, settings: ConnectionSettings): OriginClientOptions {
-    const { parent } = this.#parts.config
-    return parent
-      ? this.#parentOptions(parent)
-      : originClientOptions(hostname, settings, { ...this.#parts, pem: this.#pem })
-  }
-
-  /** No link or redirect can lead to another host. */
-  #parentOptions(parent: NonNullable<Config['parent']>): OriginClientOptions {
-    const settings = { ...parent, allowedHosts: [], allowHttp: false, allowPrivateAddresses: true }
-    const options = originClientOptions(new URL(parent.url).host as Hostname, settings, {
-      ...this.#parts,
-      pem: this.#pem,
-    })
-    return { ...options, hosts: new Map(), ...(this.#parentToken && { token: this.#parentToken.current }) }
+    await this.clients[Symbol.asyncDispose]()
   }
 }
 

@@ -50,7 +50,7 @@ export function createRepositories(parts: Foundation, access: ConfiguredAccess, 
 function createSource({ config, upstreams, dataDirectory }: Foundation, stored: RepositorySourceParts) {
   const origin = createOriginSource(stored)
   if (config.parent === undefined || upstreams === undefined) return origin
-  return createParentSource(origin, { parent: () => upstreams.parent(), cache: dataDirectory.metadata })
+  return createParentSource(origin, { parent: () => upstreams.clients.parent(), cache: dataDirectory.metadata })
 }
 
 function createCopies(parts: Foundation, access: ConfiguredAccess): BareCopies {

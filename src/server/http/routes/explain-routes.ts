@@ -1,4 +1,4 @@
-import { type Context, Hono } from 'hono'
+import { Hono } from 'hono'
 import { inputError, isMirrorError } from '../../../base/errors.ts'
 import { formatItemAddress, parseFullAddress } from '../../../terraform/protocol/item-address.ts'
 import { EXPLAIN_PATH, EXPLAIN_REF_PATH } from '../../../terraform/protocol/missing-version.ts'
@@ -10,19 +10,15 @@ import {
 } from '../../../terraform/protocol/repository-address.ts'
 import { findExactVersion } from '../../../terraform/protocol/versions/version-constraint.ts'
 import { findListableDirectory } from '../../../terraform/protocol/warm-source.ts'
-import type { Call } from '../../mirror/call.ts'
-import { assertServed } from '../../mirror/view.ts'
 import { HiddenByPolicy } from '../../mirror/visibility/absence.ts'
+import { askParentForItem, askParentForRef } from '../../operations/wanted/ask-parent.ts'
 import { checkNeed, checkRef, type NeedParts } from '../../operations/wanted/check-need.ts'
 import { LATEST, parseWantedVersion } from '../../operations/warm/wanted-version.ts'
-import type { Parent } from '../../upstream/parent-upstream.ts'
 import { viewOf } from '../requests/caller.ts'
 import { callOf } from '../requests/client-call.ts'
 import { accountForRoute, type HttpEnv } from '../requests/exchange.ts'
 import { sendDocument } from '../responses/document-response.ts'
 
-/** `exec` waits five seconds. */
-const PARENT_LIMIT_MS = 3_000
 /** A ref becomes a word of the wanted list. */
 const PLAIN_REF = /^\w[\w./+@-]{0,127}$/
 
@@ -41,11 +37,7 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
     if (item.kind === 'module') noteDirectory(fields, query.directory)
     const need = { item, constraint, platform, hashes: context.req.queries('hash') ?? [] }
     const call = callOf(context, parts.instanceId)
-    const parent = parts.sources.parentOf?.(item.address.hostname)
-    if (parent && view.filter?.allowsAddress(item) !== false) {
-      assertServed(view, item)
-      await askParent(parent, EXPLAIN_PATH + encodeURI(formatItemAddress(item)), context, call)
-    }
+    await askParentForItem(view, item, { query: new URL(context.req.url).search, hops: call.hops }, parts)
     const version = await checkNeed(view, need, call, parts).catch((error: unknown) => {
       // Only now, because a successful request with a version would count as a fetch.
       const isDenied = isMirrorError(error) && error.is('VERSION_NOT_FOUND') && error.cause instanceof HiddenByPolicy
@@ -64,22 +56,12 @@ export function createExplainRoutes(parts: NeedParts & { readonly instanceId: st
       throw inputError('INVALID_ADDRESS', 'a git ref', ref, 'expected a tag, a branch or a commit')
     Object.assign(fields, { repository: `${address.host}/${address.path}`, constraint: ref })
     const directory = noteDirectory(fields, context.req.query('directory'))
-    const parent = parts.sources.parentOf?.(address.host)
-    if (parent && (await parts.repositories?.find(viewOf(context), address)))
-      await askParent(parent, EXPLAIN_REF_PATH, context, callOf(context, parts.instanceId))
+    const { hops } = callOf(context, parts.instanceId)
+    await askParentForRef(viewOf(context), address, { query: new URL(context.req.url).search, hops }, parts)
     await checkRef(viewOf(context), { address, ref, directory }, context.req.raw.signal, parts)
     return sendDocument(context, { value: {}, outcome: 'hit' })
   })
   return routes
-}
-
-/** Passes the query on to a sidecar's parent, which knows the cause and keeps the wanted list. */
-async function askParent(parent: Parent, path: string, context: Context<HttpEnv>, { hops }: Call): Promise<void> {
-  const request = { signal: AbortSignal.timeout(PARENT_LIMIT_MS), hops }
-  await parent.assertHas(path + new URL(context.req.url).search, request).catch((error: unknown) => {
-    // The parent's words would tell what is missing from what the sidecar's own policy hides.
-    if (!viewOf(context).filter?.isEnforced) throw error
-  })
 }
 
 /** A module whose directory has an unusual name is still wanted, without the directory. */

@@ -1,0 +1,48 @@
+import { formatItemAddress, type ItemAddress } from '../../../terraform/protocol/item-address.ts'
+import { EXPLAIN_PATH, EXPLAIN_REF_PATH } from '../../../terraform/protocol/missing-version.ts'
+import type { RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
+import { assertServed, type View } from '../../mirror/view.ts'
+import type { Parent } from '../../upstream/parent-upstream.ts'
+import type { NeedParts } from './check-need.ts'
+
+/* A sidecar passes the questions of `exec` on to its parent, which knows the cause of a miss and keeps the wanted list. */
+
+/** `exec` waits five seconds. */
+const LIMIT_MS = 3_000
+
+interface Question {
+  /** With its `?`. */
+  readonly query: string
+  readonly hops: readonly string[]
+}
+
+/** Does nothing without a parent. @throws MirrorError `ORIGIN_NOT_ALLOWED`; the parent's error */
+export async function askParentForItem(
+  view: View,
+  item: ItemAddress,
+  question: Question,
+  parts: NeedParts,
+): Promise<void> {
+  const parent = parts.sources.parentOf?.(item.address.hostname)
+  if (parent === undefined || view.filter?.allowsAddress(item) === false) return
+  assertServed(view, item)
+  await ask(parent, EXPLAIN_PATH + encodeURI(formatItemAddress(item)), question, view)
+}
+
+/** As `askParentForItem`, for a ref of a git repository. */
+export async function askParentForRef(
+  view: View,
+  address: RepositoryAddress,
+  question: Question,
+  parts: NeedParts,
+): Promise<void> {
+  const parent = parts.sources.parentOf?.(address.host)
+  if (parent && (await parts.repositories?.find(view, address))) await ask(parent, EXPLAIN_REF_PATH, question, view)
+}
+
+async function ask(parent: Parent, path: string, { query, hops }: Question, { filter }: View): Promise<void> {
+  await parent.assertHas(path + query, { signal: AbortSignal.timeout(LIMIT_MS), hops }).catch((error: unknown) => {
+    // The parent's message would distinguish what is missing from what the sidecar's own policy hides.
+    if (!filter?.isEnforced) throw error
+  })
+}

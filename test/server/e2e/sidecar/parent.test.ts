@@ -1,0 +1,302 @@
+import { execFile } from 'node:child_process'
+import { rm, writeFile } from 'node:fs/promises'
+import type { ServerResponse } from 'node:http'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { afterAll, beforeAll, describe, expect, onTestFinished, test } from 'vitest'
+import { PLATFORM } from '../../../../src/client/prepare/prepare-provider.ts'
+import { examine } from '../../../../src/doctor/examination.ts'
+import { Laptop } from '../../../client/laptop.ts'
+import { gitClientEnv } from '../../../fixtures/git-client.ts'
+import { GitStage, itemOf, operate } from '../../../fixtures/git-stage.ts'
+import { startMirror, type TestMirror } from '../../../fixtures/mirror-fixture.ts'
+import { zipArchive } from '../../../fixtures/origin/provider-archive.ts'
+import { fileReply } from '../../../fixtures/origin/reply.ts'
+import { type ReleaseSite, SITES, startReleaseSite } from '../../../fixtures/release-site.ts'
+import { startTlsFront } from '../../../fixtures/tls-front.ts'
+import { hasPrograms } from '../../../prerequisites.ts'
+import { BASE_ENV } from '../../../programs.ts'
+import { as, documentsOf, HOST, linksOf, tokenEntry, tokenOf } from '../../access/two-teams.ts'
+
+type Settings = Record<string, unknown>
+type Fault = (path: string, outgoing: ServerResponse) => unknown
+
+const DOCUMENTS = documentsOf(`${HOST}/acme`)
+const refsOf = (name: string) => `/git/${HOST}/git/acme/${name}.git/info/refs?service=git-upload-pack`
+const BAN = {
+  versions: { [`${HOST}/acme/widget`]: '!= 1.0.0', [`${HOST}/acme/net/aws`]: '!= 1.0.0', terraform: '!= 1.0.0' },
+  git: { exclude: [`${HOST}/git/acme/net`] },
+}
+const OUTAGES: Record<string, Fault> = {
+  'a reset': (_, outgoing) => outgoing.destroy(),
+  'a 503': (_, outgoing) => outgoing.writeHead(503).end(),
+  "a reverse proxy's 404": (_, outgoing) => outgoing.writeHead(404).end('404 page not found'),
+}
+
+let stage: GitStage
+let site: ReleaseSite
+let program: string
+
+/** A parent with tokens, below a path of a reverse proxy, and a sidecar that knows neither the origin's address nor its CA. */
+async function startPair(ofParent: Settings = {}, ofSidecar: Settings = {}) {
+  const opened = new AsyncDisposableStack()
+  onTestFinished(() => opened.disposeAsync())
+  const auth = { tokens: { first: tokenEntry('first') } }
+  const parentOptions = (more: Settings) =>
+    stage.options({ listen: { port: 0, tls: 'off' }, auth, programs: site.programs, ...ofParent, ...more })
+  const parent = opened.use(await startMirror(parentOptions({})))
+  const network: { fault?: Fault | undefined } = {}
+  const intercept = (...request: Parameters<Fault>) => Boolean(network.fault?.(...request))
+  const proxy = opened.use(await startTlsFront({ prefix: '/central', target: parent.url, intercept }))
+  const tokenFile = stage.newPath()
+  await writeFile(tokenFile, `${tokenOf('first')}\n`)
+  const options = stage.options({
+    parent: { url: proxy.url, caFile: './origin-ca.pem', tokenFile },
+    origins: { '*.example.test': {} },
+    git: { [HOST]: { include: ['**'] } },
+    hosts: {},
+    programs: { terraform: { keys: site.programs.terraform.keys } },
+    freshness: { versions: '10s', notFound: '10s' },
+    ...ofSidecar,
+  })
+  const sidecar = opened.use(
+    await startMirror({ ...options, origin: { hosts: [] as never, address: '', caPem: proxy.caPem } }),
+  )
+  const configureParent = async (more: Settings) => {
+    await parent.reload(parentOptions(more).config ?? {})
+    stage.expire()
+  }
+  return { parent, sidecar, network, tokenFile, configureParent }
+}
+
+/** Caches version 1.0.0 of everything. Returns every path that serves a part of it. */
+async function fill(sidecar: TestMirror): Promise<string[]> {
+  const links = Object.values(await linksOf(sidecar, `${HOST}/acme`, {}))
+  const paths = [...links, DOCUMENTS.download, DOCUMENTS.location, program, refsOf('net')]
+  expect(await served(sidecar, paths)).toEqual(paths)
+  return paths
+}
+
+async function served(mirror: TestMirror, paths: readonly string[]): Promise<string[]> {
+  const responses = await Promise.all(paths.map((path) => mirror.ask(path)))
+  return paths.filter((_, index) => Number(responses[index]?.status) < 300)
+}
+
+describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
+  beforeAll(async () => {
+    stage = await GitStage.open()
+    site = await startReleaseSite()
+    const { body, sha256 } = await zipArchive({ 'main.tf': Buffer.from('# net\n') })
+    stage.origin.page(HOST, '/files/net.zip', fileReply(body, sha256))
+    for (const version of ['1.1.0', '1.0.0']) {
+      await stage.origin.publish({ provider: 'acme/widget', version, platforms: ['linux_amd64', 'linux_arm64'] })
+      stage.origin.publishModule({ module: 'acme/net/aws', version, location: '/files/net.zip' })
+      program = (await site.publish('terraform', version)).archive
+    }
+    await stage.publish('net')
+  })
+  afterAll(() => Promise.all([stage[Symbol.asyncDispose](), site[Symbol.asyncDispose]()]))
+
+  test('starts and serves its cache during every kind of outage, and never reports an outage as "not found"', async () => {
+    const { sidecar, network } = await startPair()
+    const paths = await fill(sidecar)
+    for (const [name, fault] of Object.entries(OUTAGES)) {
+      network.fault = fault
+      stage.expire()
+      await sidecar.restart()
+      expect(await served(sidecar, paths), name).toEqual(paths)
+      const uncached = [
+        documentsOf(`${HOST}/other`).index,
+        DOCUMENTS.location.replace('1.0.0', '1.1.0'),
+        refsOf('other'),
+      ]
+      for (const path of uncached) expect((await sidecar.ask(path)).status, `${name} ${path}`).toBe(502)
+    }
+    expect(await stage.clone(sidecar, 'net')).toBe('# one')
+  })
+
+  test("applies the parent's ban to cached files, also after a restart during an outage, and deletes nothing", async () => {
+    const { parent, sidecar, network, configureParent } = await startPair()
+    const paths = await fill(sidecar)
+    // The response cache must not outlive the list.
+    for (const _ of [1, 2]) expect((await sidecar.ask(DOCUMENTS.version)).json().archives).not.toEqual({})
+    await configureParent({ policy: BAN })
+    expect((await sidecar.ask(DOCUMENTS.version)).json().archives).toEqual({})
+    const pack = await sidecar.ask(refsOf('net').replace(/info.*/, 'git-upload-pack'), { method: 'POST' })
+    expect(pack.status).toBe(404)
+    expect(await served(sidecar, paths)).toEqual([])
+    expect((await sidecar.ask(DOCUMENTS.download)).json().error).toMatch(/the parent .* is banned by the policy/)
+
+    network.fault = OUTAGES['a reset']
+    stage.expire()
+    await sidecar.restart()
+    expect(await served(sidecar, paths)).toEqual([])
+    for (const list of [DOCUMENTS.index, DOCUMENTS.versions, DOCUMENTS.moduleVersions, SITES.terraform])
+      expect(new Set((await sidecar.ask(list)).body.toString().match(/1\.\d\.0/g))).toEqual(new Set(['1.1.0']))
+    await sidecar.stop()
+    await rm(join(sidecar.dataDir, 'metadata'), { recursive: true })
+    await sidecar.start()
+    expect(await served(sidecar, paths)).toEqual([])
+
+    network.fault = undefined
+    await configureParent({})
+    parent.clearLog()
+    expect(await served(sidecar, paths)).toEqual(paths)
+    expect(parent.logText).not.toMatch(/\/archives\//)
+  })
+
+  test.each([
+    [
+      'hides all items',
+      {
+        policy: {
+          providers: { include: ['x/*'] },
+          modules: { include: ['x/*/*'] },
+          git: BAN.git,
+          programs: { exclude: ['terraform'] },
+        },
+      },
+      404,
+    ],
+    ['revokes the token', { auth: { tokens: { first: tokenEntry('first', { revoked: true }) } } }, 403],
+  ])('serves nothing after the parent %s, even during a later outage', async (_, settings, status) => {
+    const { sidecar, network, configureParent } = await startPair()
+    const paths = [...(await fill(sidecar)), DOCUMENTS.index, DOCUMENTS.moduleVersions]
+    await configureParent(settings)
+    for (const path of paths) expect((await sidecar.ask(path)).status, path).toBe(status)
+    network.fault = OUTAGES['a 503']
+    stage.expire()
+    await sidecar.restart()
+    expect(await served(sidecar, paths)).toEqual([])
+    expect(sidecar.logText).not.toContain('planted')
+  })
+
+  test('uses a new token at once, and the last one while the file is being replaced', async () => {
+    const { sidecar, tokenFile, configureParent } = await startPair()
+    const paths = await fill(sidecar)
+    await configureParent({ auth: { tokens: { second: tokenEntry('second') } } })
+    expect((await sidecar.ask(DOCUMENTS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
+    await writeFile(tokenFile, tokenOf('second'))
+    expect((await sidecar.ask(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
+    expect(await served(sidecar, paths)).toEqual(paths)
+    await writeFile(tokenFile, '')
+    stage.expire()
+    expect(await served(sidecar, paths)).toEqual(paths)
+    await expect(sidecar.restart()).rejects.toThrow(/parent\.tokenFile: .* must contain only the token/)
+  })
+
+  test('says "not cached" behind a sealed parent, whose wanted list gets exactly what clients needed', async () => {
+    await using online = await stage.start()
+    await online.archive('acme/widget', '1.0.0', 'linux_amd64')
+    for (const path of [DOCUMENTS.location, refsOf('net')]) await online.ask(path)
+    const { parent, sidecar } = await startPair({ mode: 'sealed' })
+    const transfer = async () => {
+      const file = `${stage.newPath()}.tar`
+      expect(await operate(online, 'export', file)).toMatchObject({ code: 0 })
+      expect(await operate(parent, 'import', file)).toMatchObject({ code: 0 })
+    }
+    await transfer()
+    const archive = (version: string, platform: string) => sidecar.archivePath(`${HOST}/acme/widget`, version, platform)
+    expect((await sidecar.ask(archive('1.0.0', 'linux_amd64'))).status).toBe(200)
+    const later = [
+      archive('1.0.0', 'linux_arm64'),
+      archive('1.1.0', 'linux_amd64'),
+      DOCUMENTS.location.replace('1.0.0', '1.1.0'),
+    ]
+    const others = [
+      documentsOf(`${HOST}/other`).index,
+      documentsOf(`${HOST}/other`).moduleVersions,
+      program,
+      refsOf('other'),
+      `/v1/client/explain/${HOST}/acme/widget?version=~>2.0`,
+      `/v1/client/explain-ref?repository=${itemOf('net')}&ref=v9.0.0`,
+    ]
+    for (const path of [...later, ...others]) {
+      const { status, headers, json } = await sidecar.ask(path)
+      expect([status, headers['terramirror-error'] ?? json().code], path).toEqual([404, 'NOT_CACHED'])
+    }
+    expect((await operate(parent, 'wanted')).stdout.trim().split('\n')).toEqual([
+      `module ${itemOf('net')} v9.0.0`,
+      `module ${itemOf('other')}`,
+      `module ${HOST}/acme/net/aws 1.1.0`,
+      `module ${HOST}/other/net/aws latest`,
+      `${HOST}/acme/widget 1.0.0 linux_arm64`,
+      `${HOST}/acme/widget 1.1.0 linux_amd64`,
+      `${HOST}/acme/widget ~> 2.0`,
+      `${HOST}/other/widget latest`,
+      `terraform 1.0.0 ${PLATFORM}`,
+    ])
+
+    await served(online, later)
+    await transfer()
+    stage.expire()
+    expect(await served(sidecar, later)).toEqual(later)
+  })
+
+  test('verifies signatures itself, and follows no redirect away from the parent', async () => {
+    const { sidecar, network } = await startPair({}, { programs: {} })
+    expect((await sidecar.ask(program)).json().code).toBe('SIGNATURE_INVALID')
+    network.fault = (path, outgoing) => path.endsWith('SUMS') && outgoing.end(`${'0'.repeat(64)}  other.zip\n`)
+    expect((await sidecar.ask(DOCUMENTS.download)).json().code).toBe('SIGNATURE_INVALID')
+    network.fault = (_, outgoing) => outgoing.writeHead(302, { location: site.url }).end()
+    expect((await sidecar.ask(DOCUMENTS.location)).json().code).toBe('UPSTREAM_REFUSED')
+    expect((await sidecar.ask(refsOf('net'))).status).toBe(502)
+    expect(site.requests).not.toContain('/')
+  })
+
+  test('never sends exec to an origin', async () => {
+    const { parent, sidecar, network } = await startPair()
+    const query = `/v1/client/direct?address=${HOST}/acme/widget&version=1.0.0`
+    expect((await parent.ask(query, as('first'))).json()).toEqual({ allowed: true })
+    expect((await sidecar.ask(query)).json()).toEqual({ allowed: false })
+    await using laptop = await Laptop.create()
+    await laptop.use(sidecar)
+    for (const [name, fault] of Object.entries({ missing: undefined, net: OUTAGES['a 503'] })) {
+      network.fault = fault
+      const { stderr } = await laptop.exec(['git', 'clone', `https://${HOST}/git/acme/${name}.git`])
+      expect(stderr).toContain('remote: terramirror: ')
+      expect(stderr).not.toContain('bypass')
+    }
+  })
+
+  test('follows the ref of a pull request', async () => {
+    const { sidecar } = await startPair()
+    const repository = await stage.publish('reviewed')
+    const cwd = stage.folder.path
+    const env = { ...BASE_ENV, ...(await gitClientEnv(sidecar, cwd)), GIT_DIR: stage.newPath() }
+    const git = async (...args: string[]) => (await promisify(execFile)('git', args, { cwd, env })).stdout.trim()
+    await git('init')
+    for (const text of ['# first', '# second']) {
+      const commit = await repository.commit({ 'main.tf': text })
+      repository.git('update-ref', 'refs/pull/7/head', commit)
+      await git('fetch', `https://${HOST}/git/acme/reviewed.git`, 'refs/pull/7/head')
+      expect(await git('rev-parse', 'FETCH_HEAD')).toBe(commit)
+    }
+  })
+
+  test('fetches the other platforms of a cached release after the parent has moved', async () => {
+    const { sidecar } = await startPair()
+    await fill(sidecar)
+    await sidecar.stop()
+    const { sidecar: moved } = await startPair({}, { dataDir: sidecar.dataDir })
+    expect((await moved.archive(`${HOST}/acme/widget`, '1.0.0', 'linux_arm64')).status).toBe(200)
+  })
+
+  test('doctor names a rejected token, what the parent does not offer, and settings without effect', async () => {
+    const { sidecar, tokenFile } = await startPair({}, { origins: { [HOST]: { token: 'own' }, 'tf.acme.test': {} } })
+    const check = async () => {
+      const findings = await examine({ set: [], cwd: sidecar.folder, env: {}, isOffline: false, providers: [] })
+      return findings.map(({ verdict, text }) => `${verdict} ${text}`).join('\n')
+    }
+    const report = await check()
+    expect(report).toMatch(/^warning the parent does not offer tf\.acme\.test$/m)
+    expect(report).toMatch(/^warning .*token: has no effect/m)
+    expect(report).not.toMatch(/^problem/m)
+    await writeFile(tokenFile, 'wrong')
+    expect(await check()).toMatch(/^problem the parent .* denied this sidecar with status 401/m)
+  })
+
+  test.each([{ mode: 'sealed' }, { seed: './seed' }])('rejects %j', async (settings) => {
+    await expect(stage.start({ parent: { url: site.url }, ...settings })).rejects.toThrow('cannot be combined')
+  })
+})
