@@ -12,33 +12,35 @@ const MAX_NAMED = 5
 export interface ExportedCopy extends NamedCopy {
   /** True if this replica's copy is missing or may lack something. */
   readonly isNewerInBucket?: boolean
-  readonly pinned?: ExportedRefs | undefined
+  readonly pinned?: (ExportedRefs & { readonly set: string }) | undefined
 }
 
 /**
- * The refs that the export of a pin set has at their warmed commits. Undefined if the set records none of this repository.
- * @throws MirrorError `NOT_CACHED` if a commit of the set is gone; as `exportRepository`
+ * The pinned refs of a copy, without those of other sets whose commits are gone. Verifies the copy only if a commit is missing.
+ * @throws MirrorError as `exportRepository`
  */
 export async function findExportedRefs(
   parts: RepositoryParts,
   copy: ExportedCopy,
-  set: string,
   signal: AbortSignal,
-): Promise<ExportedRefs | undefined> {
-  const { copies, updates, pins } = parts
-  const { name, address } = copy
-  const [own, all] = [pins.refsOf(name, [set]), pins.refsOf(name)]
-  if (own.length === 0) return undefined
-  await restoreCopy(parts, copy, signal)
+): Promise<ExportedCopy['pinned']> {
+  const { copies, updates } = parts
+  const { name, address, pinned } = copy
+  if (pinned === undefined) return undefined
+  const { set, own, all } = pinned
   const commits = all.map(({ commit }) => commit)
-  let present = await copies.findCommits(address, commits, signal)
-  if (commits.some((commit) => !present.has(commit))) {
-    // An update looks for them at the origin and in the bucket.
-    await Promise.allSettled([updates.fetch(address, { by: 'operator' })])
-    present = await copies.findCommits(address, commits, signal)
+  const findPresent = () => copies.findCommits(address, commits, signal)
+  // Git fails if the copy is missing or badly damaged.
+  let present = await findPresent().catch(() => new Set<string>())
+  // An update looks for the commits at the origin and in the bucket.
+  const update = () => Promise.allSettled([updates.fetch(address, { by: 'operator' })])
+  for (const recover of [() => restoreCopy(parts, copy, signal), update]) {
+    if (commits.every((commit) => present.has(commit))) break
+    await recover()
+    present = await findPresent()
   }
   const gone = own.find(({ commit }) => !present.has(commit))
-  if (gone === undefined) return { own, all: all.filter(({ commit }) => present.has(commit)) }
+  if (gone === undefined) return { set, own, all: all.filter(({ commit }) => present.has(commit)) }
   const message = `${name} no longer has commit ${gone.commit}, which the pin set ${set} records, and could not fetch it; run warm with --pin ${set} again`
   throw new MirrorError('NOT_CACHED', message, { item: name })
 }
@@ -58,7 +60,7 @@ async function restoreCopy(parts: RepositoryParts, copy: ExportedCopy, signal: A
 /**
  * Bundles a repository for an export, after fetching it again if it was damaged or evicted. Undefined if it has no commits.
  * The caller disposes of the bundle.
- * @throws MirrorError `STORAGE_*`; why it could not be fetched; the reason of the signal
+ * @throws MirrorError `STORAGE_*`; `NOT_CACHED` if a commit of the pin set is gone; why it could not be fetched; the reason of the signal
  */
 export async function exportRepository(
   parts: RepositoryParts,
@@ -66,9 +68,9 @@ export async function exportRepository(
   signal: AbortSignal,
 ): Promise<CreatedBundle | undefined> {
   return await parts.space.use(copy.address, async () => {
-    // `findExportedRefs` has just checked a pinned copy.
-    if (copy.pinned === undefined) await restoreCopy(parts, copy, signal)
-    return await parts.copies.export(copy.address, signal, copy.pinned)
+    await restoreCopy(parts, copy, signal)
+    // A repair can lose pinned commits.
+    return await parts.copies.export(copy.address, signal, await findExportedRefs(parts, copy, signal))
   })
 }
 

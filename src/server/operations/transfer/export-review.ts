@@ -6,7 +6,7 @@ import { shortRefName } from '../repositories/cached-refs.ts'
 import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { AvailableVersions } from './available-versions.ts'
 import type { Finding } from './compare-needs.ts'
-import { type Change, GapCheck, shortCommit } from './gap-check.ts'
+import { type Change, explainUnchecked, GapCheck, LIMIT_REACHED, shortCommit } from './gap-check.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
 export interface ExportReviewParts extends TransferReportParts {
@@ -25,17 +25,17 @@ export interface ReviewedExport {
 
 /**
  * Tells what an export will probably change for clients, and adds the gaps to the wanted list. Only the import knows what the
- * other mirror has.
+ * other mirror has. `limit` comes from `startCheckLimit`.
  */
 export async function reviewExport(
   exported: ReviewedExport,
   parts: ExportReviewParts,
-  signal: AbortSignal,
+  limit: AbortSignal,
 ): Promise<TransferReport> {
   const index = (names: readonly string[]) => new AvailableVersions(names, parts.clientView())
-  const check = new GapCheck(parts, index(exported.available), signal)
+  const check = new GapCheck(parts, index(exported.available), limit)
   const findings: Finding[] = []
-  for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, signal)))
+  for (const copy of exported.copies) findings.push(...(await reviewRefs(copy, check, parts, limit)))
   const newest = listChanges(index(exported.items.map(({ name }) => name)), index(exported.earlier))
   for (const change of [...exported.items.flatMap(findBranchMove), ...newest]) {
     // Every export repeats these findings, so it has only those that the operator can fix.
@@ -66,24 +66,25 @@ async function reviewRefs(
   { name, address, pinned }: ExportedCopy,
   check: GapCheck,
   { pins, repositories }: ExportReviewParts,
-  signal: AbortSignal,
+  limit: AbortSignal,
 ): Promise<Finding[]> {
   const warmed = pins
     .setsOf(name)
     .flatMap((set) => pins.refsOf(name, [set]).flatMap((each) => (each.ref === each.commit ? [] : { ...each, set })))
   if (warmed.length === 0 || repositories === undefined) return []
   // The export itself repairs or reports a damaged copy.
-  const current = await repositories.readRefs(address, signal).catch(() => new Map<string, string>())
+  const current = limit.aborted ? undefined : await repositories.readRefs(address, limit).catch(() => undefined)
+  if (limit.aborted) return [{ kind: 'unchecked', reason: explainUnchecked(name, LIMIT_REACHED) }]
   const releases = await repositories.releaseTags(address)
   const exported = new Map([...(pinned?.all ?? []), ...(pinned?.own ?? [])].map((each) => [each.ref, each]))
   const findings: Finding[] = []
   for (const { ref: fullName, commit, seenAt = '', set } of warmed) {
     const ref = shortRefName(fullName)
     const held = releases.has(ref) ? undefined : exported.get(fullName)
-    const to = held?.commit ?? current.get(ref)
+    const to = held?.commit ?? current?.get(ref)
     if (to === undefined) continue
     const notice = (text: string) => findings.push({ kind: 'notice', reason: `${name} ${ref} ${text}` })
-    if (to !== current.get(ref))
+    if (to !== current?.get(ref))
       notice(`is exported as it was warmed, at ${shortCommit(to)}, although it has changed since`)
     if (to === commit || seenAt > (held?.seenAt ?? seenAt)) continue
     notice(

@@ -21,6 +21,7 @@ import type { ExportedCopy } from '../repositories/repository-transfer.ts'
 import { type ExportReviewParts, type ReviewedExport, reviewExport } from './export-review.ts'
 import { type ExportSelection, explainMissingPins, hasPrefix } from './export-selection.ts'
 import { type ExportedItem, toEntries } from './exported-item.ts'
+import { startCheckLimit } from './gap-check.ts'
 import { toMirrorDirectory } from './mirror-directory-export.ts'
 
 /** An unreadable record must not prevent the export of all others. */
@@ -83,6 +84,7 @@ export class Export {
    */
   async prepare(selection: ExportSelection, signal: AbortSignal): Promise<PreparedExport> {
     const { inventory, fleet, listPublished, pack, hashes, log } = this.#parts
+    const limit = startCheckLimit(signal)
     const isMirror = selection.layout === 'mirror'
     // After a restore or a power failure, the inventory can lack items until it has been compared with the records.
     if (!(await settledWithin(inventory.whenReconciled(signal), RECONCILE_MS))) {
@@ -103,10 +105,9 @@ export class Export {
     warnings.push(...(await this.#explainEarlierPins(selection, all, shared?.copies)))
     const copies: ExportedCopy[] = []
     for (const copy of isMirror ? [] : await this.#selectRepositories(selection, shared?.copies)) {
-      const pinned = set && (await this.#parts.repositories?.findExportedRefs(copy, set.name, signal))
-      copies.push({ ...copy, pinned })
+      copies.push(set === undefined ? copy : await this.#withPinnedRefs(copy, set.name, { signal, limit }))
     }
-    const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, signal)
+    const report = await reviewExport({ ...this.#guessOtherMirror(selection, items, all), copies }, this.#parts, limit)
     const gaps = warnings.length + report.gaps.length
     warnings.push(
       ...report.gaps.map(({ reason, wanted }) => `gap: ${reason}${wanted ? ` (wanted: ${wanted})` : ''}`),
@@ -151,6 +152,19 @@ export class Export {
       }
     }
     return items
+  }
+
+  /** Looks for the commits while there is time, because an error can no longer be explained once the export has begun. */
+  async #withPinnedRefs(
+    copy: ExportedCopy,
+    set: string,
+    { signal, limit }: { signal: AbortSignal; limit: AbortSignal },
+  ): Promise<ExportedCopy> {
+    const { pins, repositories } = this.#parts
+    const own = pins.refsOf(copy.name, [set])
+    if (own.length === 0) return copy
+    const recorded = { ...copy, pinned: { set, own, all: pins.refsOf(copy.name) } }
+    return limit.aborted ? recorded : { ...copy, pinned: await repositories?.findExportedRefs(recorded, signal) }
   }
 
   /** Whoever exports one pin set probably exports the others too, but not what only online clients use. */

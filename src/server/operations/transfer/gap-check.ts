@@ -12,6 +12,7 @@ import { compareNeeds, type Finding, findWorkingPlatforms } from './compare-need
 
 /** The check delays a response, and reverse proxies usually wait for one minute. */
 const CHECK_MS = 40_000
+export const LIMIT_REACHED = `the limit of ${CHECK_MS / 1000} seconds was reached`
 const MAX_PREVIOUS = 5
 /** Directories that no root calls. A `test` further down is often an environment. */
 const SAMPLES = /(?:^|\/)(?:examples?|tests|testdata|fixtures|\.[^/]+)(?:\/|$)|^test(?:\/|$)/i
@@ -27,7 +28,12 @@ export interface Change {
   readonly to: string
 }
 
-/** Finds what a version or commit lacks that the previous choice had. All checks of one object share a time limit. */
+/** Starts the time limit for checks. Call it when the client begins to wait, so that the work before them counts too. */
+export function startCheckLimit(signal: AbortSignal): AbortSignal {
+  return AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
+}
+
+/** Finds what a version or commit lacks that the previous choice had. Its signal comes from `startCheckLimit`. */
 export class GapCheck {
   readonly #parts: CachedNeedsParts
   readonly #available: AvailableVersions
@@ -39,7 +45,7 @@ export class GapCheck {
     this.#parts = parts
     this.#earlier = earlier
     this.#available = available
-    this.#signal = AbortSignal.any([signal, AbortSignal.timeout(CHECK_MS)])
+    this.#signal = signal
     this.#needs = new CachedNeeds(parts, available, this.#signal)
   }
 
@@ -61,7 +67,7 @@ export class GapCheck {
     } catch (err) {
       const { aborted } = this.#signal
       if (!aborted) this.#parts.log.warn({ address, to, err }, 'could not check what a transfer changes')
-      const cause = aborted ? `the limit of ${CHECK_MS / 1000} seconds was reached` : refusalOf(err).reason
+      const cause = aborted ? LIMIT_REACHED : refusalOf(err).reason
       return [{ kind: 'unchecked', reason: explainUnchecked(describe(change, to), cause) }]
     }
   }

@@ -9,7 +9,7 @@ import { addressOf } from '../activity/name-query.ts'
 import { isHere } from '../jobs/job-items.ts'
 import { refusalOf } from '../warm/outcomes.ts'
 import { AvailableVersions } from './available-versions.ts'
-import { explainUnchecked, GapCheck } from './gap-check.ts'
+import { explainUnchecked, GapCheck, startCheckLimit } from './gap-check.ts'
 import { compareChoices, compareRefs, explainShadowed } from './import-changes.ts'
 import { joinReports, reportFindings, type TransferReport, type TransferReportParts } from './transfer-report.ts'
 
@@ -73,19 +73,20 @@ export class ImportReview {
 
   /** Compares, and adds the gaps to the wanted list. Never rejects, because the import itself has succeeded. */
   async finish(items: readonly ImportedItem[]): Promise<TransferReport> {
+    const limit = startCheckLimit(this.#signal)
     try {
       const { names, available: before } = await this.#listBefore()
       const imported = items.filter(isHere).map(({ item }) => item)
       const available = new AvailableVersions([...names, ...imported], this.#parts.clientView())
       const changes = imported.flatMap((name) => explainShadowed(name, before, available))
-      return joinReports([...(await this.#compareAll(available)), { changes, gaps: [] }])
+      return joinReports([...(await this.#compareAll(available, limit)), { changes, gaps: [] }])
     } catch (err) {
       this.#parts.log.warn({ err }, 'could not check what an import changes')
       return { changes: [], gaps: [{ reason: explainUnchecked('the changes', refusalOf(err).reason) }] }
     }
   }
 
-  async #compareAll(available: AvailableVersions): Promise<TransferReport[]> {
+  async #compareAll(available: AvailableVersions, limit: AbortSignal): Promise<TransferReport[]> {
     const { records, wanted } = this.#parts
     for (const name of await records.children([REVIEWS])) {
       const stored = Review.safeParse(await records.get([REVIEWS, name])).data
@@ -94,7 +95,7 @@ export class ImportReview {
     const reviews = [...this.#reviews.values()].filter(({ before, gaps }) => before?.length || gaps.length > 0)
     const listed = reviews.some(({ gaps }) => gaps.length > 0) ? await wanted.list(this.#signal) : []
     const earlier = new Map(reviews.map(({ address, before }) => [address, new Map(before)]))
-    const check = new GapCheck(this.#parts, available, this.#signal, earlier)
+    const check = new GapCheck(this.#parts, available, limit, earlier)
     const reports: TransferReport[] = []
     const remaining: Review[] = []
     for (const review of reviews) {

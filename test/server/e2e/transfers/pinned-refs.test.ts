@@ -94,6 +94,10 @@ describe.skipIf(!ready)('the export of a pin set', () => {
     repository.git('branch', '-D', 'fix')
     repository.git('-c', 'gc.reflogExpire=now', 'gc', '--quiet', '--prune=now')
     await damage(gap.online, 'gone')
+    // Verifying a copy can take longer than a reverse proxy waits, so the response has begun when the damage is found.
+    const first = await operate(gap.online, 'export', gap.stage.newPath(), '--pins', 'gone')
+    expect(first).toMatchObject({ code: 1, stderr: expect.stringContaining("check the mirror's log") })
+    await expect.poll(() => gap.online.logText).toContain(`no longer has commit ${commit}`)
     const result = await operate(gap.online, 'export', gap.stage.newPath(), '--pins', 'gone')
     expect(result).toMatchObject({ code: 1, stderr: expect.stringContaining(`no longer has commit ${commit}`) })
   })
