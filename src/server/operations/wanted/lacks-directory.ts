@@ -3,11 +3,10 @@ import { isMirrorError } from '../../../base/errors.ts'
 import { isFullCommitId, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { RepositoryOperations } from '../repositories/repository-operations.ts'
 
-const RELEASE_TAG = /^v?\d+\.\d+\.\d+$/
 /** Any client can start a check, which keeps all file names of a commit in memory. */
 const checks = new ConcurrencyLimit(2)
 
-export type RepositoryFiles = Pick<RepositoryOperations, 'findCachedCommit' | 'openFiles'>
+export type RepositoryFiles = Pick<RepositoryOperations, 'findCachedCommit' | 'openFiles' | 'releaseTags'>
 
 export interface GitCall {
   readonly address: RepositoryAddress
@@ -24,7 +23,8 @@ export async function lacksDirectory(
   { address, ref, directory }: GitCall,
   signal: AbortSignal,
 ): Promise<boolean> {
-  if (files === undefined || directory === undefined || isFullCommitId(ref) || RELEASE_TAG.test(ref)) return false
+  if (files === undefined || directory === undefined || isFullCommitId(ref)) return false
+  if ((await files.releaseTags(address)).has(ref)) return false
   try {
     return await checks.run(async () => {
       const found = await files.findCachedCommit(address, ref, signal)

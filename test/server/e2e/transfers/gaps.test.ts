@@ -245,3 +245,17 @@ describe.skipIf(gitHttpBackend() === undefined)('a branch that moves', () => {
     }
   })
 })
+
+test.runIf(gitHttpBackend())('a missing directory is wanted from a branch, but never from a release tag', async () => {
+  const repository = await gap.stage.publish('named')
+  repository.git('tag', 'vpc-1.2.3')
+  repository.git('branch', 'v2.0.0')
+  await gap.pin('named', itemOf('named'))
+  await gap.carry('named')
+  for (const ref of ['vpc-1.2.3', 'v2.0.0'])
+    await gap.sealed.ask(
+      `/v1/client/explain-ref?${new URLSearchParams({ repository: itemOf('named'), ref, directory: 'new' })}`,
+    )
+  const { stdout } = await operate(gap.sealed, 'wanted')
+  expect(stdout.match(/named\/\/new .*/g)).toEqual(['named//new v2.0.0'])
+})
