@@ -6,7 +6,6 @@ import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import { placeOf } from '../failure.ts'
-import { GitFailed } from '../git/git-command.ts'
 import type { GitRepositories } from '../git/git-repositories.ts'
 import type { Workspaces } from '../module-source/workspace.ts'
 import type {
@@ -24,10 +23,11 @@ import type {
 } from '../repository-copies.ts'
 import { createBundle, unpackBundle, withBundleErrors, withNewerRefs } from './bundles.ts'
 import { openCommitTree } from './commit-tree.ts'
+import { CopyCleanup } from './copy-cleanup.ts'
 import { cloneCopy, type Remote, updateCopy } from './copy-update.ts'
+import { DamageChecks, dropCopy, hasAllObjects, inodeOf } from './damage-checks.ts'
 import { findObjects, listRefs, localGit, readHead, readRefs, succeeds } from './local-git.ts'
 import { explainAbsence, listOrigin, sourceOf } from './origin-refs.ts'
-import { arePacksWhole } from './pack-check.ts'
 import { RecentResponses } from './recent-responses.ts'
 import { objectsOf, parseKeptRefs, parseOtherRefs, parseRefs } from './refs.ts'
 import { isOlderThanCopy, writeRefsDate } from './refs-date.ts'
@@ -58,24 +58,15 @@ export interface BareCopiesParts {
 
 /** These can be empty, and some backups drop empty directories. Git then no longer recognizes the repository. */
 const REQUIRED_DIRECTORIES = ['refs', 'objects', 'objects/pack']
-const MANY_PACKS = 20
-/** How often the packs of a copy in use are checked for damage. */
-const CHECK_MS = 60 * 60_000
-/** Files that exist only while git runs: locks, unfinished packs and objects, the next list of refs, marks of new packs. */
-const TEMPORARY = /\.lock$|^objects\/[^/]+\/(?:tmp_|\.tmp-)|^packed-refs\.new$|^objects\/pack\/[^/]+\.keep$/
 
 /** Bare repositories below one directory: `github.com/acme/net.git`. */
 export class BareCopies implements RepositoryCopies {
   readonly #parts: BareCopiesParts
   readonly #responses = new RecentResponses()
-  /** Copies whose packs are being joined, so that their temporary files are no leftovers. */
-  readonly #tidying = new Set<string>()
-  /** When the packs of a copy were last checked, by the clock of this process. */
-  readonly #checked = new LRUCache<string, number>({ max: 10_000 })
+  readonly #cleanup = new CopyCleanup()
+  readonly #checks = new DamageChecks()
   /** Commits that an origin did not have, so that not every update requests them again. */
-  readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: CHECK_MS })
-  /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
-  readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
+  readonly #lost = new LRUCache<string, Set<string>>({ max: 10_000, ttl: 60 * 60_000 })
   /** Copies whose required directories were recently ensured. */
   readonly #completed = new LRUCache<string, true>({ max: 10_000, ttl: 60_000 })
 
@@ -223,34 +214,14 @@ export class BareCopies implements RepositoryCopies {
   }
 
   async isIntact(address: RepositoryAddress, options: CheckOptions): Promise<boolean> {
-    const copy = this.#directoryOf(address)
-    if (!(await this.has(address)) || !(await arePacksWhole(copy, options))) return false
-    const walk = ['rev-list', '--quiet', '--objects', '--all']
-    return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
+    return (await this.has(address)) && (await hasAllObjects(this.#directoryOf(address), options))
   }
 
   async tidy(address: RepositoryAddress, signal: AbortSignal): Promise<void> {
-    const cwd = this.#directoryOf(address)
-    const checkedAt = this.#checked.get(cwd)
-    if (checkedAt === undefined || performance.now() - checkedAt > CHECK_MS) {
-      this.#checked.set(cwd, performance.now())
-      const inode = await inodeOf(cwd)
-      if (!(await arePacksWhole(cwd, { signal }))) return await this.#drop(address, inode)
-    }
-    const packs = (await readdir(join(cwd, 'objects/pack'))).filter((name) => name.endsWith('.pack'))
-    if (packs.length < MANY_PACKS) return
-    this.#tidying.add(cwd)
-    try {
-      const repack = (...how: string[]) =>
-        localGit(cwd, signal).run(['repack', '--quiet', '-d', '--no-write-bitmap-index', ...how], { cwd })
-      await repack('--geometric=2').catch((error: unknown) => {
-        // Git 2.31 can only rewrite all packs.
-        if (!(error instanceof GitFailed && error.stderr.includes('unknown option'))) throw error
-        return repack('-a', '--keep-unreachable')
-      })
-    } finally {
-      this.#tidying.delete(cwd)
-    }
+    const copy = this.#directoryOf(address)
+    const inode = await inodeOf(copy)
+    if (!(await this.#checks.findsDamagedPacks(copy, signal))) await this.#cleanup.repack(copy, signal)
+    else if (!this.#parts.keepsDamaged(address.host)) await dropCopy(copy, inode)
   }
 
   async answer(address: RepositoryAddress, request: UploadPackRequest): Promise<AsyncIterable<Uint8Array> | undefined> {
@@ -261,23 +232,21 @@ export class BareCopies implements RepositoryCopies {
     const copy = this.#directoryOf(address)
     const inode = await inodeOf(copy)
     return await answerUploadPack(copy, request, async () => {
-      const check = this.#suspected.get(copy) ?? this.isIntact(address, { signal: this.#parts.shutdown })
-      this.#suspected.set(copy, check, { noUpdateTTL: true })
-      if (await check) return false
-      this.#suspected.delete(copy)
-      await this.#drop(address, inode)
-      return true
+      const { shutdown: signal, keepsDamaged } = this.#parts
+      const isDamaged = await this.#checks.confirmsDamage(copy, () => this.isIntact(address, { signal }))
+      if (isDamaged && !keepsDamaged(address.host)) await dropCopy(copy, inode)
+      return isDamaged
     })
   }
 
   async #follow(address: RepositoryAddress, remote: Remote, options: UpdateOptions): Promise<UpdatedCopy> {
     const copy = this.#directoryOf(address)
     if (!(await this.has(address))) return await cloneCopy(remote, copy, options)
-    await this.#removeLeftovers(copy)
+    await this.#cleanup.removeLeftovers(copy)
     try {
       return await updateCopy(remote, copy, options)
     } catch (error) {
-      await this.#removeLeftovers(copy)
+      await this.#cleanup.removeLeftovers(copy)
       // Git cannot even list the refs if one of their objects is unreadable.
       const isDamaged = !this.#parts.keepsDamaged(address.host) && !(await succeeds(readRefs(remote.git, copy)))
       if (isDamaged) return await cloneCopy(remote, copy, options)
@@ -289,7 +258,7 @@ export class BareCopies implements RepositoryCopies {
     try {
       return (await fetchWanted(remote, copy, wanted)) ? { ...updated, isChanged: true } : updated
     } finally {
-      await this.#removeLeftovers(copy)
+      await this.#cleanup.removeLeftovers(copy)
     }
   }
 
@@ -298,24 +267,6 @@ export class BareCopies implements RepositoryCopies {
     const { mtimeMs } = await stat(join(copy, 'HEAD'))
     const refs = await stat(join(copy, 'packed-refs')).catch(() => ({ mtimeMs }))
     return { address, bytes: await measureDiskUsage(copy), usedAt: mtimeMs, changedAt: refs.mtimeMs }
-  }
-
-  /** Drops a damaged copy, unless it was cloned again meanwhile. Without its HEAD, a copy is not complete. */
-  async #drop(address: RepositoryAddress, inode: number | undefined): Promise<void> {
-    const copy = this.#directoryOf(address)
-    if (!this.#parts.keepsDamaged(address.host) && (await inodeOf(copy)) === inode)
-      await rm(join(copy, 'HEAD'), { force: true })
-  }
-
-  /**
-   * A git that failed or was killed leaves unfinished packs, which fill the disk, and lock files, which would stop every
-   * later one.
-   */
-  async #removeLeftovers(copy: string): Promise<void> {
-    if (this.#tidying.has(copy)) return
-    const files = await readdir(copy, { recursive: true })
-    const left = files.filter((file) => TEMPORARY.test(file))
-    await Promise.all(left.map((file) => rm(join(copy, file), { force: true })))
   }
 
   #directoryOf({ host, path }: RepositoryAddress): string {
@@ -329,8 +280,4 @@ async function findRepositories(directory: string, below = ''): Promise<string[]
   const found = entries.filter((entry) => entry.isDirectory()).map(({ name }) => join(below, name))
   const nested = found.map((path) => (path.endsWith('.git') ? [path] : findRepositories(directory, path)))
   return (await Promise.all(nested)).flat()
-}
-
-async function inodeOf(path: string): Promise<number | undefined> {
-  return (await stat(path).catch(() => undefined))?.ino
 }

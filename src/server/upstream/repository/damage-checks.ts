@@ -1,0 +1,50 @@
+import { rm, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { LRUCache } from 'lru-cache'
+import type { CheckOptions } from '../repository-copies.ts'
+import { localGit, succeeds } from './local-git.ts'
+import { arePacksWhole } from './pack-check.ts'
+
+/** How often the packs of a copy in use are checked for damage. */
+const CHECK_MS = 60 * 60_000
+
+/** Limits how often bare repositories are checked for damage. */
+export class DamageChecks {
+  /** When the packs of a copy were last checked, by the clock of this process. */
+  readonly #checked = new LRUCache<string, number>({ max: 10_000 })
+  /** The checks of copies that git called damaged. Clients can cause them, so a good result counts for a minute. */
+  readonly #suspected = new LRUCache<string, Promise<boolean>>({ max: 1_000, ttl: 60_000 })
+
+  /** False without a check if the last one was recent. */
+  async findsDamagedPacks(copy: string, signal: AbortSignal): Promise<boolean> {
+    const checkedAt = this.#checked.get(copy)
+    if (checkedAt !== undefined && performance.now() - checkedAt <= CHECK_MS) return false
+    this.#checked.set(copy, performance.now())
+    return !(await arePacksWhole(copy, { signal }))
+  }
+
+  /** Whether a copy that git called damaged really is. */
+  async confirmsDamage(copy: string, isIntact: () => Promise<boolean>): Promise<boolean> {
+    const check = this.#suspected.get(copy) ?? isIntact()
+    this.#suspected.set(copy, check, { noUpdateTTL: true })
+    if (await check) return false
+    this.#suspected.delete(copy)
+    return true
+  }
+}
+
+/** Reads all packs, and looks for every object that a ref needs. */
+export async function hasAllObjects(copy: string, options: CheckOptions): Promise<boolean> {
+  if (!(await arePacksWhole(copy, options))) return false
+  const walk = ['rev-list', '--quiet', '--objects', '--all']
+  return await succeeds(localGit(copy, options.signal).run(walk, { cwd: copy }))
+}
+
+/** Drops a damaged copy, unless it was cloned again since it had this inode. Without its HEAD, a copy is not complete. */
+export async function dropCopy(copy: string, inode: number | undefined): Promise<void> {
+  if ((await inodeOf(copy)) === inode) await rm(join(copy, 'HEAD'), { force: true })
+}
+
+export async function inodeOf(path: string): Promise<number | undefined> {
+  return (await stat(path).catch(() => undefined))?.ino
+}
