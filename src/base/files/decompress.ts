@@ -11,23 +11,28 @@ const chunkSize = 128 * 1024
 /** The decoder keeps a window in memory. 128 MiB is enough for `--long` and `--ultra`, and is the default limit of `zstd` too. */
 const params = { [constants.ZSTD_d_windowLogMax]: 27 }
 
+export function isZstd(head: Buffer): boolean {
+  return [ZSTD, SKIPPABLE].some((format) => format.test(head.toString('hex', 0, 4)))
+}
+
 /** Whether gzip or zstd data comes next. */
 export async function isCompressed(reader: ByteReader): Promise<boolean> {
-  const magic = (await reader.peek(4)).toString('hex')
-  return [GZIP, ZSTD, SKIPPABLE].some((format) => format.test(magic))
+  const head = await reader.peek(4)
+  return GZIP.test(head.toString('hex')) || isZstd(head)
 }
 
 /**
  * Decompresses all gzip members and zstd frames, as fast as the result is read. Ignores the zeros that tapes and `dd` add.
  * @throws what `reader` throws; Error if the data is damaged or ends early, with zlib's `code` if the decoder failed
  */
-export async function* decompress(reader: ByteReader): AsyncGenerator<Buffer> {
+export async function* decompress(reader: ByteReader, { ignoresTrailingData = false } = {}): AsyncGenerator<Buffer> {
   while (await skipZeros(reader)) {
     const head = await reader.peek(8)
     const magic = head.toString('hex')
     if (GZIP.test(magic)) yield* decode(createGunzip({ chunkSize }), reader.read(), reader)
     else if (ZSTD.test(magic)) yield* decode(createZstdDecompress({ chunkSize, params }), readFrame(reader), reader)
     else if (SKIPPABLE.test(magic)) for await (const _ of readExactly(reader, 8 + head.readUInt32LE(4)));
+    else if (ignoresTrailingData) return
     else throw new Error('other data follows the compressed data')
   }
 }

@@ -1,3 +1,4 @@
+import { isZstd } from '../../base/files/decompress.ts'
 import type { ArchiveFormat } from '../protocol/module-source.ts'
 
 /** How many bytes from the start of a file `detectFormat` needs. */
@@ -16,7 +17,7 @@ export function detectFormat(head: Buffer, stated: ArchiveFormat | undefined): O
   if (starts(0x1f, 0x8b)) return 'gzip'
   if (starts(0x42, 0x5a, 0x68)) return 'bzip2'
   if (starts(0xfd, 0x37, 0x7a, 0x58, 0x5a, 0x00)) return 'xz'
-  if (starts(0x28, 0xb5, 0x2f, 0xfd)) return 'zstd'
+  if (isZstd(head)) return 'zstd'
   if (head.subarray(257, 262).toString('latin1') === 'ustar') return 'tar'
   return stated === 'tar' ? 'tar' : undefined
 }

@@ -1,10 +1,12 @@
 import { createReadStream } from 'node:fs'
 import { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import { createGunzip, createZstdDecompress } from 'node:zlib'
+import { createGunzip } from 'node:zlib'
 import { extract as createExtract, type Extract } from 'tar-stream'
 import xz from 'xz-decompress'
 import { isMirrorError } from '../../base/errors.ts'
+import { ByteReader } from '../../base/files/byte-reader.ts'
+import { decompress } from '../../base/files/decompress.ts'
 import type { OuterFormat } from './archive-format.ts'
 import { readBzip2 } from './bzip2-blocks.ts'
 import type { Spool, SpoolPlace, UnpackLimits } from './spool.ts'
@@ -52,7 +54,9 @@ async function decode(path: string, format: Exclude<OuterFormat, 'zip'>, extract
   const source = createReadStream(path, { highWaterMark: READ_BYTES })
   if (format === 'tar') return await pipeline(source, extract)
   if (format === 'xz') return await pipeline(unpackXz(source), extract)
-  return await pipeline(source, format === 'gzip' ? createGunzip() : createZstdDecompress(), extract)
+  if (format === 'gzip') return await pipeline(source, createGunzip(), extract)
+  using reader = new ByteReader(source)
+  await pipeline(Readable.from(decompress(reader, { ignoresTrailingData: true }), { highWaterMark: 1 }), extract)
 }
 
 function unpackXz(source: Readable): Readable {

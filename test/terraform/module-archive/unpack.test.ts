@@ -65,6 +65,7 @@ describe('unpackArchive', () => {
     ['tar.bz2', () => tarOf('pax', '-j')],
     ['tar.xz', () => tarOf('pax', '-J')],
     ['tar.zst', () => zstdCompressSync(tarOf('pax'))],
+    ['tar.zst with trailing data', () => Buffer.concat([zstdCompressSync(tarOf('pax')), Buffer.from('signed\n')])],
     ['zip', () => source.run('python3', '-c', ZIP_SCRIPT)],
   ])('reads %s, whatever its name: contents, execute bits, links, long and foreign names', async (_, make) => {
     expect(await unpack(make())).toEqual(FILES)
@@ -76,6 +77,21 @@ describe('unpackArchive', () => {
       execFileSync('gzip', ['-c'], { input: part, maxBuffer: 1e8 }),
     )
     expect(await unpack(Buffer.concat(parts))).toEqual(FILES)
+  })
+
+  it.each([
+    ['concatenated files', ''],
+    ['pzstd, which puts a skippable frame before each', '502a4d180400000001020304'],
+  ])('reads all zstd frames of %s', async (_, skippable) => {
+    const tar = tarOf('gnu')
+    const frames = [tar.subarray(0, 512), tar.subarray(512)].map((part) => zstdCompressSync(part))
+    expect(await unpack(Buffer.concat(frames.flatMap((frame) => [Buffer.from(skippable, 'hex'), frame])))).toEqual(
+      FILES,
+    )
+  })
+
+  it('rejects a truncated zstd archive', async () => {
+    await expect(unpack(zstdCompressSync(tarOf('pax')).subarray(0, -20))).rejects.toThrow(/damaged/)
   })
 
   it('reads hard links, and unpacks a pipe as an empty file as clients do', async () => {
