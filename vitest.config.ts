@@ -27,6 +27,7 @@ const tier = mode === 'quick' || mode === 'slow' ? mode : 'all'
 /** Vitest starts with the largest files. These are small, but take about a minute or more. */
 const LONG = [
   ...['single-mirror', 'two-replicas', 'one-replica'].map((name) => `test/server/interleavings/${name}.test.ts`),
+  'test/operator/e2e/weekly-transfers/weekly-transfers.test.ts',
   'test/server/fleet/seaweedfs.test.ts',
   'test/server/fleet/minio.test.ts',
   'test/server/chaos/chaos.test.ts',
@@ -71,7 +72,7 @@ const ofEachTest = {
     ...(process.env.PACKAGING === undefined ? ['test/packaging/**/*.long.test.ts'] : []),
     ...(tier === 'quick' ? SLOW : []),
   ],
-  setupFiles: ['test/property-seed.ts', 'test/working-directory.ts'],
+  setupFiles: ['test/property-seed.ts', 'test/working-directory.ts', 'test/without-public-roots.ts'],
   testTimeout: 120_000,
   hookTimeout: 120_000,
   // Waiting for what comes by itself is no measure of time: a busy machine may need long.

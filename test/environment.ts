@@ -2,6 +2,7 @@ import { chmodSync, mkdirSync, mkdtempSync, realpathSync, rmSync } from 'node:fs
 import { delimiter, join } from 'node:path'
 import type { TestProject } from 'vitest/node'
 import { usablePath } from './clients.ts'
+import { FASTER_CLIENTS } from './programs.ts'
 import { temporaryRoot } from './temp-root.ts'
 
 declare module 'vitest' {
@@ -43,6 +44,7 @@ export default function isolateRun(project: TestProject): (() => void) | undefin
     TZ: 'UTC',
     GIT_CONFIG_NOSYSTEM: '1',
     GIT_CEILING_DIRECTORIES: directory,
+    ...FASTER_CLIENTS,
   })
   return () => replaceEnvironment(user)
 }

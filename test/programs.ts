@@ -19,12 +19,23 @@ export const CHAOS_MIRROR =
 /** The mirror and its commands, as a command line. */
 export const PROGRAM: readonly [string, ...string[]] = [process.execPath, MAIN]
 
+/** Git does not parse the system's CA certificates for each connection, and Go programs collect garbage less often. */
+export const FASTER_CLIENTS = { GIT_SSL_CAPATH: '/nonexistent', GOGC: '400' }
+
 /**
  * The least that a process needs in order to stay inside the directories of the run. Without `HOME`, for example, it
  * would look up the user's real home.
  */
 export const BASE_ENV: Readonly<Record<string, string>> = Object.fromEntries(
-  ['PATH', 'HOME', 'TMPDIR', 'TZ', 'GIT_CONFIG_NOSYSTEM', 'GIT_CEILING_DIRECTORIES'].flatMap((name) => {
+  [
+    'PATH',
+    'HOME',
+    'TMPDIR',
+    'TZ',
+    'GIT_CONFIG_NOSYSTEM',
+    'GIT_CEILING_DIRECTORIES',
+    ...Object.keys(FASTER_CLIENTS),
+  ].flatMap((name) => {
     const value = process.env[name]
     return value === undefined ? [] : [[name, value]]
   }),

@@ -6,6 +6,7 @@ import { ConcurrencyLimit } from '../../src/base/concurrency/concurrency-limit.t
 import { CommandError, wrongUse } from '../../src/command-line/command-error.ts'
 import { findPrograms } from '../clients.ts'
 import { IS_CI } from '../prerequisites.ts'
+import { temporaryRoot } from '../temp-root.ts'
 import { build, buildRelease, includes, resolveCommit } from './build-release.ts'
 import { CORRECTIONS, type Correction, PREVIOUS_RELEASE } from './corrections.ts'
 import { listDifferences, type Outcome } from './differences.ts'
@@ -45,6 +46,7 @@ async function compareReleases(names: readonly string[], { from, to }: { from: s
   const commit = resolveCommit(from)
   if (!includes(commit, OLDEST_RELEASE)) throw wrongUse(`The scripts need ${OLDEST_RELEASE} or a later release.`)
   console.log(`Comparing ${from} with ${to ?? 'the working tree'}…`)
+  process.env.TMPDIR = temporaryRoot()
   await using scratch = await mkdtempDisposable(join(tmpdir(), 'upgrade-'))
   const builds = {
     previous: buildRelease(from, join(scratch.path, 'previous')),

@@ -9,6 +9,7 @@ import { GitStage } from '../fixtures/git-stage.ts'
 import { NO_PUBLIC_ROOTS, spawnMirror } from '../fixtures/mirror-fixture.ts'
 import { startProxy } from '../fixtures/proxy-fixture.ts'
 import { type ReleaseSite, startReleaseSite } from '../fixtures/release-site.ts'
+import { FASTER_CLIENTS } from '../programs.ts'
 import { publishNet } from '../server/fleet/fleet-fixture.ts'
 import { HOST as IN_HOUSE, write } from '../server/in-house/in-house-fixture.ts'
 import type { Outcome } from './differences.ts'
@@ -99,6 +100,7 @@ async function equip(laptop: Laptop, program: string, { stage, site, builds }: S
     PROGRAM: program,
     PREVIOUS: builds.previous,
     NEXT: builds.next,
+    ...FASTER_CLIENTS,
     no_proxy: 'localhost',
     NODE_COMPILE_CACHE: builds.compileCache,
     NODE_OPTIONS: NO_PUBLIC_ROOTS.NODE_OPTIONS,

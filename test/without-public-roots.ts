@@ -1,0 +1,19 @@
+import * as certificates from '../src/base/net/ca-certificates.ts'
+import * as git from '../src/server/upstream/git/git-environment.ts'
+
+/*
+ * No test reaches a public server, but each git that a mirror starts would parse hundreds of public CA certificates.
+ * This affects only the test's own process, so test the real roots in a child process. Spies would not last, because
+ * tests restore them.
+ */
+
+// Vitest runs this again for each file, with the same modules.
+if (!Object.getOwnPropertyDescriptor(git, 'makeGitEnvironment')?.value) {
+  const { makeGitEnvironment } = git
+  const value: typeof makeGitEnvironment = async (parts) => ({
+    ...(await makeGitEnvironment(parts)),
+    GIT_SSL_CAPATH: '/nonexistent',
+  })
+  Object.defineProperty(git, 'makeGitEnvironment', { value })
+  Object.defineProperty(certificates, 'listPublicRoots', { value: () => [] })
+}
