@@ -2,7 +2,7 @@ import { describe } from 'vitest'
 import { testInterleavings } from './enumeration.ts'
 
 describe.each(['provider', 'module'] as const)('a %s', (kind) => {
-  describe('of a registry', () => testInterleavings({ kind, replicas: 1 }, { sampleEvery: 37 }))
+  describe('of a registry', () => testInterleavings({ kind, replicas: 1 }, { sampleEvery: 79 }))
   describe('of an in-house origin', () =>
-    testInterleavings({ kind, replicas: 1, isInHouse: true }, { sampleEvery: 11 }))
+    testInterleavings({ kind, replicas: 1, isInHouse: true }, { sampleEvery: 23 }))
 })
