@@ -33,6 +33,15 @@ export function findClients(): Client[] {
 }
 
 /**
+ * For expensive tests: the last version that is found of each product, because most other tests use the first.
+ * `npm run test:large` gets all clients.
+ */
+export function sampleClients(clients = findClients()): Client[] {
+  if (process.env.HEAVY !== undefined) return clients
+  return [...new Map(clients.map((client) => [client.product, client])).values()]
+}
+
+/**
  * The directories of the PATH that tests can use. The shims of a version manager need the user's home, and a directory
  * that cannot be entered turns the error for a missing program from ENOENT into EACCES.
  */

@@ -5,7 +5,7 @@ import { createServer } from 'node:net'
 import { networkInterfaces } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
-import { findClients } from '../clients.ts'
+import { sampleClients } from '../clients.ts'
 import { freePort } from '../fixtures/free-port.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
@@ -234,7 +234,7 @@ describe('with access tokens that are JWTs', () => {
     expect(await use(laptop)).toMatchObject({ code: 0 })
   })
 
-  test.runIf(hasPrograms('terraform')).each(findClients())(
+  test.runIf(hasPrograms('terraform')).each(sampleClients())(
     'the login of $name is enough for init',
     async ({ program }) => {
       // These clients do not repeat `resource` in the token request. Without `openid`, the provider does not need it there.

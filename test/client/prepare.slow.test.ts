@@ -22,7 +22,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
 import type { Manifest } from '../../src/client/prepare/provider-store.ts'
 import { hash1 } from '../../src/terraform/verify/package-h1.ts'
-import { findClients, findPrograms } from '../clients.ts'
+import { findClients, findPrograms, sampleClients } from '../clients.ts'
 import { operate } from '../fixtures/git-stage.ts'
 import { type LocalMirror, startMirror } from '../fixtures/mirror-fixture.ts'
 import { HOST } from '../fixtures/mirror-workspace.ts'
@@ -158,7 +158,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   ]
 
-  describe.each(clients)('changes only the time of $name', (client) => {
+  describe.each(sampleClients(clients))('changes only the time of $name', (client) => {
     let laptop: Laptop
     beforeAll(async () => {
       laptop = await openLaptop(client)

@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { commandOf, finish, Laptop, LOCK_FILE } from '../../client/laptop.ts'
-import { findClients } from '../../clients.ts'
+import { findClients, sampleClients } from '../../clients.ts'
 import { blocksOf } from '../../docs/guide.ts'
 import { askAdmin } from '../../fixtures/admin-client.ts'
 import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
@@ -59,7 +59,7 @@ describe.runIf(requires('terraform', clients.length > 0))('real clients', () => 
     await server[Symbol.asyncDispose]()
   })
 
-  describe.each(clients)('$name', (client) => {
+  describe.each(sampleClients(clients))('$name', (client) => {
     test.each(['network mirror', 'registry'])(
       'installs and locks only what is authentic, by the %s protocol',
       async (protocol) => {
@@ -98,7 +98,7 @@ describe.runIf(requires('terraform', clients.length > 0))('real clients', () => 
     )
   })
 
-  test.each(clients)('$name installs from a network mirror origin through exec', async (client) => {
+  test.each(sampleClients(clients))('$name installs from a network mirror origin through exec', async (client) => {
     await using laptop = await Laptop.create(client)
     await laptop.write({ 'ca.pem': mirror.caPem })
     const settings = {
