@@ -1,6 +1,7 @@
 #!/usr/bin/env node
 import { existsSync, readFileSync } from 'node:fs'
 import { CommanderError } from 'commander'
+import { MirrorError } from './base/errors.ts'
 import type { Log } from './base/log.ts'
 import { pinProgramFiles } from './base/runtime/program-files.ts'
 import { PROJECT_FOLDER } from './base/runtime/project-folder.ts'
@@ -8,6 +9,7 @@ import { CommandError } from './command-line/command-error.ts'
 import { type ConfigOptions, loadConfigFor } from './command-line/config-options.ts'
 import { reportFailure } from './command-line/report-failure.ts'
 import { describeConfig } from './config/describe.ts'
+import type { Config } from './config/schema.ts'
 import { hasEndMarker, watchFile } from './config/watch.ts'
 import { createProgram } from './program.ts'
 import type { RunningServer } from './server/startup/server.ts'
@@ -43,8 +45,10 @@ async function serve(options: ConfigOptions): Promise<void> {
   const stopping = Promise.withResolvers<number>()
   // Before the start: process 1 of a container is deaf to signals that it has not asked for.
   listenForSignals(log, stopping)
+  const stopped = new AbortController()
+  void stopping.promise.then(() => stopped.abort(new MirrorError('SHUTTING_DOWN', 'this mirror is stopping', {})))
   const started = Promise.withResolvers<RunningServer>()
-  reloadOnChange(started.promise, { options, file: files[0], stopping: stopping.promise, log })
+  reloadOnChange(started.promise, { options, config, file: files[0], stopped: stopped.signal, log })
   log.debug({ config: describeConfig(config) }, 'configuration')
   for (const warning of warnings) log.warn(warning)
   // Other commands do not load the server, and a wrong configuration is reported without it.
@@ -57,11 +61,19 @@ async function serve(options: ConfigOptions): Promise<void> {
     config,
     version,
     log,
+    interrupt: stopped.signal,
     onFatal: (error) => {
       log.fatal({ err: error }, 'cannot continue')
       stopping.resolve(1)
     },
+  }).catch((error: unknown) => {
+    if (error !== stopped.signal.reason) throw error
   })
+  if (server === undefined) {
+    log.info('stopped; the next start imports the rest of the seed')
+    process.exitCode = await stopping.promise
+    return
+  }
   try {
     pinProgramFiles()
   } catch (error) {
@@ -95,24 +107,26 @@ function reloadOnChange(
   parts: {
     options: ConfigOptions
     file: { path: string; text: string } | undefined
-    stopping: Promise<unknown>
+    config: Config
+    stopped: AbortSignal
     log: Log
   },
 ): void {
-  const { options, file, stopping, log } = parts
-  if (file === undefined) {
+  const { options, config, file, stopped, log } = parts
+  if (file === undefined && config.seed === undefined) {
     process.on('SIGHUP', () => log.warn('SIGHUP is ignored: the mirror has no configuration file to read again'))
     return
   }
   // With its path given, a deleted file is an error instead of the defaults.
-  const load = () => loadConfigFor({ ...options, config: file.path }, { onWarning: (text) => log.warn(text) })
-  const stopped = new AbortController()
-  void stopping.then(() => stopped.abort())
+  const load = async () =>
+    file === undefined
+      ? config
+      : await loadConfigFor({ ...options, config: file.path }, { onWarning: (text) => log.warn(text) })
   const reload = async (cause: 'signal' | 'file' | 'completeFile'): Promise<void> => {
-    if (!stopped.signal.aborted) await (await started).reload(load, cause)
+    if (!stopped.aborted) await (await started).reload(load, cause)
   }
   process.on('SIGHUP', () => void reload('signal'))
-  void watchFile(file, (text) => reload(hasEndMarker(text) ? 'completeFile' : 'file'), stopped.signal)
+  if (file !== undefined) void watchFile(file, (text) => reload(hasEndMarker(text) ? 'completeFile' : 'file'), stopped)
 }
 
 /** Wrong use is 2, and a failure is 1. */

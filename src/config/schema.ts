@@ -75,6 +75,11 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
     checkAuth(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     const origin = parseHostname(defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
     const mode = config.mode ?? (config.seed === undefined ? 'online' : 'sealed')
+    if (config.seed !== undefined && config.shared !== undefined) {
+      const message =
+        'cannot be combined with shared, because each new replica would bring purged items back; set "mode: sealed" instead, and run "terramirror import" once'
+      context.addIssue({ code: 'custom', path: ['seed'], message })
+    }
     if (config.seed !== undefined && (config.parent !== undefined || mode === 'online')) {
       const other = config.parent === undefined ? '"mode: online"' : 'parent'
       const message = `cannot be combined with ${other}, because a mirror with a seed fetches nothing; remove one of them`

@@ -25,6 +25,7 @@ import { checkParent } from './parent.ts'
 import { checkProxy } from './proxy.ts'
 import { checkListener } from './public-listener.ts'
 import { checkSecretFiles } from './secret-files.ts'
+import { checkSeed } from './seed.ts'
 import { checkServedCertificate } from './served-certificate.ts'
 import { checkSpace } from './space.ts'
 
@@ -79,6 +80,7 @@ export async function examine(options: ExaminationOptions): Promise<readonly Fin
     { name: 'secret files', run: () => checkSecretFiles(context, file, cwd) },
     { name: 'folders', run: () => checkDirectories(context) },
     { name: 'space', run: () => checkSpace(config) },
+    { name: 'seed', run: (signal) => checkSeed(context, signal) },
     { name: 'lock', run: async () => [judgeLock(lock, context)] },
     { name: 'listener', run: (signal) => checkListener(context, signal) },
     { name: 'admin API', run: (signal) => checkAdmin(context, signal) },

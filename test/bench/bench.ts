@@ -23,6 +23,7 @@ import {
   replaceSummary,
 } from './report.ts'
 import type { Section } from './row.ts'
+import { measureSeed } from './seed.ts'
 import { openStage, type Stage } from './stage.ts'
 import { measureStart } from './start.ts'
 import { measureStock } from './stock.ts'
@@ -49,6 +50,7 @@ const SECTIONS: Readonly<Record<string, { tools: readonly Tool[]; measure: (stag
   git: { tools: ['wrk', 'taskset'], measure: measureGit },
   h1: { tools: ['unzip', 'openssl'], measure: measureH1 },
   start: { tools: [], measure: measureStart },
+  seed: { tools: ['openssl'], measure: measureSeed },
   memory: { tools: [], measure: measureMemory },
   stock: { tools: [], measure: measureStock },
   token: { tools: ['wrk', 'taskset'], measure: measureToken },

@@ -9,6 +9,8 @@ const SOURCES = {
   taskset: 'apt-get install util-linux',
   openssl: 'apt-get install openssl',
   unzip: 'apt-get install unzip',
+  cp: 'apt-get install coreutils',
+  sync: 'apt-get install coreutils',
   terraform: 'https://developer.hashicorp.com/terraform/install',
   terragrunt: 'https://terragrunt.gruntwork.io/docs/getting-started/install/',
 } as const

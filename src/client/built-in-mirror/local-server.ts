@@ -110,7 +110,7 @@ async function loadLocalConfig({ data }: Instance, token: string) {
     env: process.env,
     set: [],
     adjust: (settings) => {
-      for (const key of [...Object.keys(fixed), 'publicUrl', 'stateDir', 'shared']) {
+      for (const key of [...Object.keys(fixed), 'publicUrl', 'stateDir', 'shared', 'seed']) {
         if (!Object.hasOwn(settings, key)) continue
         throw new MirrorError('CONFIGURATION', `${file}: the built-in mirror has no setting "${key}"; remove it`, {
           key,

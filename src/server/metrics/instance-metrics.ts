@@ -5,6 +5,7 @@ export class InstanceMetrics {
   readonly #buildInfo: Gauge<'version' | 'node_version'>
   readonly #sealed: Gauge
   readonly #ready: Gauge
+  readonly #seedFailed: Gauge
   readonly #certificate: Gauge<'certificate'>
 
   constructor(registry: Registry) {
@@ -25,6 +26,11 @@ export class InstanceMetrics {
       help: '1 while the mirror serves requests; 0 while it starts or stops.',
       registers,
     })
+    this.#seedFailed = new Gauge({
+      name: 'terramirror_seed_failed',
+      help: '1 if the last import of the seed failed, so the mirror may lack new items; otherwise 0.',
+      registers,
+    })
     this.#certificate = new Gauge({
       name: 'terramirror_certificate_expiry_timestamp_seconds',
       help: 'When a certificate expires, in seconds since 1970. The label is "server" for the TLS certificate of the mirror, or "authority" for its private CA.',
@@ -42,6 +48,10 @@ export class InstanceMetrics {
   /** Sets whether the mirror serves requests. */
   showReady(ready: boolean): void {
     this.#ready.set(ready ? 1 : 0)
+  }
+
+  showSeed({ hasFailed }: { hasFailed: boolean }): void {
+    this.#seedFailed.set(Number(hasFailed))
   }
 
   /** Sets the expiry of a certificate. In a PEM chain, the first one counts. */

@@ -17,6 +17,8 @@ export interface ServerOptions {
   readonly wrapBlobs?: (blobs: BlobStore) => BlobStore
   /** How long a request waits for an origin before it gets the cached response; tests wait longer. Undefined: the default. */
   readonly staleAfterMs?: () => number | undefined
+  /** Ends a start that is still importing its seed. */
+  readonly interrupt?: AbortSignal
   /** Called if the server cannot continue: the caller should close it and exit. */
   readonly onFatal?: (error: MirrorError) => void
 }

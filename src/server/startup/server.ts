@@ -10,6 +10,7 @@ import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'
 import { openPublicServer } from './public-server.ts'
 import { createReload, type Reload, type ReloadResult } from './reload.ts'
+import { Seed } from './seed.ts'
 import type { ServerOptions } from './server-options.ts'
 
 /** How long a mirror that stops tries to save its history. */
@@ -37,7 +38,7 @@ export interface RunningServer {
 
 /**
  * Opens a mirror and starts to serve.
- * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; nothing stays open then
+ * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`; the reason of `interrupt`. Nothing stays open then
  */
 export async function startServer(options: ServerOptions): Promise<RunningServer> {
   await using opened = new AsyncDisposableStack()
@@ -50,6 +51,13 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   await operations.recover()
 
   const identity = opened.use(await openIdentity(options))
+  const watchCache = (): void => void Promise.all([mirror.loadInventory(), mirror.space.watch()])
+  const seed = config.seed === undefined ? undefined : new Seed(config.seed, mirror, operations.import)
+  if (seed !== undefined) {
+    watchCache()
+    // No port is open yet, so no client or probe of any kind can take a half-seeded mirror for a ready one.
+    await seed.import(options.interrupt)
+  }
   let phase: Lifecycle = 'starting'
   const lifecycle = (): Lifecycle => (phase === 'ready' && !isProgramPresent() ? 'program-missing' : phase)
   showLiveValues(mirror.metrics, {
@@ -67,8 +75,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const listener = await openPublicServer(mirror, { ...tls, activity, wanted, lifecycle })
 
   phase = 'ready'
-  void mirror.loadInventory()
-  void mirror.space.watch()
+  if (seed === undefined) watchCache()
   resumed.resolve(operations.resume())
 
   const resources = opened.move()
@@ -78,7 +85,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     await using _resources = resources
     mirror.git?.updates.drain()
     const end = performance.now() + graceMs
-    await Promise.all([listener.close(graceMs), admin?.close(graceMs), operations.close()])
+    await Promise.all([listener.close(graceMs), admin?.close(graceMs), operations.close(), seed?.close()])
     await Promise.all([
       mirror.fleet?.drain(end - performance.now()),
       settledWithin(Promise.all([activity.close(), wanted.close()]), LAST_SAVE_MS),
@@ -93,6 +100,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
     adminUrl: admin?.url,
     reload: createReload(mirror, admin, (result) => {
       lastReload = result
+      seed?.importInBackground()
     }),
     hasJobs: operations.hasJobs,
     close: (graceMs) => (closing ??= close(graceMs)),

@@ -1,0 +1,42 @@
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { findProgram } from '../terraform/protocol/programs.ts'
+import { comparablePath, findRepositoryCall, isRepositoryName } from '../terraform/protocol/repository-address.ts'
+import { matchesRepository } from '../terraform/protocol/repository-patterns.ts'
+import type { Config } from './schema.ts'
+
+/**
+ * The lines of YAML that a configuration needs to serve these providers, modules and repositories. They repeat the existing
+ * entries, because listing a registry drops the default ones.
+ */
+export function suggestSources({ origins, git }: Config, addresses: Iterable<string>): string[] {
+  const hosts = Object.keys(origins)
+  const includes = new Map(Object.entries(git).map(([host, { include }]) => [host, include]))
+  let lacksRepository = false
+  for (const address of addresses) {
+    if (isRepositoryName(address)) {
+      const repository = findRepositoryCall(address)?.address
+      if (repository === undefined) continue
+      const include = includes.get(repository.host) ?? []
+      if (matchesRepository(include, repository, git[repository.host])) continue
+      includes.set(repository.host, [...include, comparablePath(repository.path, { caseSensitive: true })])
+      lacksRepository = true
+    } else {
+      const [host = ''] = address.split('/')
+      if (findProgram(address) === undefined && findOriginKey(hosts, host) === undefined) hosts.push(host)
+    }
+  }
+  const gitHosts = Array.from(includes, ([host, include]) => `${quote(host)}: { include: ${formatList(include)} }`)
+  return [
+    ...(hosts.length > Object.keys(origins).length ? [`origins: ${formatList(hosts)}`] : []),
+    ...(lacksRepository ? [`git: { ${gitHosts.join(', ')} }`] : []),
+  ]
+}
+
+function formatList(texts: readonly string[]): string {
+  return `[${texts.map(quote).join(', ')}]`
+}
+
+/** Quotes only where needed, because a log in JSON escapes quotation marks. */
+function quote(text: string): string {
+  return /^[a-z][\w-]*[./][\w./*-]+$/i.test(text) ? text : JSON.stringify(text)
+}

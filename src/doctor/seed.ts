@@ -1,0 +1,93 @@
+import { createHash } from 'node:crypto'
+import { readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { isMirrorError } from '../base/errors.ts'
+import { parseJson } from '../base/json.ts'
+import { pluralize } from '../base/plural.ts'
+import { suggestSources } from '../config/unlisted-sources.ts'
+import { invalidExport } from '../server/store/directory-entry.ts'
+import { unpackDirectory } from '../server/store/disk/directory-archive.ts'
+import { recordFile } from '../server/store/disk/record-path.ts'
+import {
+  findImported,
+  listSeed,
+  readSeedFile,
+  SEED_KEY,
+  SeedRecord,
+  statSeedFile,
+} from '../server/store/disk/seed-files.ts'
+import type { CheckContext } from './check-context.ts'
+import { type Finding, findingsAbout } from './finding.ts'
+
+const about = findingsAbout('seed')
+const RETRY = 'Correct that, then send SIGHUP or restart the mirror.'
+
+/** Whether the seed is imported. New files are checked for damage and unlisted hosts, but their signatures are not verified. */
+export async function checkSeed(context: CheckContext, signal: AbortSignal): Promise<Finding[]> {
+  const { config, isRunning, otherUser } = context
+  const { seed, dataDir } = config
+  if (seed === undefined) return []
+  if (otherUser !== undefined) return [about.closed(dataDir, otherUser)]
+  const record = SeedRecord.parse(
+    parseJson(await readFile(join(dataDir, 'records', recordFile(SEED_KEY))).catch(() => '')),
+  )
+  const { findings, paths, newPaths, addresses } = await inspect(seed, record, signal)
+  for (const line of suggestSources(config, addresses))
+    findings.push(about.problem('the seed has items that this configuration does not serve', `Add this to it: ${line}`))
+  if (findings.length === 0 && addresses.size === 0 && record.files.every(({ items }) => items === 0))
+    return [about.problem(`${seed} has no items`, 'Warm the online mirror, and export again.')]
+  if (record.problems.length > 0 && !findings.some(({ verdict }) => verdict === 'problem'))
+    findings.push(
+      (isRunning ? about.problem : about.warning)(
+        `the last import failed: ${record.problems.join('; ')}`,
+        'Once that is corrected, send SIGHUP or restart the mirror.',
+      ),
+    )
+  if (findings.length > 0) return findings
+  if (newPaths.length === 0) return [about.ok(`${seed} is imported (${pluralize(paths.length, 'export')})`)]
+  if (!isRunning) return [about.ok(`the next start imports ${newPaths.join(', ')}`)]
+  return [
+    about.warning(
+      `not imported yet: ${newPaths.join(', ')}`,
+      "Wait if the mirror's log shows a running import. Otherwise send SIGHUP.",
+    ),
+  ]
+}
+
+async function inspect(seed: string, record: SeedRecord, signal: AbortSignal) {
+  const findings: Finding[] = []
+  const report = (path: string, error: unknown): undefined => {
+    if (signal.aborted) findings.push(about.skipped(`${path} could not be read completely in time`))
+    else if (isMirrorError(error)) findings.push(about.problem(`${path}: ${error.message}`, RETRY))
+    else throw error
+  }
+  const { paths = [] } = (await listSeed(seed).catch((error) => report(seed, error))) ?? {}
+  const newPaths: string[] = []
+  const addresses = new Set<string>()
+  for (const path of paths) {
+    try {
+      const file = await statSeedFile(path)
+      const read = () => readSeedFile(file, signal)
+      if (await findImported(record, file, read)) continue
+      newPaths.push(path)
+      for await (const address of readAddresses(read())) addresses.add(address)
+    } catch (error) {
+      report(path, error)
+    }
+  }
+  return { findings, paths, newPaths, addresses }
+}
+
+/** @throws MirrorError `REQUEST_INVALID` if the export is damaged */
+async function* readAddresses(archive: AsyncIterable<Uint8Array>): AsyncGenerator<string> {
+  for await (const entry of unpackDirectory(archive)) {
+    if (entry.kind === 'record') {
+      const { address } = Object(entry.document)
+      if (typeof address === 'string') yield address
+    } else {
+      const hash = createHash('sha256')
+      for await (const piece of entry.bytes) hash.update(piece)
+      if (hash.digest('hex') !== entry.digest) throw invalidExport(`the file ${entry.digest} in it is damaged`)
+    }
+  }
+}

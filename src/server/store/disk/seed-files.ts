@@ -1,0 +1,105 @@
+import { createHash } from 'node:crypto'
+import { createReadStream } from 'node:fs'
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { z } from 'zod'
+import { MirrorError } from '../../../base/errors.ts'
+import { describeErrno, errnoOf } from '../../../base/files/storage-error.ts'
+import { unpackDirectory } from './directory-archive.ts'
+
+/** Such a file must import. Unsupported compression is included, so that it is reported. */
+const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
+/** What file systems and Kubernetes add to a volume, and files that are still being copied. */
+const SKIPPED_NAME = /^\.|^lost\+found$|\.(?:part|partial|filepart|crdownload|tmp)$/i
+const READ_BYTES = 1024 * 1024
+
+/** The record is in the data directory, so that it cannot outlive the items. */
+export const SEED_KEY = ['seed']
+
+const ImportedFile = z.object({ sha256: z.string(), size: z.number(), items: z.number(), stamp: z.string().optional() })
+type ImportedFile = z.infer<typeof ImportedFile>
+
+/** What a mirror remembers of its seed. A missing or damaged record is that of a first start. */
+export const SeedRecord = z
+  .object({
+    /** Whether all files of a seed were imported at least once. */
+    hasSucceeded: z.boolean(),
+    files: z.array(ImportedFile),
+    /** Why the last attempt failed. */
+    problems: z.array(z.string()),
+  })
+  .catch(() => ({ hasSucceeded: false, files: [], problems: [] }))
+export type SeedRecord = z.infer<typeof SeedRecord>
+
+export interface SeedFile {
+  readonly path: string
+  readonly size: number
+  /** Changes whenever the content does. Undefined if the file system cannot promise that. */
+  readonly stamp: string | undefined
+}
+
+/** The paths of the exports in order, and the names of other entries. @throws MirrorError `CONFIGURATION` without an export */
+export async function listSeed(seed: string): Promise<{ paths: string[]; ignored: string[] }> {
+  if (!(await stat(seed).catch(failToRead)).isDirectory()) return { paths: [seed], ignored: [] }
+  const names = (await readdir(seed).catch(failToRead)).filter((name) => !SKIPPED_NAME.test(name))
+  const paths: string[] = []
+  const ignored: string[] = []
+  for (const name of names.sort(new Intl.Collator('en', { numeric: true }).compare)) {
+    const path = join(seed, name)
+    if (EXPORT_NAME.test(name) || (await startsAsExport(path).catch(() => false))) paths.push(path)
+    else ignored.push(name)
+  }
+  if (paths.length > 0) return { paths, ignored }
+  const found = ignored.length === 0 ? '' : ` (found: ${ignored.slice(0, 5).join(', ')})`
+  throw seedError(
+    `the directory has no export${found}. Check the mount, or put a file from "terramirror export" directly into it`,
+  )
+}
+
+async function startsAsExport(path: string): Promise<boolean> {
+  for await (const _ of unpackDirectory(readSeedFile(await statSeedFile(path)))) break
+  return true
+}
+
+/** @throws MirrorError `CONFIGURATION` */
+export async function statSeedFile(path: string): Promise<SeedFile> {
+  const facts = await stat(path, { bigint: true }).catch(failToRead)
+  if (!facts.isFile()) throw seedError('it is not a regular file. Replace it with a file from "terramirror export"')
+  // Image builders fix the modification time. In formats such as SquashFS they fix the change time too, at a whole second.
+  const stamp = facts.ctimeNs % 1_000_000_000n === 0n ? undefined : `${facts.ino}:${facts.mtimeNs}:${facts.ctimeNs}`
+  return { path, size: Number(facts.size), stamp }
+}
+
+/** @throws MirrorError `CONFIGURATION`; the reason of `signal` */
+export async function* readSeedFile({ path }: SeedFile, signal?: AbortSignal): AsyncGenerator<Buffer> {
+  try {
+    yield* createReadStream(path, { highWaterMark: READ_BYTES, signal })
+  } catch (error) {
+    signal?.throwIfAborted()
+    failToRead(error)
+  }
+}
+
+/** The entry with the content of a file. Calls `read` only if the size and the stamp cannot tell. @throws what `read` throws */
+export async function findImported(
+  { files }: SeedRecord,
+  file: SeedFile,
+  read: () => AsyncIterable<Uint8Array>,
+): Promise<ImportedFile | undefined> {
+  const candidates = files.filter(({ size }) => size === file.size)
+  const untouched = candidates.find(({ stamp }) => stamp !== undefined && stamp === file.stamp)
+  if (untouched !== undefined || candidates.length === 0) return untouched
+  const hash = createHash('sha256')
+  for await (const piece of read()) hash.update(piece)
+  const digest = hash.digest('hex')
+  return candidates.find(({ sha256 }) => sha256 === digest)
+}
+
+export function seedError(message: string, cause?: unknown): MirrorError {
+  return new MirrorError('CONFIGURATION', message, { key: 'seed' }, cause)
+}
+
+function failToRead(error: unknown): never {
+  if (errnoOf(error) === 'ENOENT') throw seedError('it does not exist. Check the path and the mount', error)
+  throw seedError(`it cannot be read (${describeErrno(error)}). Check that the mirror's user can read it`, error)
+}

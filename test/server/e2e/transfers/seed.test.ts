@@ -1,0 +1,237 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdir, readFile, rename, rm, symlink, utimes, writeFile } from 'node:fs/promises'
+import { dirname, join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { gzipSync, zstdCompressSync } from 'node:zlib'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { examine } from '../../../../src/doctor/examination.ts'
+import { packDirectory } from '../../../../src/server/store/disk/directory-archive.ts'
+import { freePort } from '../../../fixtures/free-port.ts'
+import { GitStage, operate } from '../../../fixtures/git-stage.ts'
+import {
+  type LocalMirror,
+  PROCESS_ENV,
+  prepareFolder,
+  startMirror,
+  type TestMirror,
+} from '../../../fixtures/mirror-fixture.ts'
+import { HOST } from '../../../fixtures/mirror-workspace.ts'
+import { gitHttpBackend } from '../../../fixtures/origin/git-host.ts'
+import { PROGRAM } from '../../../programs.ts'
+
+type Files = Record<string, Buffer | string>
+
+let stage: GitStage
+/** Exports of the provider `acme/one`, of `acme/two`, of both with a repository, and of nothing. */
+let one: Buffer, two: Buffer, all: Buffer, empty: Buffer
+
+beforeAll(async () => {
+  stage = await GitStage.open()
+  await using online = await stage.start()
+  for (const provider of ['acme/one', 'acme/two']) {
+    await stage.origin.publish({ provider, version: '1.0.0', platforms: ['linux_amd64'], archiveBytes: 100_000 })
+    await online.archive(provider, '1.0.0', 'linux_amd64')
+  }
+  if (gitHttpBackend()) {
+    await stage.publish('net')
+    await stage.clone(online, 'net')
+  }
+  const exportOf = async (...args: string[]): Promise<Buffer> => {
+    const file = stage.newPath()
+    expect(await operate(online, 'export', file, ...args)).toMatchObject({ code: 0 })
+    return await readFile(file)
+  }
+  one = await exportOf(`${HOST}/acme/one`)
+  two = await exportOf(`${HOST}/acme/two`)
+  all = await exportOf()
+  empty = await buffer(packDirectory((async function* () {})()))
+})
+afterAll(() => stage[Symbol.asyncDispose]())
+
+/** A directory with a configuration and a seed. */
+async function createSidecar(files: Files, config: Record<string, unknown> = {}) {
+  const folder = stage.newPath()
+  const { config: settings = {} } = stage.options({ seed: './seed', listen: { port: 0, tls: 'off' }, ...config })
+  const options = { origin: stage.origin, config: settings, folder }
+  const pathOf = (name: string) => join(folder, 'seed', name)
+  const write = async (more: Files) => {
+    for (const [name, content] of Object.entries(more)) {
+      await mkdir(dirname(pathOf(name)), { recursive: true })
+      await writeFile(pathOf(name), content)
+      // As in an image.
+      await utimes(pathOf(name), 0, 0)
+    }
+  }
+  await prepareFolder(options)
+  await write(files)
+  return {
+    folder,
+    options,
+    pathOf,
+    write,
+    start: () => startMirror(options),
+    async reload(mirror: LocalMirror) {
+      mirror.clearLog()
+      await mirror.reload(settings)
+      await expect.poll(() => mirror.logText).toMatch(/the seed is imported|could not import the seed/)
+    },
+    async doctor() {
+      const findings = await examine({
+        file: join(folder, 'config.yaml'),
+        set: [],
+        cwd: folder,
+        env: {},
+        isOffline: true,
+        providers: [],
+      })
+      return findings
+        .flatMap(({ check, verdict, text, remedy }) => (check === 'seed' ? `${verdict}: ${text} ${remedy}` : []))
+        .join('\n')
+    },
+  }
+}
+
+async function listServed(mirror: TestMirror): Promise<string[]> {
+  const served: string[] = []
+  for (const name of ['one', 'two'])
+    if ((await mirror.archive(`acme/${name}`, '1.0.0', 'linux_amd64')).status === 200) served.push(name)
+  return served
+}
+
+function listImported({ logLines }: TestMirror): string[] {
+  return logLines
+    .filter(({ msg }) => msg === 'imported a seed file')
+    .map(({ file }) => String(file).replace(/.*\//, ''))
+}
+
+/** Changes bytes of the provider's archive. */
+function damage(file: Buffer): Buffer {
+  return Buffer.from(file).fill('X', 50_000, 50_010)
+}
+
+describe('the first start', () => {
+  test('imports the exports of a volume in order, without the admin API and regardless of maxSize', async () => {
+    const files = {
+      '..2026/week-9.tgz': gzipSync(one),
+      'week-10': zstdCompressSync(two),
+      'week-11.tar': empty,
+      'week-11.tar.sha256': 'abc',
+      'week-12.tar.part': one.subarray(0, 50_000),
+      '._week-11.tar': 'from macOS',
+      'lost+found/1.tar': '',
+      'README.md': '# Seed',
+    }
+    const sidecar = await createSidecar(files, { admin: 'off', archives: { maxSize: '100KB' } })
+    await symlink('..2026', sidecar.pathOf('..data'))
+    await symlink('..data/week-9.tgz', sidecar.pathOf('week-9.tgz'))
+    expect(await sidecar.doctor()).toMatch(/^ok: the next start imports/)
+    await using mirror = await sidecar.start()
+    expect(await listServed(mirror)).toEqual(['one', 'two'])
+    expect(listImported(mirror)).toEqual(['week-9.tgz', 'week-10', 'week-11.tar'])
+    expect(await sidecar.doctor()).toMatch(/^ok: .* is imported \(3 exports\)/)
+  })
+
+  test.each<[string, () => Files, RegExp]>([
+    ['is missing', () => ({}), /seed: it does not exist/],
+    ['has no export', () => ({ 'nested/a.tar': one }), /has no export \(found: nested\)/],
+    ['has no items', () => ({ 'a.tar': empty }), /has no items/],
+    ['has an incomplete file', () => ({ 'a.tar': one, 'b.tar': two.subarray(0, 50_000) }), /b\.tar: .*incomplete/],
+    ['has a damaged item', () => ({ 'a.tar': one, 'b.tar': damage(two) }), /b\.tar: .*is damaged/],
+  ])('fails each time if the seed %s, as doctor predicts', async (_name, files, message) => {
+    const sidecar = await createSidecar(files())
+    expect(await sidecar.doctor()).toMatch(new RegExp(`^problem: .*${message.source}`))
+    await expect(sidecar.start()).rejects.toThrow(message)
+    await expect(sidecar.start()).rejects.toThrow(message)
+  })
+
+  test.runIf(gitHttpBackend())('prints lines for unlisted hosts that make it succeed', async () => {
+    const sidecar = await createSidecar({ 'a.tar': all }, { git: {}, origins: { 'other.test': {} } })
+    const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: stage.origin.caPem } }
+    const lines = [`origins: [other.test, ${HOST}]`, `git: { ${HOST}: { include: [git/acme/net] } }`]
+    await expect(startMirror(options)).rejects.toThrow(lines.join('\n'))
+    const findings = await sidecar.doctor()
+    for (const line of lines) expect(findings).toContain(line)
+    await using mirror = await startMirror({
+      ...sidecar.options,
+      config: { seed: './seed/a.tar', git: parse(lines.join('\n')).git },
+    })
+    expect(await stage.clone(mirror, 'net')).toBe('# one')
+  })
+
+  test.runIf(gitHttpBackend()).each(['SIGKILL', 'SIGTERM'] as const)(
+    'serves nobody early, and loses nothing at %s',
+    async (signal) => {
+      const port = await freePort()
+      const sidecar = await createSidecar({ 'a.tar': one, 'b.tar': all }, { listen: { port } })
+      // This git holds the import in the middle of b.tar, until the test removes it.
+      const git = join(sidecar.folder, 'git')
+      await writeFile(git, '#!/bin/sh\n: > "$0.started"\nwhile [ -e "$0" ]; do sleep 0.05; done\nexit 1\n', {
+        mode: 0o755,
+      })
+      const env = { ...PROCESS_ENV, PATH: `${sidecar.folder}:${process.env.PATH}` }
+      using child = spawn(PROGRAM[0], [...PROGRAM.slice(1), 'serve'], { cwd: sidecar.folder, env })
+      let log = ''
+      child.stderr.on('data', (piece) => (log += piece))
+      const exited = once(child, 'exit')
+      await expect.poll(() => readFile(`${git}.started`)).toBeDefined()
+      await expect(fetch(`https://127.0.0.1:${port}/readyz`)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } })
+      child.kill(signal)
+      if (signal === 'SIGTERM') await expect.poll(() => log).toContain('stopping')
+      await rm(git)
+      expect(await exited).toEqual(signal === 'SIGTERM' ? [0, null] : [null, signal])
+      await using mirror = await sidecar.start()
+      expect(listImported(mirror)).toEqual(['b.tar'])
+      expect(await listServed(mirror)).toEqual(['one', 'two'])
+      expect(await stage.clone(mirror, 'net')).toBe('# one')
+    },
+  )
+})
+
+describe('after a seed has succeeded', () => {
+  test('only content decides whether a file is new, so a purged item stays purged', async () => {
+    const sidecar = await createSidecar({ 'a.tar': one })
+    await using mirror = await sidecar.start()
+    expect(await operate(mirror, 'purge', `${HOST}/acme/one`, '--yes')).toMatchObject({ code: 0 })
+    expect(await operate(mirror, 'verify')).toMatchObject({ code: 0 })
+    await rename(sidecar.pathOf('a.tar'), sidecar.pathOf('b.tar'))
+    await mirror.restart()
+    expect(await listServed(mirror)).toEqual([])
+    mirror.clearLog()
+    await mirror.restart()
+    expect(mirror.logText).not.toContain('a seed file')
+    expect(two.length).toBe(one.length)
+    await sidecar.write({ 'b.tar': two })
+    await mirror.restart()
+    expect(await listServed(mirror)).toEqual(['two'])
+  })
+
+  test('an emptied data directory is seeded again, although the state directory was kept', async () => {
+    await using mirror = await (await createSidecar({ 'a.tar': one }, { stateDir: './state' })).start()
+    await mirror.stop()
+    await rm(mirror.dataDir, { recursive: true })
+    await mirror.start()
+    expect(await listServed(mirror)).toEqual(['one'])
+  })
+
+  test('the mirror reports a failure and keeps serving, and reloads import the corrected file once', async () => {
+    const sidecar = await createSidecar({ 'a.tar': one })
+    await using mirror = await sidecar.start()
+    await rm(sidecar.pathOf(''), { recursive: true })
+    await mirror.restart()
+    expect(mirror.logText).toContain('could not import the seed')
+    await sidecar.write({ 'b.tar': damage(two) })
+    await sidecar.reload(mirror)
+    expect(await listServed(mirror)).toEqual(['one'])
+    expect(await mirror.metrics()).toContain('\nterramirror_seed_failed 1')
+    await sidecar.write({ 'b.tar': two })
+    expect(await sidecar.doctor()).toMatch(/^problem: the last import failed: .*acme\/two/)
+    await mirror.reload(sidecar.options.config)
+    await mirror.reload(sidecar.options.config)
+    await expect.poll(() => mirror.logText.match(/the seed is imported/g)).toHaveLength(2)
+    expect(listImported(mirror)).toEqual(['b.tar'])
+    expect(await listServed(mirror)).toEqual(['one', 'two'])
+    expect(await mirror.metrics()).toContain('\nterramirror_seed_failed 0')
+  })
+})
