@@ -57,6 +57,8 @@ async function serve(options: ConfigOptions): Promise<void> {
     import('./server/startup/start-notice.ts'),
     import('./server/startup/v8-flags.ts'),
   ])
+  // Importing a seed gains more from these options than the rest of the start loses.
+  if (config.seed !== undefined) keepServerSmall()
   const server = await startServer({
     config,
     version,

@@ -11,7 +11,8 @@ import { unpackDirectory } from './directory-archive.ts'
 const EXPORT_NAME = /\.(?:tar(?:\.(?:gz|zstd?|xz|bz2|lz4))?|tgz|tzst)$/i
 /** What file systems and Kubernetes add to a volume, and files that are still being copied. */
 const SKIPPED_NAME = /^\.|^lost\+found$|\.(?:part|partial|filepart|crdownload|tmp)$/i
-const READ_BYTES = 1024 * 1024
+/** Pieces of 1 MiB cause so many full garbage collections that an import takes almost twice the CPU time. */
+const READ_BYTES = 256 * 1024
 
 /** The record is in the data directory, so that it cannot outlive the items. */
 export const SEED_KEY = ['seed']

@@ -146,6 +146,11 @@ describe('the first start', () => {
     await expect(sidecar.start()).rejects.toThrow(message)
   })
 
+  test('is rejected in a fleet', async () => {
+    const shared = { bucket: 's3://mirror', endpoint: `http://127.0.0.1:${await freePort()}`, key: '0123456789abcdef'.repeat(4) }
+    await expect((await createSidecar({}, { shared })).start()).rejects.toThrow('cannot be combined with shared')
+  })
+
   test.runIf(gitHttpBackend())('prints lines for unlisted hosts that make it succeed', async () => {
     const sidecar = await createSidecar({ 'a.tar': all }, { git: {}, origins: { 'other.test': {} } })
     const options = { ...sidecar.options, origin: { hosts: [], address: '', caPem: stage.origin.caPem } }
