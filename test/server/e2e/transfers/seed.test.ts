@@ -147,7 +147,11 @@ describe('the first start', () => {
   })
 
   test('is rejected in a fleet', async () => {
-    const shared = { bucket: 's3://mirror', endpoint: `http://127.0.0.1:${await freePort()}`, key: '0123456789abcdef'.repeat(4) }
+    const shared = {
+      bucket: 's3://mirror',
+      endpoint: `http://127.0.0.1:${await freePort()}`,
+      key: '0123456789abcdef'.repeat(4),
+    }
     await expect((await createSidecar({}, { shared })).start()).rejects.toThrow('cannot be combined with shared')
   })
 
@@ -179,13 +183,14 @@ describe('the first start', () => {
       using child = spawn(PROGRAM[0], [...PROGRAM.slice(1), 'serve'], { cwd: sidecar.folder, env })
       let log = ''
       child.stderr.on('data', (piece) => (log += piece))
-      const exited = once(child, 'exit')
+      const exited = once(child, 'close')
       await expect.poll(() => readFile(`${git}.started`)).toBeDefined()
       await expect(fetch(`https://127.0.0.1:${port}/readyz`)).rejects.toMatchObject({ cause: { code: 'ECONNREFUSED' } })
       child.kill(signal)
       if (signal === 'SIGTERM') await expect.poll(() => log).toContain('stopping')
       await rm(git)
       expect(await exited).toEqual(signal === 'SIGTERM' ? [0, null] : [null, signal])
+      expect(log).not.toContain('b.tar: rejected')
       await using mirror = await sidecar.start()
       expect(listImported(mirror)).toEqual(['b.tar'])
       expect(await listServed(mirror)).toEqual(['one', 'two'])
