@@ -1,7 +1,7 @@
 import { isLoopback } from '../base/net/loopback.ts'
-import { matchesGlob } from '../terraform/protocol/glob.ts'
+import { coversGlob } from '../terraform/protocol/glob.ts'
 import { type AuthConfig, type IdentityConfig, isHttpsUrl } from './auth-schema.ts'
-import type { KeyPath } from './schema-path.ts'
+import type { KeyPath, Report } from './schema-path.ts'
 
 /** What `auth` must agree with. */
 export interface AuthSurroundings {
@@ -9,8 +9,6 @@ export interface AuthSurroundings {
   readonly policies: Readonly<Record<string, unknown>>
   readonly listen: { readonly host: string; readonly tls: unknown; readonly trustedProxies: readonly string[] }
 }
-
-type Report = (path: KeyPath, message: string) => void
 
 const LITERAL = /^[^*]+$/
 const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
@@ -97,10 +95,11 @@ export function checkAuth({ auth, policies, listen }: AuthSurroundings, report: 
 }
 
 function checkRole(
-  { admin, issuer, audience, claims }: IdentityConfig,
+  identity: IdentityConfig,
   earlier: readonly IdentityConfig[],
   report: (message: string) => void,
 ): void {
+  const { admin, claims } = identity
   if (admin === undefined) return
   if (Object.values(claims).every((pattern) => /^\*+$/.test(pattern))) {
     report('every account at the issuer would get this role; require a claim such as a group')
@@ -110,18 +109,17 @@ function checkRole(
       'any GitLab CI job that a member starts, in any project, would get this role; add auth_time: "*" to "claims"',
     )
   }
-  const wider = earlier.find(
-    (other) =>
-      other.issuer === issuer &&
-      other.audience === audience &&
-      Object.entries(other.claims).every(([name, pattern]) => covers(pattern, claims[name])),
-  )
+  const wider = earlier.find((other) => coversIdentity(other, identity))
   if (wider) report(`no token gets this role, because the identity ${wider.name} matches first; move this one above it`)
 }
 
-/** True if a claim that matches `narrow` certainly matches `wide`. */
-function covers(wide: string, narrow: string | undefined): boolean {
-  return wide === narrow || (narrow !== undefined && !narrow.includes('**') && matchesGlob(wide, narrow))
+/** True if a token that matches `narrow` certainly has the issuer, audience and claims of `wide`. */
+export function coversIdentity(wide: IdentityConfig, narrow: IdentityConfig): boolean {
+  return (
+    wide.issuer === narrow.issuer &&
+    wide.audience === narrow.audience &&
+    Object.entries(wide.claims).every(([name, pattern]) => coversGlob(pattern, narrow.claims[name]))
+  )
 }
 
 /** Only discovery needs the issuer to be a URL. */
@@ -137,15 +135,6 @@ function checkKeySource(
   )
 }
 
-/** The identities that may match anyone, but that `checkAuth` accepts. */
-export function listOpenIdentities(auth: AuthConfig | undefined): { path: KeyPath; problem: string }[] {
-  const found: { path: KeyPath; problem: string }[] = []
-  for (const [index, identity] of auth?.identities.entries() ?? []) {
-    checkOwner(identity, (problem) => found.push({ path: ['auth', 'identities', index, 'claims'], problem }))
-  }
-  return found
-}
-
 /** Earlier releases accepted any claims for Google. A configuration that one of them could load must keep starting. */
 function isTolerated({ issuer, admin }: IdentityConfig, { login }: AuthConfig): boolean {
   return normalizeIssuer(issuer) === GOOGLE && (admin ?? login?.publicClientSecret ?? login?.browser) === undefined
@@ -157,7 +146,8 @@ function normalizeIssuer(issuer: string): string {
   return `https://${name}` === GOOGLE ? GOOGLE : name
 }
 
-function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
+/** Reports an identity that anyone can match. */
+export function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
   const owners = PUBLIC_ISSUERS[normalizeIssuer(issuer)]
   if (owners === undefined || Object.entries(owners).some(([claim, form]) => form.test(claims[claim] ?? ''))) return
   const names = Object.keys(owners).join(', ')

@@ -5,14 +5,13 @@ import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { isProxyUrl } from './address-kinds.ts'
-import { listOpenIdentities } from './auth-rules.ts'
+import { reviewAuth } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
-import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
+import { reviewPolicies } from './policy-warnings.ts'
 import { type Config, createSchema, createSections } from './schema.ts'
 import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
@@ -52,7 +51,7 @@ export interface LoadOptions {
  * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
  * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
  * proxy variables of the environment apply, without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
- * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; values never appear
+ * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; secrets never appear
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
   const source = await openDocument(options)
@@ -77,21 +76,22 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
     const advice = `$NAME is not expanded; for an environment variable write ${placeholder}`
     options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${advice}`)
   }
-  const parsed = createSchema(sections).safeParse(withSingleValuesListed(filled, sections))
+  const written = withSingleValuesListed(filled, sections)
+  const parsed = createSchema(sections).safeParse(written)
   if (!parsed.success) {
     assertNoProblems(listProblems(sections, parsed.error.issues), placeOf)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
-  const isServed = (host: string, section: 'origins' | 'git') =>
-    findOriginKey(Object.keys(parsed.data[section]), host) !== undefined
-  for (const { path, problem } of [
-    ...listEmptyPolicies(parsed.data.policies),
-    ...listIdleRules(parsed.data, isServed),
-    ...listOpenIdentities(parsed.data.auth),
-  ]) {
-    options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${problem}`)
+  reviewPolicies(parsed.data, written, report)
+  reviewAuth(parsed.data, report)
+  if (parsed.data.strictAccess && problems.length > 0) {
+    report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
+    assertNoProblems(problems, placeOf)
   }
-  return withAdminTokenOfEnvironment(withProxyOfEnvironment(parsed.data, options.env), options.env)
+  const accessWarnings = formatProblems(problems, placeOf)
+  for (const text of accessWarnings) options.onWarning?.(text)
+  const config = { ...parsed.data, accessWarnings }
+  return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
 }
 
 /** Empty means not set. @throws MirrorError `CONFIGURATION` naming the variable, not its value */
@@ -157,12 +157,16 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
 function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): void {
   const [first] = problems
   if (first === undefined) return
+  const lines = formatProblems(problems, placeOf)
+  throw new MirrorError('CONFIGURATION', lines.join('\n'), { key: formatKeyPath(first.path), problems: lines })
+}
+
+function formatProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): string[] {
   const lines = problems.map(({ path, message, namesKey }) => {
     const key = formatKeyPath(path)
     return `${placeOf(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
-  const distinct = [...new Set(lines)]
-  throw new MirrorError('CONFIGURATION', distinct.join('\n'), { key: formatKeyPath(first.path), problems: distinct })
+  return [...new Set(lines)]
 }
 
 /** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */

@@ -1,18 +1,17 @@
 import { z } from 'zod'
 import { isMirrorError } from '../base/errors.ts'
 import { type AddressPattern, parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
-import { findProgram, findProgramNamed } from '../terraform/protocol/programs.ts'
+import { findProgramNamed } from '../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../terraform/protocol/provider-address.ts'
 import { REPOSITORY_PATTERN } from '../terraform/protocol/repository-address.ts'
 import { parseModuleVersion, parseVersion, type Version } from '../terraform/protocol/versions/version.ts'
 import { parseVersionConstraint } from '../terraform/protocol/versions/version-constraint.ts'
 import { readHost } from './host-key.ts'
-import type { KeyPath } from './schema-path.ts'
 import { entry, filled, flag, time } from './value-kinds.ts'
 
 const YEAR = 365 * 86_400_000
-const PROVIDERS = 'providers such as hashicorp/aws, hashicorp/* or registry.acme.example/*/*'
-const MODULES = 'modules such as terraform-aws-modules/*/* or registry.acme.example/*/*/*'
+const PROVIDERS = 'providers such as "*/hashicorp/aws", "*/hashicorp/*" or registry.acme.example/*/*'
+const MODULES = 'modules such as "*/terraform-aws-modules/*/*" or registry.acme.example/*/*/*'
 const PROGRAMS = 'terraform, tofu or terragrunt'
 
 /** The rules of the common policy, and of each named one. */
@@ -21,8 +20,8 @@ export function policyRules() {
   const modules = parsed((text) => parseAddressPattern(text, 'module'), MODULES)
   const repositories = parsed(parseRepositories, 'repositories with their host, such as github.com/acme/*')
   return z.strictObject({
-    providers: selection(providers, 'providers', ['hashicorp/*', '*/*/abandoned']),
-    modules: selection(modules, 'registry modules', ['terraform-aws-modules/*/*', 'acme/legacy/aws']),
+    providers: selection(providers, 'providers', ['*/hashicorp/*', '*/*/abandoned']),
+    modules: selection(modules, 'registry modules', ['*/terraform-aws-modules/*/*', '*/acme/legacy/aws']),
     git: selection(repositories, 'git repositories', ['github.com/acme/*', 'github.com/acme/secrets']),
     programs: selection(parsed(parseProgram, PROGRAMS), 'programs', ['tofu', 'terraform']),
     versions: byPattern(
@@ -32,7 +31,7 @@ export function policyRules() {
     ).meta({
       kind: 'pattern: constraint',
       description: 'The allowed versions of providers, modules and programs. Every entry that matches applies.',
-      example: { 'hashicorp/aws': '>= 5.0, != 5.90.0' },
+      example: { '*/hashicorp/aws': '>= 5.0, != 5.90.0' },
     }),
     minimumAge: time(0, 10 * YEAR)
       .prefault('0s')
@@ -45,55 +44,19 @@ export function policyRules() {
       kind: 'pattern: time',
       description:
         'Replaces `minimumAge` for these providers, modules and programs. A pattern can be followed by one version. [The most specific entry wins](policies.md#exceptions).',
-      example: { 'tf.acme.example/*/*': '0s', 'hashicorp/aws 5.90.1': '0s' },
+      example: { 'tf.acme.example/*/*': '0s', '*/hashicorp/aws 5.90.1': '0s' },
     }),
     preReleases: flag().prefault(true).describe('Whether versions such as `6.0.0-beta1` are allowed.'),
     signers: byPattern((text) => keyOf(parseAddressPattern(text, 'provider')), PROVIDERS, signingKeys()).meta({
       kind: 'pattern: list of keys',
       description: 'These providers must be signed by one of these keys, given as long ids or fingerprints.',
-      example: { 'hashicorp/*': ['34365D9472D7468F'] },
+      example: { '*/hashicorp/*': ['34365D9472D7468F', '0C0AF313E5FD9F80'] },
     }),
     enforce: flag().prefault(true).describe('`false` hides nothing, and reports what the policy would hide.'),
   })
 }
 
-type Rules = z.output<ReturnType<typeof policyRules>>
-
-/** The named policies that allow no type of item, such as one with only `minimumAge`. That is rarely what was meant. */
-export function listEmptyPolicies(policies: Readonly<Record<string, Rules>>): { path: KeyPath; problem: string }[] {
-  const problem =
-    'its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}", "git: {}" or "programs: {}" to allow that type'
-  return Object.entries(policies)
-    .filter(([, { providers, modules, git, programs }]) => (providers ?? modules ?? git ?? programs) === undefined)
-    .map(([name]) => ({ path: ['policies', name], problem }))
-}
-
-/** The rules whose patterns name a host that is not served. They match nothing, which is rarely what was meant. */
-export function listIdleRules(
-  { policy, policies }: { readonly policy?: Rules | undefined; readonly policies: Readonly<Record<string, Rules>> },
-  isServed: (host: string, section: 'origins' | 'git') => boolean,
-): { path: KeyPath; problem: string }[] {
-  const named = Object.entries(policies).map(([name, rules]) => ({ path: ['policies', name], rules }))
-  return [...(policy ? [{ path: ['policy'], rules: policy }] : []), ...named].flatMap(({ path, rules }) =>
-    (['providers', 'modules', 'git', 'versions', 'minimumAgeFor', 'signers'] as const).flatMap((key) => {
-      const rule = rules[key] ?? []
-      const patterns =
-        'exclude' in rule ? [...(rule.include ?? []), ...rule.exclude] : rule.map(({ pattern }) => pattern)
-      const section = key === 'git' ? 'git' : 'origins'
-      return patterns.flatMap((pattern) => {
-        const [host = ''] = pattern.split('/')
-        if (host === '*' || findProgram(pattern) || isServed(host, section)) return []
-        const hint = host === 'registry.terraform.io' ? '; a pattern without a host means that registry' : ''
-        return [
-          {
-            path: [...path, key],
-            problem: `${pattern} matches nothing, because ${host} is not in "${section}"${hint}`,
-          },
-        ]
-      })
-    }),
-  )
-}
+export type PolicyRules = z.output<ReturnType<typeof policyRules>>
 
 function selection<Pattern extends z.ZodType>(pattern: Pattern, what: string, [included, excluded]: readonly string[]) {
   const error = 'an empty list could mean all or none; omit the setting to allow all, or exclude everything'
@@ -179,7 +142,7 @@ function parsed<Value>(parse: (text: string) => Value | undefined, expected: str
     .meta({ kind: 'pattern' })
 }
 
-function parseAnyPattern(text: string): AddressPattern | undefined {
+export function parseAnyPattern(text: string): AddressPattern | undefined {
   return parseProgram(text) ?? parseAddressPattern(text, 'provider') ?? parseAddressPattern(text, 'module')
 }
 

@@ -26,6 +26,7 @@ export function takeReloadable(running: Config, wanted: Config): Config {
     verification,
     installer,
     strictAccess: wanted.strictAccess,
+    accessWarnings: wanted.accessWarnings,
     // A replica builds its caches of the bucket with these times.
     freshness: running.shared === undefined ? wanted.freshness : running.freshness,
     archives: { ...running.archives, maxArchiveSize, recheckAfter },
@@ -43,7 +44,8 @@ export function takeReloadable(running: Config, wanted: Config): Config {
 
 /** The keys in which two configurations differ, down to the second level: `mode`, `listen.port`. */
 export function listChangedKeys(before: Config, after: Config): string[] {
-  return differences(before, after).flatMap(({ key, a, b }) =>
+  const settings = differences(before, after).filter(({ key }) => key !== 'accessWarnings')
+  return settings.flatMap(({ key, a, b }) =>
     a instanceof Object && b instanceof Object
       ? differences(a, b).map((inner) => formatKeyPath([key, inner.key]))
       : [key],

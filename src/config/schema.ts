@@ -30,7 +30,10 @@ const DEFAULT_ORIGIN = 'registry.terraform.io'
  * The configuration after parsing. Keys are the YAML keys; times are milliseconds, sizes are bytes, paths are absolute,
  * host names are in the one spelling of `parseHostname`. Every origin carries the verification that applies to it.
  */
-export type Config = z.output<ReturnType<typeof createSchema>>
+export type Config = z.output<ReturnType<typeof createSchema>> & {
+  /** Not a setting: what `loadConfig` warned of in the access rules, each with its place and remedy. */
+  readonly accessWarnings?: readonly string[] | undefined
+}
 
 /** What one origin is allowed and how it is reached. */
 export type OriginConfig = Config['origins'][string]
@@ -214,7 +217,11 @@ export function createSections(directory: string) {
       .describe(
         'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}`, `git: {}` or `programs: {}` to allow that type.',
       ),
-    strictAccess: flag().prefault(false).describe('Turns warnings about access rules into errors.'),
+    strictAccess: flag()
+      .prefault(false)
+      .describe(
+        'Recommended. [Warnings about access rules](access.md#strict-access) become errors, a credential for this mirror never counts as anonymous, and `exec` does not bypass the mirror for a public registry that a policy hides.',
+      ),
     admin: admin(path),
     verify: section({
       every: timeOrOff(HOUR, 3650 * DAY)

@@ -3,3 +3,8 @@ export function matchesGlob(pattern: string, text: string): boolean {
   const parts = pattern.replaceAll(/[\\^$.+?()[\]{}|]/g, '\\$&').split('**')
   return new RegExp(`^${parts.map((part) => part.replaceAll('*', '[^/]*')).join('.*')}$`, 's').test(text)
 }
+
+/** True if a text that matches the pattern `narrow` certainly matches `wide`. */
+export function coversGlob(wide: string, narrow: string | undefined): boolean {
+  return wide === narrow || (narrow !== undefined && !narrow.includes('**') && matchesGlob(wide, narrow))
+}

@@ -1,0 +1,89 @@
+import { matchesGlob } from '../terraform/protocol/glob.ts'
+import { checkOwner, coversIdentity } from './auth-rules.ts'
+import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
+import { allowsNoType, coversPatterns, coversPolicy } from './policy-comparison.ts'
+import type { PolicyRules } from './policy-schema.ts'
+import type { Config } from './schema.ts'
+import type { Report } from './schema-path.ts'
+
+/** OIDC requires these in every token. */
+const MANDATORY_CLAIMS = ['iss', 'aud', 'sub']
+/** Any other claim may be a list, which can match two different values. */
+const SINGLE_VALUED = /^(?:sub|email|ref|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
+
+type PolicyOf = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
+
+/** Reports tokens and identities that are valid, but probably give other access than was meant. */
+export function reviewAuth({ auth, policies }: Config, report: Report): void {
+  if (auth === undefined) return
+  const policyOf: PolicyOf = ({ policy }) => (policy === undefined ? undefined : policies[policy])
+  reviewMissingPolicies(auth, policyOf, report)
+  for (const [index, identity] of auth.identities.entries()) {
+    const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
+    checkOwner(identity, reportClaims)
+    reviewMissingClaims(identity, auth.identities.slice(0, index), policyOf, reportClaims)
+  }
+}
+
+function reviewMissingPolicies({ tokens, identities }: AuthConfig, policyOf: PolicyOf, report: Report): void {
+  // A policy that only blocks does not count, so that blocking someone never needs changes to other entries.
+  const isLimited = (caller: Parameters<PolicyOf>[0]): boolean => {
+    const rules = policyOf(caller)
+    return rules !== undefined && !allowsNoType(rules)
+  }
+  const callers = [
+    ...Object.entries(tokens)
+      .filter(([, { revoked }]) => !revoked)
+      .map(([name, { policy }]) => ({ name, policy, path: ['tokens', name], wider: undefined })),
+    ...identities.map((identity, index) => ({
+      ...identity,
+      path: ['identities', index],
+      wider: identities.find((other) => isLimited(other) && coversIdentity(other, identity)),
+    })),
+  ]
+  const limited = callers.find(isLimited)
+  if (limited === undefined) return
+  for (const { name, path, wider } of callers.filter(({ policy }) => policy === undefined)) {
+    const other = wider ?? limited
+    report(
+      ['auth', ...path],
+      `${name} has no policy although ${other.name} has one, so it can use the items of every team; add \`policy: ${other.policy}\` or another policy, which can be \`{ providers: {}, modules: {}, git: {}, programs: {} }\` to allow everything`,
+    )
+  }
+}
+
+function reviewMissingClaims(
+  identity: IdentityConfig,
+  earlier: readonly IdentityConfig[],
+  policyOf: PolicyOf,
+  report: (message: string) => void,
+): void {
+  const listUnchecked = ({ claims }: IdentityConfig) =>
+    Object.keys(claims).filter((name) => !MANDATORY_CLAIMS.includes(name) && !Object.hasOwn(identity.claims, name))
+  const stricter = earlier
+    .filter((other) => listUnchecked(other).length > 0 && mayShareTokens(other, identity))
+    .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
+  if (stricter.length === 0) return
+  const claims = [...new Set(stricter.flatMap(listUnchecked))].map((name) => JSON.stringify(name))
+  const skipped = stricter.map(({ name }) => name).join(' and ')
+  const line = claims.map((name) => `${name}: "**"`).join(', ')
+  report(
+    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` to reject such tokens`,
+  )
+}
+
+function mayShareTokens(a: IdentityConfig, b: IdentityConfig): boolean {
+  const rulesOut = (value: string, pattern: string) =>
+    !value.includes('*') && !matchesGlob(pattern.toLowerCase(), value.toLowerCase())
+  const areDisjoint = Object.entries(a.claims).some(([name, pattern]) => {
+    const other = b.claims[name] ?? '**'
+    return SINGLE_VALUED.test(name) && (rulesOut(pattern, other) || rulesOut(other, pattern))
+  })
+  return a.issuer === b.issuer && a.audience === b.audience && !areDisjoint
+}
+
+function coversRole(wide: IdentityConfig['admin'], narrow: IdentityConfig['admin']): boolean {
+  if (narrow === undefined || wide?.role === 'write' || (wide?.role === 'read' && narrow.role === 'metrics'))
+    return true
+  return wide?.role === narrow.role && coversPatterns(wide.addresses ?? [], narrow.addresses ?? [])
+}

@@ -1,0 +1,50 @@
+import { isDeepStrictEqual } from 'node:util'
+import { coversGlob } from '../terraform/protocol/glob.ts'
+import type { PolicyRules } from './policy-schema.ts'
+
+const TYPES = ['providers', 'modules', 'git', 'programs'] as const
+const ALL = { exclude: [] }
+const UNRESTRICTED: PolicyRules = {
+  ...Object.fromEntries(TYPES.map((type) => [type, ALL])),
+  versions: [],
+  minimumAge: 0,
+  minimumAgeFor: [],
+  preReleases: true,
+  signers: [],
+  enforce: true,
+}
+
+/** True for a named policy that blocks its callers. */
+export function allowsNoType(rules: PolicyRules): boolean {
+  return TYPES.every((type) => rules[type] === undefined)
+}
+
+/** True if the named policy `wide` certainly allows everything that `narrow` allows. Undefined stands for no named policy. */
+export function coversPolicy(wide: PolicyRules | undefined, narrow: PolicyRules | undefined): boolean {
+  if (!wide?.enforce) return true
+  const rules = narrow?.enforce ? narrow : UNRESTRICTED
+  if (allowsNoType(rules)) return true
+  return TYPES.every((type) => coversSelection(wide[type], rules[type])) && coversVersions(wide, rules)
+}
+
+/** True if whatever matches one of `narrow` certainly matches one of `wide`. */
+export function coversPatterns(wide: readonly string[], narrow: readonly string[]): boolean {
+  return narrow.every((pattern) => wide.some((other) => coversGlob(other, pattern)))
+}
+
+function coversSelection(wide: PolicyRules['git'], narrow: PolicyRules['git']): boolean {
+  if (narrow === undefined) return true
+  if (wide === undefined || !coversPatterns(narrow.exclude, wide.exclude)) return false
+  return wide.include === undefined || coversPatterns(wide.include, narrow.include ?? ['**'])
+}
+
+function coversVersions(wide: PolicyRules, narrow: PolicyRules): boolean {
+  const agesOf = ({ minimumAge, minimumAgeFor }: PolicyRules) => [minimumAge, ...minimumAgeFor.map(({ age }) => age)]
+  const waitsAsLong = isDeepStrictEqual(wide.minimumAgeFor, narrow.minimumAgeFor)
+    ? narrow.minimumAge >= wide.minimumAge
+    : Math.min(...agesOf(narrow)) >= Math.max(...agesOf(wide))
+  const hasSameRules = (['versions', 'signers'] as const).every((key) =>
+    wide[key].every((rule) => narrow[key].some((other) => isDeepStrictEqual(rule, other))),
+  )
+  return waitsAsLong && hasSameRules && (wide.preReleases || !narrow.preReleases)
+}

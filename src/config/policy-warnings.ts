@@ -1,0 +1,101 @@
+import { isDeepStrictEqual } from 'node:util'
+import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
+import { coversGlob } from '../terraform/protocol/glob.ts'
+import { findOriginKey } from '../terraform/protocol/origin-key.ts'
+import { findProgram } from '../terraform/protocol/programs.ts'
+import { allowsNoType } from './policy-comparison.ts'
+import { type PolicyRules, parseAnyPattern } from './policy-schema.ts'
+import type { Config } from './schema.ts'
+import type { KeyPath, Report } from './schema-path.ts'
+
+const TERRAFORM = 'registry.terraform.io'
+const OPENTOFU = 'registry.opentofu.org'
+
+/** Reports rules that are valid, but do less than they seem to. Only `written`, the unparsed settings, shows which patterns have no host. */
+export function reviewPolicies(config: Config, written: unknown, report: Report): void {
+  const review = (path: KeyPath, rules: PolicyRules): void => {
+    const reportBelow: Report = (below, message) => report([...path, ...below], message)
+    reviewHosts(rules, config, reportBelow)
+    if (isServed(config.origins, TERRAFORM) && isServed(config.origins, OPENTOFU))
+      reviewHostless(valueAt(written, path), reportBelow)
+  }
+  if (config.policy) review(['policy'], config.policy)
+  for (const [name, rules] of Object.entries(config.policies)) {
+    const path = ['policies', name]
+    review(path, rules)
+    if (!allowsNoType(rules) || isDeepStrictEqual(valueAt(written, path), {})) continue
+    report(
+      path,
+      `its callers can use nothing, because a named policy denies by default; add "providers: {}", "modules: {}", "git: {}" or "programs: {}" to allow that type, or write "${name}: {}" to block them`,
+    )
+  }
+}
+
+function reviewHosts(rules: PolicyRules, config: Config, report: Report): void {
+  for (const key of ['providers', 'modules', 'git', 'versions', 'minimumAgeFor', 'signers'] as const) {
+    const rule = rules[key] ?? []
+    const patterns = 'exclude' in rule ? [...(rule.include ?? []), ...rule.exclude] : rule.map(({ pattern }) => pattern)
+    const section = key === 'git' ? 'git' : 'origins'
+    for (const pattern of patterns) {
+      const [host = ''] = pattern.split('/')
+      if (host === '*' || findProgram(pattern) || isServed(config[section], host)) continue
+      const hint = host === TERRAFORM ? '; a pattern without a host means that registry' : ''
+      const remedy = `correct the host, remove the pattern, or write "*${pattern.slice(host.length)}" for every host`
+      report([key], `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; ${remedy}`)
+    }
+  }
+}
+
+/** The remedy names OpenTofu's registry, because `*` as the host would extend an allowlist or an exception to private registries. */
+function reviewHostless(policy: unknown, report: Report): void {
+  const check = (path: KeyPath, entries: [string, unknown][], parse: (text: string) => string | undefined): void => {
+    // The registries can have different builds of a provider, signed with different keys.
+    const isSigners = path[0] === 'signers'
+    const all = entries.map(([text, value]) => {
+      const [address = '', version] = text.split(/ +v?/)
+      return { text, value, address, version, pattern: parse(address) ?? '' }
+    })
+    const lacking = all
+      .filter(({ address, pattern }) => address.split('/').length === pattern.split('/').length - 1)
+      .filter(
+        ({ pattern, version, value }) =>
+          !all.some(
+            (other) =>
+              coversGlob(other.pattern, pattern.replace(TERRAFORM, OPENTOFU)) &&
+              other.version === version &&
+              (isSigners || other.value === value),
+          ),
+      )
+    if (lacking[0] === undefined) return
+    const lines = lacking.map(({ text, value }) =>
+      value === undefined ? `"${OPENTOFU}/${text}"` : `"${OPENTOFU}/${text}": ${isSigners ? '[KEY]' : `"${value}"`}`,
+    )
+    const effect =
+      path[1] === 'include' ? 'OpenTofu cannot get these items from the mirror' : 'this rule does not apply to OpenTofu'
+    const key = isSigners ? ' with the key that signs there' : ''
+    report(
+      path,
+      `a pattern without a host means ${TERRAFORM}, so ${effect}; add \`${lines.join(', ')}\`${key}, or name the host if you mean only that registry, as in "${TERRAFORM}/${lacking[0].text}"`,
+    )
+  }
+  for (const kind of ['provider', 'module'] as const) {
+    for (const list of ['include', 'exclude']) {
+      const path = [`${kind}s`, list]
+      const entries = Object.values(valueAt(policy, path) ?? []).map((text): [string, unknown] => [
+        `${text}`,
+        undefined,
+      ])
+      check(path, entries, (text) => parseAddressPattern(text, kind))
+    }
+  }
+  for (const key of ['versions', 'minimumAgeFor', 'signers'])
+    check([key], Object.entries(valueAt(policy, [key]) ?? {}), parseAnyPattern)
+}
+
+function isServed(section: object, host: string): boolean {
+  return findOriginKey(Object.keys(section), host) !== undefined
+}
+
+function valueAt(settings: unknown, path: KeyPath): unknown {
+  return path.reduce((parent, key) => Object(parent)[key], settings)
+}
