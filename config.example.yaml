@@ -165,11 +165,14 @@ verification:
       #issuer: https://token.actions.githubusercontent.com # "iss" of the tokens
       #audience: https://mirror.example.com/ # their "aud"
       #claims: { repository_owner_id: "1234567" } # all must match
+      #policy: payments # as for a token
       #leeway: 60s # how long a token is still accepted after it has expired
-      #admin: { role: read } # a role in the admin API; default: none
     #- name: staff # people who run "terramirror login"
       #issuer: https://sso.example.com # your OIDC provider
       #audience: terramirror # the client ID, so that ID tokens are accepted
+      #claims: { groups: platform } # without claims, every account at the provider matches
+      #policy: all # if one token or identity has a policy, give one to each
+      #admin: { role: read } # a role in the admin API, which policies do not restrict; default: none
   #login: # lets people sign in: see docs/company-setup.md
     #identity: staff # the entry of identities that accepts their tokens
     #clientId: terramirror # a public client at the provider
@@ -185,20 +188,24 @@ verification:
 
 # The global policy, which applies to all clients: see docs/policies.md.
 #policy:
-  #providers: { include: ["*/*/*"], exclude: ["*/*/abandoned"] } # without a host: registry.terraform.io
-  #modules: { include: ["terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
+  #providers: { include: ["*/*/*"], exclude: ["*/*/abandoned"] } # HOST/NAMESPACE/TYPE; the host * covers both clients
+  #modules: { include: ["*/terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
   #git: { include: ["github.com/acme/*"], exclude: [] } # and for git repositories
   #programs: { include: [terraform, tofu], exclude: [] } # and for programs
-  #versions: { hashicorp/aws: ">= 5.0, != 5.90.0" } # other versions are hidden
+  #versions: { "*/hashicorp/aws": ">= 5.0, != 5.90.0" } # other versions are hidden
   #minimumAge: 3d # a version is hidden until it is this old
-  #minimumAgeFor: { "hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions
+  #minimumAgeFor: { "*/hashicorp/aws 5.90.1": 0s } # another age for these patterns or versions
   #preReleases: false # hides versions such as 6.0.0-beta1
-  #signers: { "hashicorp/*": ["34365D9472D7468F"] } # these providers must be signed by one of these keys
-  #enforce: false # hides nothing, and reports what it would hide
+  #signers: { "*/hashicorp/*": ["34365D9472D7468F", "0C0AF313E5FD9F80"] } # these providers must be signed by one of these keys
+  #enforce: true # false: hides nothing, and reports what it would hide
 
 # Named policies for the clients in auth, with the same settings as policy. Both policies must allow an item.
 #policies:
-  #payments: { providers: { include: ["hashicorp/*"] } } # denies by default: add modules: {} or git: {} to allow those
+  #payments: { providers: { include: ["*/hashicorp/*"] } } # denies by default: add modules: {} or git: {} to allow those
+  #all: { providers: {}, modules: {}, git: {}, programs: {} } # everything that the global policy allows
+
+# Recommended with auth or a policy. Among other things, warnings about access rules become errors: see docs/access.md.
+#strictAccess: true
 
 # The admin API, which has its own listener: see docs/admin-api.md. "admin: off" disables it.
 admin:

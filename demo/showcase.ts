@@ -142,8 +142,8 @@ function configure(origin: TestOrigin, callers: readonly Caller[], digestOf: (na
       platform: everything,
       web: everything,
       payments: { ...everything, preReleases: false },
-      data: { providers: { include: ['hashicorp/*'] } },
-      security: { providers: { include: ['hashicorp/*', 'integrations/github'] } },
+      data: { providers: { include: ['*/hashicorp/*'] } },
+      security: { providers: { include: ['*/hashicorp/*', '*/integrations/github'] } },
     },
     admin: {
       listen: { port: 0 },

@@ -256,5 +256,7 @@ export const Statistics = z.object({
   prefetch: PrefetchFigures.optional(),
   /** The last reload: why it was rejected, or null, and the changed keys that wait for a restart. Missing before the first. */
   reload: z.object({ at: time, error: z.string().nullable(), needsRestart: z.array(z.string()) }).optional(),
+  /** The warnings about the access rules that are in use. Missing if there are none. */
+  accessWarnings: z.array(z.string()).optional(),
 })
 export type Statistics = z.infer<typeof Statistics>

@@ -12,11 +12,12 @@ export interface AuthSurroundings {
 
 const LITERAL = /^[^*]+$/
 const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
+export const GITHUB = 'https://token.actions.githubusercontent.com'
 const GOOGLE = 'https://accounts.google.com'
 
 /** Issuers that give anybody a token for any audience, each with the claims that can tie a token to one owner. */
 const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>> = {
-  'https://token.actions.githubusercontent.com': {
+  [GITHUB]: {
     repository_owner_id: LITERAL,
     repository_owner: LITERAL,
     repository_id: LITERAL,

@@ -1,5 +1,5 @@
 import { matchesGlob } from '../terraform/protocol/glob.ts'
-import { checkOwner, coversIdentity } from './auth-rules.ts'
+import { checkOwner, coversIdentity, GITHUB } from './auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
 import { allowsNoType, coversPatterns, coversPolicy } from './policy-comparison.ts'
 import type { PolicyRules } from './policy-schema.ts'
@@ -21,8 +21,18 @@ export function reviewAuth({ auth, policies }: Config, report: Report): void {
   for (const [index, identity] of auth.identities.entries()) {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
     checkOwner(identity, reportClaims)
+    reviewGitHubSubject(identity, reportClaims)
     reviewMissingClaims(identity, auth.identities.slice(0, index), policyOf, reportClaims)
   }
+}
+
+/** A pattern for one repository is left alone, because that repository has only one form of `sub`. */
+function reviewGitHubSubject({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
+  const [, owner, rest] = /^repo:([^*/@]+)\/([^:]*\*(?::.*)?)$/.exec(claims.sub ?? '') ?? []
+  if (issuer !== GITHUB || owner === undefined) return
+  report(
+    `"sub" misses new and renamed repositories, for which GitHub writes repo:${owner}@ID/NAME@ID; replace it with \`repository_owner: "${owner}", sub: "repo:*/${rest}"\``,
+  )
 }
 
 function reviewMissingPolicies({ tokens, identities }: AuthConfig, policyOf: PolicyOf, report: Report): void {
@@ -68,7 +78,7 @@ function reviewMissingClaims(
   const skipped = stricter.map(({ name }) => name).join(' and ')
   const line = claims.map((name) => `${name}: "**"`).join(', ')
   report(
-    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` to reject such tokens`,
+    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` so that such tokens do not match`,
   )
 }
 

@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { parseAddressPattern } from '../terraform/protocol/address-pattern.ts'
+import { DEFAULT_REGISTRIES } from '../terraform/protocol/default-registry.ts'
 import { coversGlob } from '../terraform/protocol/glob.ts'
 import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { findProgram } from '../terraform/protocol/programs.ts'
@@ -8,8 +9,7 @@ import { type PolicyRules, parseAnyPattern } from './policy-schema.ts'
 import type { Config } from './schema.ts'
 import type { KeyPath, Report } from './schema-path.ts'
 
-const TERRAFORM = 'registry.terraform.io'
-const OPENTOFU = 'registry.opentofu.org'
+const { terraform: TERRAFORM, tofu: OPENTOFU } = DEFAULT_REGISTRIES
 
 /** Reports rules that are valid, but do less than they seem to. Only `written`, the unparsed settings, shows which patterns have no host. */
 export function reviewPolicies(config: Config, written: unknown, report: Report): void {

@@ -28,13 +28,14 @@ test('the example as it stands is the default configuration', async () => {
   expect(loaded).toEqual(await loadConfig({ set: [], cwd: folder, env: {} }))
 })
 
-test('the example loads with every setting switched on, and names every key that exists', async () => {
+test('the example loads with every setting switched on, without warnings, and names every key that exists', async () => {
   const seen = new Set<string>()
   for (const choice of [0, 1, 2]) {
     const variant = switchOn(text, choice)
     await writeFile(join(folder, 'all.yaml'), variant)
     await loadConfig({
       file: 'all.yaml',
+      onWarning: expect.unreachable,
       set: [],
       cwd: folder,
       env: { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' },

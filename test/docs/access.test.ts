@@ -6,8 +6,8 @@ import { runCommand } from '../fixtures/run-command.ts'
 import { createWorkspace, terraformAvailable, type WorkspaceOptions } from '../fixtures/terraform-cli.ts'
 import { blocksOf } from './guide.ts'
 
-const HOSTS = ['registry.terraform.io', 'registry.acme.example'] as const
-const PROVIDERS = ['hashicorp/null', `${HOSTS[1]}/payments/ledger`, `${HOSTS[1]}/search/index`] as const
+const HOSTS = ['registry.terraform.io', 'registry.opentofu.org', 'registry.acme.example'] as const
+const PROVIDERS = ['hashicorp/null', `${HOSTS[2]}/payments/ledger`, `${HOSTS[2]}/search/index`] as const
 const opened = new AsyncDisposableStack()
 let mirror: LocalMirror
 

@@ -6,6 +6,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { isSetting, listKeys, renderConfigurationPage } from './configuration-page.ts'
+import { EXAMPLE_HOSTS } from './guide.ts'
 
 const keys = listKeys()
 const settings = keys.filter(isSetting).map((key) => ({ ...key, name: key.path.join('.') }))
@@ -34,13 +35,16 @@ describe('every example of the page', () => {
     expect(example).toBeDefined()
   })
 
-  test.each(settings.filter(({ example }) => example !== undefined))('$name loads', async ({ path, example }) => {
-    const name = path[0] === 'programs' ? 'tofu' : 'a.example'
-    const whole = path.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), example)
-    await writeFile(join(folder, 'config.yaml'), stringify(completed(whole)))
-    const env = { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
-    await expect(loadConfig({ set: [], cwd: folder, env })).resolves.toBeDefined()
-  })
+  test.each(settings.filter(({ example }) => example !== undefined))(
+    '$name loads cleanly',
+    async ({ path, example }) => {
+      const name = path[0] === 'programs' ? 'tofu' : 'a.example'
+      const whole = path.reduceRight<unknown>((value, key) => ({ [key === '*' ? name : key]: value }), example)
+      await writeFile(join(folder, 'config.yaml'), stringify(completed(whole)))
+      const env = { OIDC_CLIENT_SECRET: 's', LINK_KEY: 'k'.repeat(32), ACME_TOKEN: 'a', FILES_PASSWORD: 'b' }
+      expect((await loadConfig({ set: [], cwd: folder, env })).accessWarnings).toEqual([])
+    },
+  )
 })
 
 /** A certificate has two files, and so has a git host by ssh: if an example names one, the other is added. Git hosts need `include`. */
@@ -76,6 +80,8 @@ function completed(config: unknown): unknown {
   if (host !== undefined && settings !== undefined && ('sshKeyFile' in settings || 'knownHostsFile' in settings)) {
     return { hosts: { [host]: { sshKeyFile: './id_ed25519', knownHostsFile: './known_hosts', ...settings } } }
   }
+  const { policy } = config as { policy?: object }
+  if (policy !== undefined) return { ...EXAMPLE_HOSTS, policy }
   const { shared } = config as { shared?: object }
   if (shared !== undefined) return { shared: { bucket: 'mirror', key: 'k'.repeat(64), ...shared } }
   if (tls === undefined || 'auto' in tls) return config

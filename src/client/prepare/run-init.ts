@@ -1,5 +1,6 @@
 import { join } from 'node:path'
 import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
+import { DEFAULT_REGISTRIES } from '../../terraform/protocol/default-registry.ts'
 import { formatProviderAddress } from '../../terraform/protocol/provider-address.ts'
 import type { CommandRunner, Ending } from '../exec/child-process.ts'
 import type { Session } from '../exec/session.ts'
@@ -61,6 +62,8 @@ export async function runInit(
   }
   const installed = ending === 0 ? await listInstalled() : []
   const added = installed.filter((item) => !before.includes(item))
+  const unmirrored = listUnmirrored(session)
+  const direct = unmirrored.length === 0 ? [] : await listInstalledItems(init, { origins: unmirrored, git: {} })
   const unexpected = added.filter(
     (item) => item.endsWith(PLATFORM) && offer?.expected.map(nameOf).includes(item) === false,
   )
@@ -76,6 +79,7 @@ export async function runInit(
       skipped: [...skipped, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
       installed,
       added,
+      bypassed: describeUnmirrored(direct, session),
     }),
   ])
   return ending
@@ -83,7 +87,20 @@ export async function runInit(
 
 async function reportNeeds(init: InitCommand, { session, env, runner }: InitParts): Promise<void> {
   const { readInitNeeds } = await import('./init-needs.ts')
-  await session.addReport({ needs: await readInitNeeds(init, { env, session }, runner.interrupted) })
+  const needs = await readInitNeeds(init, { env, session }, runner.interrupted)
+  const addresses = needs.map(({ address }) => address)
+  await session.addReport({ needs, bypassed: describeUnmirrored(addresses, session) })
+}
+
+/** The public registries that clients contact directly. A client cannot tell a hidden one from one that is not configured. */
+function listUnmirrored({ settings }: Session): string[] {
+  return Object.values(DEFAULT_REGISTRIES).filter((host) => !settings.origins.includes(host))
+}
+
+function describeUnmirrored(items: readonly string[], session: Session): string[] {
+  return listUnmirrored(session)
+    .filter((host) => items.some((item) => item.includes(`${host}/`)))
+    .map((host) => `any download from ${host} (not mirrored; the operator can add it to "origins" or to your policy)`)
 }
 
 /** The client may reinstall a version that it can choose and that was not prepared. */

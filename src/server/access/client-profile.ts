@@ -1,5 +1,6 @@
 import type { Config } from '../../config/schema.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
+import { clientOfRegistry } from '../../terraform/protocol/default-registry.ts'
 import type { GitAlias, GitHostUrls } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import type { ItemVersion } from '../../terraform/protocol/item-address.ts'
@@ -31,7 +32,10 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
     const others = [...aliases.filter(leadsToAllowed), ...(url === undefined ? [] : [{ prefix: url }])]
     return patterns.length === 0 ? [] : [[host, { include: patterns, aliases: others }] as const]
   })
-  const origins = Object.keys(config.origins).filter((origin) => view.allowsOrigin(origin as Hostname))
+  // `exec` bypasses the mirror for a registry that is not listed. The names of the public ones are no secret.
+  const origins = (Object.keys(config.origins) as Hostname[]).filter(
+    (origin) => view.allowsOrigin(origin) || (config.strictAccess && clientOfRegistry(origin) !== undefined),
+  )
   const programs = (view.servesPrograms?.() ? Object.values(PROGRAMS) : [])
     .filter(({ address }) => view.filter?.allowsAddress({ kind: 'provider', address }) !== false)
     .map(({ name }) => name)

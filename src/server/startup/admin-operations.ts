@@ -116,7 +116,13 @@ export function createOperations(mirror: Mirror, lastReload: () => ReloadResult 
       return details ? await addDetails(all, mirror) : all
     },
     repositories,
-    statistics: { read: async () => ({ ...(await statistics.read()), reload: lastReload() }) },
+    statistics: {
+      read: async () => ({
+        ...(await statistics.read()),
+        reload: lastReload(),
+        ...(config.accessWarnings?.length && { accessWarnings: config.accessWarnings }),
+      }),
+    },
     activity,
     wanted,
     origins: { list: () => origins.list(inventory.all()) },

@@ -33,7 +33,10 @@ export function createReload(
         report(null)
       } catch (error) {
         report(isMirrorError(error) ? error.message : 'an unexpected error; see the log')
-        log.error({ err: error }, 'could not reload the configuration; the previous one stays in use')
+        log.error(
+          { err: error },
+          'could not reload the configuration; the previous one stays in use, so new bans and revocations are not in effect',
+        )
       }
     })
 }

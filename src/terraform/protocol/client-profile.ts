@@ -19,7 +19,7 @@ export const ERROR_CODE_HEADER = 'terramirror-error'
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)
 const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
 
-/** What one caller may use of a mirror. It names nothing that the caller's policy hides. */
+/** What one caller may use of a mirror. It names nothing that the caller's policy hides, except public registries with `strictAccess`. */
 export const ClientProfile = z.object({
   /** The name of the identity that the caller's JWT matches. */
   identity: z.string().optional(),

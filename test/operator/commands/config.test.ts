@@ -42,7 +42,11 @@ describe('terramirror config', () => {
     await writeFile(file, stdout)
     const after = await load()
     // Constraints are printed in their normal form.
-    expect({ ...after, policy: after.policy?.signers }).toEqual({ ...before, policy: before.policy?.signers })
+    expect({ ...after, policy: after.policy?.signers, accessWarnings: [] }).toEqual({
+      ...before,
+      policy: before.policy?.signers,
+      accessWarnings: [],
+    })
     expect((await runCommand(['config', '--config', file])).stdout).toBe(await readFile(file, 'utf8'))
   })
 

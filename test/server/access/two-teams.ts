@@ -40,7 +40,7 @@ export function twoTeams({ tokens, ...auth }: Record<string, unknown> & { tokens
         red: tokenEntry('red', { policy: 'red', inPath: true }),
         blue: tokenEntry('blue', { policy: 'blue' }),
         revoked: tokenEntry('revoked', { revoked: true }),
-        expired: tokenEntry('expired', { expires: '2020-01-01' }),
+        expired: tokenEntry('expired', { policy: 'red', expires: '2020-01-01' }),
         ...tokens,
       },
     },

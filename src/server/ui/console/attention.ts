@@ -53,11 +53,11 @@ export async function findConcerns(
       title: 'Storage failed in the last 24 hours',
       text: storage.message,
     })
-  const { reload } = statistics
+  const { reload, accessWarnings = [] } = statistics
   if (reload?.error)
-    concerns.push({
+    concerns.unshift({
       severity: 'bad',
-      title: 'The last configuration change was rejected',
+      title: 'The last configuration change was rejected, so the previous tokens and policies still apply',
       text: reload.error,
     })
   if (reload?.needsRestart.length)
@@ -92,6 +92,8 @@ export async function findConcerns(
       link: { label: 'See job', href: consoleLink('job', { id: job.id }) },
     })
   }
+  for (const text of accessWarnings)
+    concerns.push({ severity: 'warn', title: 'An access rule may not work as intended', text })
   return concerns
 }
 

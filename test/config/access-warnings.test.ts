@@ -1,0 +1,129 @@
+import { describe, expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { loadConfig } from '../../src/config/load.ts'
+import { policiesOf } from '../../src/server/access/policies.ts'
+import { judgeAddress, judgeVersion } from '../../src/server/policy/policy.ts'
+import { matchesGlob } from '../../src/terraform/protocol/glob.ts'
+import { parseFullAddress } from '../../src/terraform/protocol/item-address.ts'
+import type { Version } from '../../src/terraform/protocol/versions/version.ts'
+
+const KEY = '34365D9472D7468F'
+const ALL = { providers: {}, modules: {}, git: {}, programs: {} }
+const TEAM = { providers: { include: ['*/acme/*'] } }
+
+const load = (settings: object) => loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
+const loadStrictly = (settings: object) => load({ ...settings, strictAccess: true })
+const identities = (...entries: object[]) =>
+  entries.map((entry, index) => ({ name: `id${index}`, issuer: 'https://sso.example', audience: 'a', ...entry }))
+
+/** The line that the only warning suggests. With `strictAccess`, that warning must be an error. */
+async function suggestionFor(settings: object): Promise<string> {
+  const { accessWarnings = [] } = await load(settings)
+  expect(accessWarnings).toHaveLength(1)
+  await expect(loadStrictly(settings)).rejects.toThrow(accessWarnings[0])
+  return accessWarnings[0]?.split('`')[1] ?? ''
+}
+
+describe('a pattern without a host', () => {
+  test.each([
+    ['providers: { include: [acme/a, acme/b, FIX] }', 'acme/b', true],
+    ['providers: { include: ["*/*", FIX] }', 'acme/a', true],
+    ['providers: { exclude: [Acme/A, FIX] }', 'acme/a', false],
+    ['modules: { include: ["*/*/*", FIX] }', 'acme/a/aws', true],
+    ['modules: { exclude: [acme/*/*, FIX] }', 'acme/a/aws', false],
+    ['versions: { acme/a: "!= 1.0.0", "*/acme/*": "> 0.1", FIX }', 'acme/a', false],
+    ['versions: { acme/a/aws: "!= 1.0.0", FIX }', 'acme/a/aws', false],
+    ['minimumAgeFor: { acme/a: 1d, FIX }', 'acme/a', false],
+    ['minimumAge: 1d, minimumAgeFor: { acme/a 1.0.0: 0s, FIX }', 'acme/a', true],
+    [`signers: { acme/*: [${KEY}], FIX }`, 'acme/a', false],
+  ])('in %s, the suggested line extends the rule to OpenTofu, and to no other host', async (rules, item, isAllowed) => {
+    const withLine = (line: string) => parse(`policy: { ${rules.replace('FIX', line.replace('KEY', KEY))} }`)
+    const policies = policiesOf(await loadStrictly(withLine(await suggestionFor(withLine('')))), undefined)
+    const facts = { version: '1.0.0' as Version, releasedAt: 0, signers: [undefined] }
+    const allows = (address: string) =>
+      policies.flatMap((each) => [
+        ...judgeAddress(each, parseFullAddress(address)),
+        ...judgeVersion(each, address, facts, 1),
+      ]).length === 0
+    const hosts = ['registry.terraform.io', 'registry.opentofu.org', 'private.example']
+    expect(hosts.map((host) => allows(`${host}/${item}`))).toEqual([isAllowed, isAllowed, !isAllowed])
+  })
+
+  test('is found in a named policy, and outside a list', async () => {
+    const policies = { a: { providers: { exclude: 'acme/a' } } }
+    expect(await suggestionFor({ policies })).toBe('"registry.opentofu.org/acme/a"')
+  })
+})
+
+test.each([
+  ['a rule for one registry', { policy: { versions: { 'registry.terraform.io/acme/a': '> 1' } } }],
+  ['a rule for a program', { policy: { versions: { terraform: '< 1.6' } } }],
+  ['no host at a mirror of one registry', { origins: 'registry.terraform.io', policy: { versions: { 'a/b': '> 1' } } }],
+  ['a policy for anonymous callers only', { auth: { anonymous: 'TEAM', identities: identities({}) } }],
+  ['a caller that may use everything', { auth: { identities: identities({ policy: 'TEAM' }, { policy: 'ALL' }) } }],
+  [
+    'a revoked token without a policy',
+    { auth: { tokens: { a: { sha256: 'a'.repeat(64), revoked: true } }, identities: identities({ policy: 'TEAM' }) } },
+  ],
+])('strictAccess accepts %s', async (_, settings) => {
+  await expect(loadStrictly({ policies: { TEAM, ALL }, ...settings })).resolves.toBeDefined()
+})
+
+test('a token without a policy is reported if an identity has one', async () => {
+  const auth = { tokens: { a: { sha256: 'a'.repeat(64) } }, identities: identities({ policy: 'TEAM' }) }
+  expect(await suggestionFor({ auth, policies: { TEAM } })).toBe('policy: TEAM')
+})
+
+describe('a missing claim', () => {
+  const pair = (first: object, second: object, policies = {}) => ({
+    auth: { identities: identities({ claims: { groups: 'a' }, ...first }, second) },
+    policies,
+  })
+
+  test.each([
+    [{}, TEAM],
+    [TEAM, { providers: {} }],
+    [TEAM, { ...TEAM, git: {} }],
+    [TEAM, { ...TEAM, enforce: false }],
+    [{ providers: { include: ['*/acme/a'] } }, TEAM],
+    [{ ...ALL, providers: { exclude: ['*/acme/a'] } }, ALL],
+    [{ ...ALL, versions: { '*/acme/a': '> 1' } }, ALL],
+    [{ ...ALL, signers: { '*/acme/a': [KEY] } }, ALL],
+    [{ ...ALL, minimumAge: '1d' }, ALL],
+    [{ ...ALL, minimumAgeFor: { '*/acme/a': '1d' } }, ALL],
+    [{ ...ALL, preReleases: false }, ALL],
+  ])('is reported if it leads from %j to %j, but not the other way', async (less, more) => {
+    expect(await suggestionFor(pair({ policy: 'less' }, { policy: 'more' }, { less, more }))).toBe('"groups": "**"')
+    await loadStrictly(pair({ policy: 'more' }, { policy: 'less' }, { less, more }))
+  })
+
+  test.each([
+    [{}, { role: 'metrics' }],
+    [{ admin: { role: 'read' } }, { role: 'write' }],
+    [{ admin: { role: 'publish', addresses: 'a.example/a/b' } }, { role: 'publish', addresses: 'a.example/a/*' }],
+  ])('is reported if it leads from %j to the role %j, but not the other way', async (less, admin) => {
+    expect(await suggestionFor(pair(less, { admin, claims: { team: 'b' } }))).toBe('"groups": "**"')
+    await loadStrictly(pair({ admin }, { ...less, claims: { team: 'b' } }))
+  })
+
+  test.each([{ audience: 'b' }, { issuer: 'https://b.example' }, { claims: { repository_id: 2 } }])(
+    'is harmless if the later identity has %j',
+    async (other) => {
+      const first = { claims: { repository_id: 1, environment: 'test' }, policy: 'none' }
+      await expect(loadStrictly(pair(first, other, { none: {} }))).resolves.toBeDefined()
+    },
+  )
+})
+
+test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
+  "the suggestion for %s matches both forms of GitHub's sub",
+  async (sub) => {
+    const issuer = 'https://token.actions.githubusercontent.com'
+    const withClaims = (claims: object) => ({ auth: { identities: identities({ issuer, claims }) } })
+    const claims = parse(`{ ${await suggestionFor(withClaims({ sub }))} }`)
+    await loadStrictly(withClaims(claims))
+    expect(claims.repository_owner).toBe('acme')
+    for (const name of ['acme/app', 'acme@1/app@2'])
+      expect(matchesGlob(claims.sub, `repo:${name}:ref:refs/heads/main`)).toBe(true)
+  },
+)

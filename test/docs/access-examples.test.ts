@@ -1,0 +1,46 @@
+import { readdirSync } from 'node:fs'
+import { expect, test } from 'vitest'
+import { parse } from 'yaml'
+import { loadConfig } from '../../src/config/load.ts'
+import { policiesOf } from '../../src/server/access/policies.ts'
+import { showsOrigin } from '../../src/server/policy/visible-origin.ts'
+import { blocksOf, EXAMPLE_HOSTS } from './guide.ts'
+
+const pages = ['../README.md', ...readdirSync(new URL('../../docs', import.meta.url))]
+const examples = pages
+  .filter((page) => page.endsWith('.md'))
+  .flatMap((page) => blocksOf(page, 'yaml').map((text, index) => ({ page, index, text })))
+  .filter(({ text }) => /^ *(?:auth|policy|policies):/m.test(text))
+  // The chart has the mirror's settings under `config`.
+  .map(({ text, ...place }) => ({ ...place, settings: parse(text).config ?? parse(text) }))
+
+const load = (settings: object) =>
+  loadConfig({ skipsFile: true, adjust: () => ({ ...EXAMPLE_HOSTS, ...settings }), set: [], cwd: '/', env: {} })
+
+test.each(examples)(
+  'example $index of $page has no warning, and is enforced for both clients',
+  async ({ settings }) => {
+    const config = await load(settings)
+    expect(config.accessWarnings).toEqual([])
+    expect(Object.keys(config.origins)).toEqual(
+      expect.arrayContaining(['registry.terraform.io', 'registry.opentofu.org']),
+    )
+    for (const name of [undefined, ...Object.keys(config.policies)]) {
+      const policies = policiesOf(config, name)
+      expect(policies.filter(({ enforce }) => !enforce)).toEqual([])
+      expect(showsOrigin(policies, 'registry.opentofu.org')).toBe(showsOrigin(policies, 'registry.terraform.io'))
+    }
+  },
+)
+
+test.each(examples)('with strictAccess, a person can be blocked in example $index of $page', async ({ settings }) => {
+  const block = parse(blocksOf('access.md', 'yaml', 'Identities').join(''))
+  const { auth, policies } = settings
+  const identities = [{ ...block.auth.identities[0], name: 'first' }, ...(auth?.identities ?? [])]
+  const blocked = { auth: { ...auth, identities }, policies: { ...policies, ...block.policies } }
+  await expect(load({ ...settings, ...blocked, strictAccess: true })).resolves.toBeDefined()
+})
+
+test.each([...new Set(examples.map(({ page }) => page))])('%s turns strictAccess on', (page) => {
+  expect(blocksOf(page, 'yaml').join('')).toMatch(/^ *strictAccess: true/m)
+})
