@@ -190,7 +190,7 @@ verification:
 #policy:
   #providers: { include: ["*/*/*"], exclude: ["*/*/abandoned"] } # HOST/NAMESPACE/TYPE; the host * covers both clients
   #modules: { include: ["*/terraform-aws-modules/*/*"], exclude: [] } # the same for registry modules
-  #git: { include: ["github.com/acme/*"], exclude: [] } # and for git repositories
+  #git: { include: ["git.acme.example/platform/*"], exclude: [] } # and for git repositories
   #programs: { include: [terraform, tofu], exclude: [] } # and for programs
   #versions: { "*/hashicorp/aws": ">= 5.0, != 5.90.0" } # other versions are hidden
   #minimumAge: 3d # a version is hidden until it is this old

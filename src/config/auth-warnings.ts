@@ -6,7 +6,7 @@ import type { PolicyRules } from './policy-schema.ts'
 import type { Config } from './schema.ts'
 import type { Report } from './schema-path.ts'
 
-/** OIDC requires these in every token. */
+/** OIDC requires these in every token, and `strictAccess` does not let a token without them move on. */
 const MANDATORY_CLAIMS = ['iss', 'aud', 'sub']
 /** Any other claim may be a list, which can match two different values. */
 const SINGLE_VALUED = /^(?:sub|email|ref|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
@@ -22,7 +22,17 @@ export function reviewAuth({ auth, policies }: Config, report: Report): void {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
     checkOwner(identity, reportClaims)
     reviewGitHubSubject(identity, reportClaims)
-    reviewMissingClaims(identity, auth.identities.slice(0, index), policyOf, reportClaims)
+    const stricter = auth.identities
+      .slice(0, index)
+      .filter((other) => mayShareTokens(other, identity))
+      .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
+    reviewMissingClaims(identity, stricter, reportClaims)
+    const withFile = stricter.find(({ keys }) => keys !== undefined && keys !== identity.keys)
+    if (withFile === undefined) continue
+    report(
+      ['auth', 'identities', index],
+      `if the "keys" file of ${withFile.name} is out of date, its tokens match ${identity.name}, which can allow more; use \`keys: ${JSON.stringify(withFile.keys)}\` for both, or give each its own audience`,
+    )
   }
 }
 
@@ -64,18 +74,17 @@ function reviewMissingPolicies({ tokens, identities }: AuthConfig, policyOf: Pol
 
 function reviewMissingClaims(
   identity: IdentityConfig,
-  earlier: readonly IdentityConfig[],
-  policyOf: PolicyOf,
+  stricter: readonly IdentityConfig[],
   report: (message: string) => void,
 ): void {
   const listUnchecked = ({ claims }: IdentityConfig) =>
     Object.keys(claims).filter((name) => !MANDATORY_CLAIMS.includes(name) && !Object.hasOwn(identity.claims, name))
-  const stricter = earlier
-    .filter((other) => listUnchecked(other).length > 0 && mayShareTokens(other, identity))
-    .filter((other) => !coversPolicy(policyOf(other), policyOf(identity)) || !coversRole(other.admin, identity.admin))
-  if (stricter.length === 0) return
   const claims = [...new Set(stricter.flatMap(listUnchecked))].map((name) => JSON.stringify(name))
-  const skipped = stricter.map(({ name }) => name).join(' and ')
+  if (claims.length === 0) return
+  const skipped = stricter
+    .filter((other) => listUnchecked(other).length > 0)
+    .map(({ name }) => name)
+    .join(' and ')
   const line = claims.map((name) => `${name}: "**"`).join(', ')
   report(
     `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` so that such tokens do not match`,

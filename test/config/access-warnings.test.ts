@@ -115,6 +115,12 @@ describe('a missing claim', () => {
   )
 })
 
+test('a block that an outdated key file would lift is reported', async () => {
+  const block = { claims: { sub: 'a' }, keys: '/keys.json', policy: 'none' }
+  const before = (later: object) => ({ auth: { identities: identities(block, later) }, policies: { none: {} } })
+  await loadStrictly(before(parse(await suggestionFor(before({})))))
+})
+
 test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
   "the suggestion for %s matches both forms of GitHub's sub",
   async (sub) => {

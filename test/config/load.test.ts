@@ -45,6 +45,8 @@ describe('defaults', () => {
         trustedProxies: [],
       },
       policies: {},
+      strictAccess: false,
+      accessWarnings: [],
       dataDir: join(folder, 'data'),
       stateDir: join(folder, 'data/state'),
       mode: 'online',

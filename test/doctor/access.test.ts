@@ -26,7 +26,7 @@ let server: Patient
 let laptop: Patient
 
 function settings(auth: object = {}) {
-  const tokens = { expired: tokenEntry('expired', { expires: '2090-01-01' }) }
+  const tokens = { expired: tokenEntry('expired', { policy: 'red', expires: '2090-01-01' }) }
   const teams = twoTeams({ identities: [identityEntry(origin)], tokens, ...auth })
   return { ...teams, defaultOrigin: HOST, archives: { maxSize: '100MB' } }
 }
