@@ -5,15 +5,14 @@ import { z } from 'zod'
 import { MirrorError } from '../base/errors.ts'
 import { describeErrno, errnoOf } from '../base/files/storage-error.ts'
 import { decodeText } from '../base/files/text-file.ts'
-import { findOriginKey } from '../terraform/protocol/origin-key.ts'
 import { isProxyUrl } from './address-kinds.ts'
-import { listOpenIdentities } from './auth-rules.ts'
+import { reviewAuth } from './auth-warnings.ts'
 import { type ConfigDocument, parseConfigDocument } from './config-document.ts'
 import { findConfigFile, listConfigFiles } from './config-file.ts'
 import { interpolate, listShellVariables } from './interpolation.ts'
 import { applyOverride, type Override, parseOverride } from './overrides.ts'
 import { listReplacedByParent } from './parent-settings.ts'
-import { listEmptyPolicies, listIdleRules } from './policy-schema.ts'
+import { reviewPolicies } from './policy-warnings.ts'
 import { type Config, createSchema, createSections } from './schema.ts'
 import { findSchema, formatKeyPath, type KeyPath, unwrapSchema } from './schema-path.ts'
 import { listProblems, type Problem } from './schema-problems.ts'
@@ -53,7 +52,7 @@ export interface LoadOptions {
  * Loads the configuration: file, then `--set`, then placeholders, then checks and defaults. Relative paths, also those
  * given by `--set`, are resolved against the file's directory, without a file against `cwd`. Without `upstream.proxy` the
  * proxy variables of the environment apply, without `admin.token` its `TERRAMIRROR_ADMIN_TOKEN`.
- * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; values never appear
+ * @throws MirrorError `CONFIGURATION`, one line for each problem, with its key and its place; secrets never appear
  */
 export async function loadConfig(options: LoadOptions): Promise<Config> {
   const source = await openDocument(options)
@@ -78,22 +77,26 @@ export async function loadConfig(options: LoadOptions): Promise<Config> {
     const advice = `$NAME is not expanded; for an environment variable write ${placeholder}`
     options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${advice}`)
   }
-  const parsed = createSchema(sections).safeParse(withSingleValuesListed(filled, sections))
+  const written = withSingleValuesListed(filled, sections)
+  const parsed = createSchema(sections).safeParse(written)
   if (!parsed.success) {
     assertNoProblems(listProblems(sections, parsed.error.issues), placeOf)
     throw new MirrorError('CONFIGURATION', 'the configuration is not valid', {})
   }
-  const isServed = (host: string, section: 'origins' | 'git') =>
-    findOriginKey(Object.keys(parsed.data[section]), host) !== undefined
-  for (const { path, problem } of [
-    ...listReplacedByParent(parsed.data),
-    ...listEmptyPolicies(parsed.data.policies),
-    ...listIdleRules(parsed.data, isServed),
-    ...listOpenIdentities(parsed.data.auth),
-  ]) {
-    options.onWarning?.(`${placeOf(path)}: ${formatKeyPath(path)}: ${problem}`)
+  for (const path of listReplacedByParent(parsed.data))
+    options.onWarning?.(
+      `${placeOf(path)}: ${formatKeyPath(path)}: has no effect, because everything comes from the parent; set it there`,
+    )
+  reviewPolicies(parsed.data, written, report)
+  reviewAuth(parsed.data, report)
+  if (parsed.data.strictAccess && problems.length > 0) {
+    report(['strictAccess'], 'these warnings are errors, so no change in this file takes effect until you fix them')
+    assertNoProblems(problems, placeOf)
   }
-  return withAdminTokenOfEnvironment(withProxyOfEnvironment(parsed.data, options.env), options.env)
+  const accessWarnings = formatProblems(problems, placeOf)
+  for (const text of accessWarnings) options.onWarning?.(text)
+  const config = { ...parsed.data, accessWarnings }
+  return withAdminTokenOfEnvironment(withProxyOfEnvironment(config, options.env), options.env)
 }
 
 /** Empty means not set. @throws MirrorError `CONFIGURATION` naming the variable, not its value */
@@ -159,12 +162,16 @@ async function openDocument({ file, skipsFile, isForServer, cwd, onFile, onWarni
 function assertNoProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): void {
   const [first] = problems
   if (first === undefined) return
+  const lines = formatProblems(problems, placeOf)
+  throw new MirrorError('CONFIGURATION', lines.join('\n'), { key: formatKeyPath(first.path), problems: lines })
+}
+
+function formatProblems(problems: readonly Problem[], placeOf: (path: KeyPath) => string): string[] {
   const lines = problems.map(({ path, message, namesKey }) => {
     const key = formatKeyPath(path)
     return `${placeOf(path)}: ${namesKey || key === '' ? '' : `${key}: `}${message}`
   })
-  const distinct = [...new Set(lines)]
-  throw new MirrorError('CONFIGURATION', distinct.join('\n'), { key: formatKeyPath(first.path), problems: distinct })
+  return [...new Set(lines)]
 }
 
 /** The settings with each single value put into a list where the schema expects one: `include: hashicorp/*`. */

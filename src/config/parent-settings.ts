@@ -23,7 +23,7 @@ export function programAt({ url }: ParentConfig, { site }: Program): { url: stri
 }
 
 /** The settings that say how to connect to anything but the parent. */
-export function listReplacedByParent(config: Config): { path: KeyPath; problem: string }[] {
+export function listReplacedByParent(config: Config): KeyPath[] {
   if (config.parent === undefined) return []
   const find = (section: 'origins' | 'git' | 'programs', keys: readonly string[]): KeyPath[] =>
     Object.entries(config[section] ?? {}).flatMap(([name, settings]) =>
@@ -34,5 +34,5 @@ export function listReplacedByParent(config: Config): { path: KeyPath; problem: 
     ...find('git', ['address', 'commitsById']),
     ...find('programs', ['url', 'caFile']),
     ...Object.keys(config.hosts).map((host) => ['hosts', host]),
-  ].map((path) => ({ path, problem: 'has no effect, because everything comes from the parent; set it there' }))
+  ]
 }

@@ -11,11 +11,11 @@ import { checkGitHosts, gitHost } from './git-schema.ts'
 import { readHost, readRegistryHost, readRegistryHostPattern } from './host-key.ts'
 import { listen } from './listen-schema.ts'
 import { expiredKeys, hostCredentials, origin, signatures } from './origin-schema.ts'
-import { parent } from './parent-schema.ts'
 import { policyRules } from './policy-schema.ts'
 import { prefetch } from './prefetch-schema.ts'
 import { programs } from './programs-schema.ts'
 import { shared } from './shared-schema.ts'
+import { checkSidecar, parent } from './sidecar-schema.ts'
 import { tokenName } from './token-schema.ts'
 import { upstream } from './upstream-schema.ts'
 import { choice, DAY, entry, file, filled, flag, type Path, section, size, time, timeOrOff } from './value-kinds.ts'
@@ -30,7 +30,10 @@ const DEFAULT_ORIGIN = 'registry.terraform.io'
  * The configuration after parsing. Keys are the YAML keys; times are milliseconds, sizes are bytes, paths are absolute,
  * host names are in the one spelling of `parseHostname`. Every origin carries the verification that applies to it.
  */
-export type Config = z.output<ReturnType<typeof createSchema>>
+export type Config = z.output<ReturnType<typeof createSchema>> & {
+  /** Not a setting: what `loadConfig` warned of in the access rules, each with its place and remedy. */
+  readonly accessWarnings?: readonly string[] | undefined
+}
 
 /** What one origin is allowed and how it is reached. */
 export type OriginConfig = Config['origins'][string]
@@ -75,26 +78,7 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
     checkAuth(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     const origin = parseHostname(defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
     const mode = config.mode ?? (config.seed === undefined ? 'online' : 'sealed')
-    if (config.seed !== undefined && config.shared !== undefined) {
-      const message =
-        'cannot be combined with shared, because each new replica would bring purged items back; set "mode: sealed" instead, and run "terramirror import" once'
-      context.addIssue({ code: 'custom', path: ['seed'], message })
-    }
-    if (config.seed !== undefined && (config.parent !== undefined || mode === 'online')) {
-      const other = config.parent === undefined ? '"mode: online"' : 'parent'
-      const message = `cannot be combined with ${other}, because a mirror with a seed fetches nothing; remove one of them`
-      context.addIssue({ code: 'custom', path: ['seed'], message })
-    }
-    if (config.parent !== undefined && (config.mode === 'sealed' || config.shared !== undefined)) {
-      const other = config.shared
-        ? 'shared, because a bucket would be a second source'
-        : '"mode: sealed", which fetches nothing'
-      context.addIssue({
-        code: 'custom',
-        path: ['parent'],
-        message: `cannot be combined with ${other}; remove one of them`,
-      })
-    }
+    checkSidecar(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     return { ...config, mode, admin, stateDir, origins, defaultOrigin: origin }
   })
 }
@@ -229,7 +213,11 @@ export function createSections(directory: string) {
       .describe(
         'Named policies for the clients in `auth`, with the same settings as `policy`. A client can use an item only if both the global policy and its named policy allow it. A named policy denies by default: add `providers: {}`, `modules: {}`, `git: {}` or `programs: {}` to allow that type.',
       ),
-    strictAccess: flag().prefault(false).describe('Turns warnings about access rules into errors.'),
+    strictAccess: flag()
+      .prefault(false)
+      .describe(
+        'Recommended. [Warnings about access rules](access.md#strict-access) become errors, a credential for this mirror never counts as anonymous, and `exec` does not bypass the mirror for a public registry that a policy hides.',
+      ),
     admin: admin(path),
     verify: section({
       every: timeOrOff(HOUR, 3650 * DAY)

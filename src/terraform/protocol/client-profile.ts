@@ -22,7 +22,7 @@ export const UNFETCHABLE = /^(?:MODULE_NOT_FOUND|UPSTREAM_\w+)$/
 const host = z.string().regex(/^(?:\*\.)?[\w.:[\]-]{1,260}$/)
 const text = z.string().regex(/^[^\p{Cc}"\\]*$/u)
 
-/** What one caller may use of a mirror. It names nothing that the caller's policy hides. */
+/** What one caller may use of a mirror. It names nothing that the caller's policy hides, except public registries with `strictAccess`. */
 export const ClientProfile = z.object({
   /** The name of the identity that the caller's JWT matches. */
   identity: z.string().optional(),

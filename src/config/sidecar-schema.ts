@@ -1,0 +1,42 @@
+import { z } from 'zod'
+import { mirrorUrl } from './address-kinds.ts'
+import type { Report } from './schema-path.ts'
+import type { Path } from './value-kinds.ts'
+
+/** The mirror from which a sidecar fetches everything. */
+export function parent(path: Path) {
+  return z.strictObject({
+    url: mirrorUrl().meta({ description: "The parent's URL.", example: 'https://mirror.example.com/' }),
+    caFile: path.exactOptional().meta({
+      description: 'CA certificates to trust in addition to the public roots, for the parent.',
+      example: './parent-ca.pem',
+    }),
+    tokenFile: path.exactOptional().meta({
+      description: 'A file with a client token or a JWT for the parent. It is read again when it changes.',
+      example: './parent-token',
+    }),
+  })
+}
+
+/** Reports the settings that contradict `seed` or `parent`. */
+export function checkSidecar(
+  config: Partial<Record<'seed' | 'parent' | 'mode' | 'shared', unknown>>,
+  report: Report,
+): void {
+  const conflicts = [
+    ['seed', config.parent, 'parent, because a mirror with a seed fetches nothing; remove one of them'],
+    [
+      'seed',
+      config.mode === 'online',
+      '"mode: online", because a mirror with a seed fetches nothing; remove one of them',
+    ],
+    [
+      'seed',
+      config.shared,
+      'shared, because each new replica would bring purged items back; set "mode: sealed" instead, and run "terramirror import" once',
+    ],
+    ['parent', config.mode === 'sealed', '"mode: sealed", because a sealed mirror fetches nothing; remove one of them'],
+    ['parent', config.shared, 'shared, because the bucket would serve what the parent bans; remove one of them'],
+  ] as const
+  for (const [key, other, text] of conflicts) if (config[key] && other) report([key], `cannot be combined with ${text}`)
+}
