@@ -53,14 +53,23 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
   )
   const borrowed = credentials === undefined ? await findTerraformCredentials(url) : undefined
   const mirror = await openAs({ url, ca }, missing ? undefined : (credentials ?? borrowed), login).catch(
-    (error: unknown) => {
+    async (error: unknown) => {
       if (!isMirrorError(error) || !error.is('UPSTREAM_STATUS') || error.fields.upstreamStatus >= 500) throw error
       if (borrowed === undefined || error.fields.upstreamStatus !== 401) throw missing ?? error
       // Nothing renews the token of `terraform login`, and the mirror may do without it.
       note(`${error.message}. Trying without it.`)
-      return openAs({ url, ca }, undefined)
+      const anonymous = await openAs({ url, ca }, undefined)
+      if (!anonymous.profile.strictAccess) return anonymous
+      anonymous[Symbol.dispose]()
+      const message = `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`
+      throw new MirrorError('TOKEN_REFUSED', message, {})
     },
   )
+  if (missing && mirror.profile.hasIdentities) {
+    mirror[Symbol.dispose]()
+    const message = `${missing.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`
+    throw new MirrorError('CREDENTIALS_MISSING', message, {})
+  }
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
   if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login)
   return mirror

@@ -2,6 +2,7 @@ import { spawn } from 'node:child_process'
 import { hash } from 'node:crypto'
 import { once } from 'node:events'
 import { mkdir, rm, writeFile } from 'node:fs/promises'
+import { createServer as createHttpServer } from 'node:http'
 import { createServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -32,6 +33,7 @@ let habits: Partial<Record<'discovery' | 'device' | 'token' | 'revoke', Habit>>
 let mirror: LocalMirror
 let issuer: string
 let anonymous: string | undefined
+let strictAccess: boolean
 let scopes: string[] | undefined
 
 function issuedAgo(hours: number) {
@@ -64,6 +66,7 @@ function configure(...identities: object[]): Promise<void> {
   return mirror.reload({
     auth: { identities: identities.map((each) => ({ ...staff, ...each })), login, anonymous },
     policies: { guests: {} },
+    strictAccess,
   })
 }
 
@@ -98,6 +101,7 @@ beforeAll(async () => {
 beforeEach(() => {
   habits = {}
   anonymous = undefined
+  strictAccess = false
   scopes = undefined
   return configure({})
 })
@@ -336,6 +340,26 @@ test('a command says when the mirror ignores its token', async () => {
     expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain('as an anonymous client')
 })
 
+test('a job that cannot get its token stops at a mirror with identities, even if that admits anonymous clients', async () => {
+  anonymous = 'guests'
+  await configure({})
+  await logOut(new URL(mirror.url), () => undefined)
+  await using github = createHttpServer((_, response) => response.writeHead(403).end())
+  await once(github.listen(0, '127.0.0.1'), 'listening')
+  const url = `http://127.0.0.1:${(github.address() as AddressInfo).port}/`
+  const env = { ACTIONS_ID_TOKEN_REQUEST_URL: url, ACTIONS_ID_TOKEN_REQUEST_TOKEN: 'job' }
+  expect(await run(['client-config'], env)).toMatch(/HTTP 403.*wrong policy/s)
+})
+
+test('a login whose ID token leaves out the groups does not get a later identity with its access token', async () => {
+  await configure({ name: 'contractors', policy: 'guests' }, { claims: {} })
+  const [id_token, access_token] = await Promise.all(
+    [true, undefined].map((hasgroups) => sign({ groups: undefined, hasgroups })),
+  )
+  habits.token = () => ({ id_token, access_token })
+  await expect(signIn()).rejects.toThrow(/left out the claim "groups".*app roles/s)
+})
+
 test('a login that lacks a new scope is told so if it misses an earlier identity', async () => {
   await configure({ name: 'team', claims: { team: 'red' } }, {})
   await signIn()
@@ -367,6 +391,9 @@ test('the token of terraform login is the last resort, and its expiry locks no o
   expect(await identify(url.host, await sign())).toBe('staff')
   expect(await identify(url.hostname, await sign())).toBeUndefined()
   expect(await identify(url.host, await sign(issuedAgo(2)))).toBeUndefined()
+  strictAccess = true
+  await configure({})
+  await expect(identify(url.host, await sign(issuedAgo(2)))).rejects.toThrow('strictAccess')
   const [program = '', ...args] = PROGRAM
   expect(await text(spawn(program, [...args, 'logout', mirror.url]).stderr)).toContain(`terraform logout ${url.host}`)
 })

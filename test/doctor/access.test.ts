@@ -173,6 +173,7 @@ describe('a JWT', () => {
     [{ iss: 'https://other.test' }, /ci requires iss ".*" \(it has "https:\/\/other.test"\)/],
     [{ aud: ['x'], ref: undefined }, /aud ".*" \(it has \["x"\]\) and ref "refs\/heads\/\*\*" \(it has none\)/],
     [{ exp: 1 }, /but the JWT has expired.*\n.*this job would see/],
+    [{ ref: undefined, _claim_names: { ref: 'a' } }, /may match the identity ci, but .* left out the claim "ref"/],
     [{ nbf: 2 ** 33 }, /identity ci, but .* not valid yet/],
   ])('with %o is explained', async (claims, reason) => {
     expect((await examine({ token: key.jwt(claims) })).lines.join('\n')).toMatch(reason)

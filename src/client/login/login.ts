@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
+import { CLAIM_LEFT_OUT, LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
@@ -105,6 +105,7 @@ async function findAccepted(
   // By default, Entra ID's access tokens name another issuer. Only another identity can match them.
   const isForeign = ({ token }: Token): number => Number(readJwtClaims(token).iss !== issuer)
   let failure: Error | undefined
+  let undecided: Error | undefined
   let best: { token: Token; identity: string; rank: number } | undefined
   for (const token of tokens.toSorted((a, b) => isForeign(a) - isForeign(b))) {
     try {
@@ -113,9 +114,13 @@ async function findAccepted(
       if (best === undefined || rank < best.rank) best = { token, identity, rank }
     } catch (error) {
       if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
-      failure ??= new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
+      const rejection = new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
+      failure ??= rejection
+      if (rejection.message.includes(CLAIM_LEFT_OUT)) undecided = rejection
     }
   }
+  // The other token may lack the same claim without saying so.
+  if (undecided !== undefined) throw undecided
   if (best !== undefined) return { ...best.token, identity: best.identity }
   const remedy = scopes.includes('openid')
     ? "set the identity's audience to the client ID"

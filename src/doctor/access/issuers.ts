@@ -27,19 +27,14 @@ export async function checkIssuers(context: CheckContext): Promise<CheckedIdenti
   if (identities.length === 0) return []
   await using upstreams = config.mode === 'sealed' || isOffline ? undefined : await openUpstreams(context)
   const issuers = new Issuers({ upstreams, records: readOnlyRecords(config.stateDir), now: () => now().getTime(), log })
-  return await Promise.all(identities.map((each, index) => checkIssuer(each, index, issuers, context)))
+  return await Promise.all(identities.map((each) => checkIssuer(each, issuers, context)))
 }
 
-async function checkIssuer(
-  config: IdentityConfig,
-  index: number,
-  issuers: Issuers,
-  context: CheckContext,
-): Promise<CheckedIdentity> {
+async function checkIssuer(config: IdentityConfig, issuers: Issuers, context: CheckContext): Promise<CheckedIdentity> {
   const { name, issuer, keys: file } = config
   const about = findingsAbout(`identity ${name}`)
-  const stored =
-    file === undefined ? await issuers.findStoredKeys(config, context.config.auth?.identities ?? []) : undefined
+  const all = context.config.auth?.identities ?? []
+  const stored = file === undefined ? await issuers.findStoredKeys(config, all) : undefined
   const fallBack = (finding: Finding) => ({ config, keys: stored, finding })
   const complain = (text: string, remedy: string) =>
     fallBack(
@@ -51,7 +46,7 @@ async function checkIssuer(
   }
   if (file === undefined && context.isOffline) return fallBack(about.skipped('no issuer is contacted (--offline)'))
   try {
-    const keys = await issuers.loadKeys(config, `auth.identities[${index}]`)
+    const keys = await issuers.loadKeys(config, all)
     const { length } = keys.keys
     return { config, keys, finding: about.ok(`${file ?? issuer} has ${pluralize(length, 'key')}`) }
   } catch (error) {

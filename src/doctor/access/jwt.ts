@@ -1,10 +1,13 @@
-import { createLocalJWKSet, decodeJwt, type JWTPayload } from 'jose'
-import { attempt, isMirrorError } from '../../base/errors.ts'
+import { decodeJwt, type JWTPayload } from 'jose'
+import { attempt, type MirrorError } from '../../base/errors.ts'
+import { silentLog } from '../../base/log.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { findClaim, findUnmatched } from '../../server/access/claims.ts'
 import { Identities, type Identity } from '../../server/access/identities.ts'
-import { verifyWithKeys } from '../../server/access/issuer-keys.ts'
+import { IssuerKeys } from '../../server/access/issuer-keys.ts'
 import { MAX_HEADER_BYTES } from '../../server/listener/malformed-requests.ts'
+import { CLAIM_LEFT_OUT } from '../../terraform/protocol/login.ts'
+import type { CheckContext } from '../check-context.ts'
 import type { Finding, FindingsAbout } from '../finding.ts'
 import type { CheckedIdentity } from './issuers.ts'
 
@@ -12,6 +15,8 @@ import type { CheckedIdentity } from './issuers.ts'
 export interface TokenMatch {
   readonly finding: Finding
   readonly account?: { readonly policy?: string }
+  /** True if the mirror would not treat its holder as anonymous either. */
+  readonly isRejected?: boolean
 }
 
 /**
@@ -21,7 +26,7 @@ export interface TokenMatch {
 export async function matchJwt(
   token: string,
   identities: readonly CheckedIdentity[],
-  now: Date,
+  { config, now }: CheckContext,
   about: FindingsAbout,
 ): Promise<TokenMatch | undefined> {
   const claims = attempt(() => decodeJwt(token))
@@ -30,29 +35,39 @@ export async function matchJwt(
     const text = `the JWT has ${token.length} bytes, but request headers are limited to ${MAX_HEADER_BYTES.withJwts}`
     return { finding: about.problem(text, 'Have the issuer include fewer groups or roles.') }
   }
-  const match = identities.find(({ config }) => findMismatches(config, claims).length === 0)
-  if (match === undefined) {
+  const parts = { now: () => now().getTime(), isStrict: config.strictAccess }
+  const decision = await new Identities(identities.map(withLoadedKeys), parts).decide(token)
+  const isRejected = decision?.result === 'undecided'
+  const match = identities.find(({ config }) => config === decision?.identity)
+  if (decision === undefined || match === undefined) {
     const reasons = identities.map(
-      ({ config }) => `${config.name} requires ${findMismatches(config, claims).join(' and ')}`,
+      ({ config }) =>
+        `${config.name} requires ${findMismatches(config, claims).join(' and ') || 'another signing key or a verified email address'}`,
     )
     const text = `the JWT matches no identity: ${reasons.join('; ') || 'none is configured'}`
     return {
+      isRejected,
       finding: about.problem(text, 'Correct auth.identities, or the token that the job requests from its issuer.'),
     }
   }
   const { config: account, keys } = match
-  const text = `the claims of ${show(claims.sub)} match the identity ${account.name}`
+  const text = `the claims of ${show(claims.sub)} ${findMismatches(account, claims).length === 0 ? 'match' : 'may match'} the identity ${account.name}`
   if (keys === undefined) return { account, finding: about.skipped(`${text}; without keys, the JWT was not verified`) }
-  const verify: Identity['keys']['verify'] = (jwt, options) => verifyWithKeys(jwt, createLocalJWKSet(keys), options)
-  try {
-    await new Identities([{ config: account, keys: { verify } }], () => now.getTime()).verify(token)
-    return { account, finding: about.ok(`${text}, and the JWT is valid`) }
-  } catch (error) {
-    if (!isMirrorError(error) || !error.is('TOKEN_REFUSED', 'TOKEN_EXPIRED')) throw error
-    const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
-    const finding = about.problem(`${text}, but ${reason}`, "Get a new JWT; check the clock and the issuer's keys.")
-    return error.is('TOKEN_EXPIRED') ? { account, finding } : { finding }
-  }
+  if (decision.result === 'yes') return { account, finding: about.ok(`${text}, and the JWT is valid`) }
+  const error: MirrorError = decision.error
+  const reason = error.is('TOKEN_REFUSED') ? `the JWT was rejected: ${error.fields.reason}` : 'the JWT has expired'
+  const remedy = reason.includes(CLAIM_LEFT_OUT)
+    ? 'Have the issuer include the claim, or require another one, such as an app role.'
+    : "Get a new JWT; check the clock and the issuer's keys."
+  const finding = about.problem(`${text}, but ${reason}`, remedy)
+  return error.is('TOKEN_EXPIRED') ? { account, finding } : { isRejected, finding }
+}
+
+/** Contacts no issuer again. */
+function withLoadedKeys({ config, keys: known, finding }: CheckedIdentity): Identity {
+  const load = async () => (known && finding.verdict !== 'warning' ? known : Promise.reject(new Error(finding.text)))
+  const parts = { issuer: config.issuer, isFile: config.keys !== undefined, now: Date.now, log: silentLog() }
+  return { config, keys: new IssuerKeys({ ...parts, known, load }) }
 }
 
 function findMismatches({ issuer, audience, claims: patterns }: IdentityConfig, claims: JWTPayload): string[] {

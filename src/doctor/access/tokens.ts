@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
 import type { AuthConfig } from '../../config/auth-schema.ts'
+import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { CheckContext } from '../check-context.ts'
 import { type Finding, type FindingsAbout, findingsAbout } from '../finding.ts'
 import type { ClientToken } from './client-token.ts'
@@ -39,12 +40,15 @@ export async function judgeToken(
   if (auth === undefined) return []
   const about = findingsAbout(`token of ${token.source}`)
   const listed = matchStaticToken(token, auth, context.now(), about)
-  const jwt = listed || token.isInPath ? undefined : await matchJwt(token.value, identities, context.now(), about)
-  const unknown: TokenMatch = { finding: about.problem('it is not in auth.tokens', CREATE) }
-  const { finding, account } = listed ?? jwt ?? unknown
+  const jwt = listed || token.isInPath ? undefined : await matchJwt(token.value, identities, context, about)
+  const unknown: TokenMatch = {
+    finding: about.problem('it is not in auth.tokens', CREATE),
+    isRejected: context.config.strictAccess && token.value.startsWith(TOKEN_PREFIX),
+  }
+  const { finding, account, isRejected } = listed ?? jwt ?? unknown
   if (account !== undefined)
     return [finding, ...describeView(jwt ? 'this job' : 'its holder', account.policy, context, about)]
-  if (listed || auth.anonymous === 'refuse') return [finding]
+  if (listed || isRejected || auth.anonymous === 'refuse') return [finding]
   return [
     token.isUnderOrigin ? about.skipped(`${finding.text}; it may be the origin's own token`) : finding,
     ...describeView('as an anonymous caller, its holder', auth.anonymous, context, about),
@@ -55,12 +59,14 @@ export async function judgeToken(
 export async function isRefused(
   { value, source }: ClientToken,
   identities: () => Promise<readonly CheckedIdentity[]>,
-  { config: { auth }, now }: CheckContext,
+  context: CheckContext,
 ): Promise<boolean> {
+  const { auth } = context.config
   if (auth === undefined) return false
   const about = findingsAbout(source)
   const match =
-    matchStaticToken({ value, source }, auth, now(), about) ?? (await matchJwt(value, await identities(), now(), about))
+    matchStaticToken({ value, source }, auth, context.now(), about) ??
+    (await matchJwt(value, await identities(), context, about))
   return match === undefined || match.finding.verdict === 'problem'
 }
 

@@ -5,9 +5,8 @@ import { wrongUse } from '../../command-line/command-error.ts'
 import { OPERATOR_ROLES, operatorName, publishPattern } from '../../config/admin-schema.ts'
 import { expiry, tokenName } from '../../config/token-schema.ts'
 import { parseTime } from '../../config/units.ts'
+import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 
-/** Lets secret scanners recognize a token, and keeps it from beginning with a dash. */
-const TOKEN_PREFIX = 'tmr_'
 const RANDOM_BYTES = 32
 
 const EXAMPLES = `

@@ -1,10 +1,12 @@
 import { hash } from 'node:crypto'
 import { LRUCache } from 'lru-cache'
-import { isMirrorError, MirrorError, messageOf } from '../../base/errors.ts'
+import { MirrorError, messageOf } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { nameOf, type TokenHolder } from '../../base/token-holder.ts'
 import type { AuthConfig, IdentityConfig } from '../../config/auth-schema.ts'
+import { TOKEN_PREFIX } from '../../terraform/protocol/client-configuration.ts'
 import type { View } from '../mirror/view.ts'
+import { rulesOf } from './claims.ts'
 import type { Caller, Credentials, Gate, LoginAccount, SignedOwner } from './gate.ts'
 import type { Identities } from './identities.ts'
 import type { SignedLinks } from './signed-links.ts'
@@ -14,6 +16,7 @@ const ASK_OPERATOR = 'ask the operator of this mirror for a new one'
 
 export interface AuthGateParts {
   readonly auth: AuthConfig
+  readonly isStrict: boolean
   /** The view of a named policy, or of the global policy alone. */
   readonly viewOf: (policy: string | undefined) => View
   readonly links: SignedLinks
@@ -53,10 +56,8 @@ export class AuthGate implements Gate {
     for (const [name, token] of Object.entries(auth.tokens)) {
       this.#tokens.set(token.sha256, this.#addAccount({ ...token, name, fingerprint: token.sha256 }, token.policy))
     }
-    for (const { name, issuer, audience, claims, policy } of auth.identities) {
-      const fingerprint = JSON.stringify([issuer, audience, Object.entries(claims).sort()])
-      this.#addAccount({ name, fingerprint }, policy)
-    }
+    for (const each of auth.identities)
+      this.#addAccount({ name: each.name, fingerprint: JSON.stringify(rulesOf(each)) }, each.policy)
   }
 
   identify({ token, pathToken, link, session, requiredIdentity }: Credentials): Caller | Promise<Caller> {
@@ -65,6 +66,8 @@ export class AuthGate implements Gate {
     const { owner, holder } = (session && this.#parts.findSession(session)) || {}
     if (owner && holder) return { ...this.#callerOf(owner.identity, holder), hasSession: true }
     if (token !== undefined) return this.#byHeader(token, requiredIdentity)
+    if (session && this.#parts.isStrict && this.#parts.auth.login?.browser)
+      throw new MirrorError('TOKEN_EXPIRED', 'your session has ended; sign in again', {})
     if (this.anonymous !== undefined) return this.anonymous
     const message = 'this mirror needs a token, and none was sent; "terramirror client-config --token" shows how'
     throw new MirrorError('CREDENTIALS_MISSING', message, {})
@@ -80,7 +83,7 @@ export class AuthGate implements Gate {
 
   #byPath(token: string): Caller {
     const account = this.#tokens.get(hash('sha256', token))
-    if (account === undefined) return this.#unknown()
+    if (account === undefined) return this.#unknown(token)
     const caller = this.#admit(account)
     if (account.inPath) return caller
     const message = 'this token is not accepted in a URL; send it in a header, or ask the operator to set inPath: true'
@@ -97,28 +100,23 @@ export class AuthGate implements Gate {
       return this.#keepIdentity(verified.caller, requiredIdentity)
     if (identities !== undefined) return this.#byJwt(identities, token, digest, requiredIdentity)
     // A job that may request JWTs for its cloud sends one to every mirror, which is not worth a report.
-    return (token.startsWith('eyJ') && this.anonymous) || this.#unknown()
+    return (token.startsWith('eyJ') && this.anonymous) || this.#unknown(token)
   }
 
   async #byJwt(identities: Identities, token: string, digest: string, requiredIdentity?: string): Promise<Caller> {
-    try {
-      const verified = await identities.verify(token)
-      if (verified === undefined) return this.#unknown()
-      const caller = this.#callerOf(verified.identity, verified.holder)
-      this.#jwts.set(digest, { caller, validUntil: verified.validUntil })
+    const decision = await identities.decide(token)
+    if (decision === undefined) return this.#unknown(token, requiredIdentity)
+    if (decision.result === 'yes') {
+      const caller = this.#callerOf(decision.identity, decision.holder)
+      this.#jwts.set(digest, { caller, validUntil: decision.validUntil })
       return this.#keepIdentity(caller, requiredIdentity)
-    } catch (error) {
-      // A JWT that is not for us may be for the origin, like any other unknown token.
-      if (requiredIdentity || this.anonymous === undefined || !isMirrorError(error) || !error.is('TOKEN_REFUSED'))
-        throw error
-      // Otherwise a key that the mirror could not load yet, or a wrong clock, would silently change a job's policy.
-      if (identities.isUnverifiable(token, error.fields.reason)) throw error
-      this.#parts.log.info({ err: error }, 'a JWT matches no identity, so its client is treated as anonymous')
-      const { holder } = error.fields
-      if (holder === undefined) return this.anonymous
-      // If the job then misses something, the operator looks for its project.
-      return ignoreToken(this.anonymous, { project: nameOf(holder), ignoredToken: messageOf(error.cause) })
     }
+    if (decision.result === 'undecided' || requiredIdentity || this.anonymous === undefined) throw decision.error
+    this.#parts.log.info({ err: decision.error }, 'a JWT matches no identity, so its client is treated as anonymous')
+    const { fields, cause } = decision.error
+    if (fields.holder === undefined) return this.anonymous
+    // If the job then misses something, the operator looks for its project.
+    return ignoreToken(this.anonymous, { project: nameOf(fields.holder), ignoredToken: messageOf(cause) })
   }
 
   /** Some providers leave claims out of a renewed token. A later identity would silently apply another policy. */
@@ -126,10 +124,8 @@ export class AuthGate implements Gate {
     const earlier = this.#parts.auth.identities.slice(0, caller.identityRank)
     if (!earlier.some(({ name }) => name === required)) return caller
     const reason = `it no longer matches the identity ${required}, and would get the policy of ${caller.fields.caller}`
-    throw new MirrorError('TOKEN_REFUSED', `the JWT was rejected: ${reason}; sign in again`, {
-      ...caller.fields,
-      reason,
-    })
+    const message = `the JWT was rejected: ${reason}; sign in again`
+    throw new MirrorError('TOKEN_REFUSED', message, { ...caller.fields, reason })
   }
 
   #callerOf({ name, issuer }: IdentityConfig, holder: TokenHolder): Caller {
@@ -141,11 +137,11 @@ export class AuthGate implements Gate {
   }
 
   /** With a `host` block, clients send the token of the origin. That must not lock them out of what is open to all. */
-  #unknown(): Caller {
+  #unknown(token: string, requiredIdentity?: string): Caller {
+    const isOurs = requiredIdentity || (this.#parts.isStrict && token.startsWith(TOKEN_PREFIX))
     const { login } = this.#parts.auth
     const hint = login === undefined ? '' : '; "terraform login" works only if the provider\'s access tokens are JWTs'
-    if (this.anonymous !== undefined)
-      return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
+    if (this.anonymous && !isOurs) return ignoreToken(this.anonymous, { ignoredToken: `the token is unknown${hint}` })
     const message = 'this mirror does not know the token that was sent; check that it is the token for this mirror'
     throw new MirrorError('TOKEN_UNKNOWN', message + hint, {})
   }

@@ -9,6 +9,7 @@ import type { IdentityConfig, LoginConfig } from '../../config/auth-schema.ts'
 import { CLOCK_SKEW_SECONDS, OFFLINE_SCOPE } from '../../terraform/protocol/login.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { fetchLoginEndpoints, postToIssuer } from '../upstream/openid-issuer.ts'
+import { hasAudience, rulesOf } from './claims.ts'
 import type { BrowserLogin, LoginAccount, PendingSignIn, SignedIn } from './gate.ts'
 import type { Identities } from './identities.ts'
 
@@ -25,9 +26,7 @@ export interface BrowserLoginParts {
   readonly identity: IdentityConfig
   /** All identities of its issuer, in order. */
   readonly candidates: readonly IdentityConfig[]
-  readonly accessTokens: Identities
-  /** The same, with the client's ID in place of the identity's audience. */
-  readonly idTokens: Identities
+  readonly identities: Identities
   readonly withClient: <T>(work: (client: OriginClient) => Promise<T>) => Promise<T>
 }
 
@@ -48,11 +47,7 @@ export class OidcBrowserLogin implements BrowserLogin {
 
   constructor(parts: BrowserLoginParts) {
     this.#parts = parts
-    const rules = parts.candidates.map(({ issuer, audience, claims }) => [
-      issuer,
-      audience,
-      Object.entries(claims).sort(),
-    ])
+    const rules = parts.candidates.map(rulesOf)
     // The first match wins, so a change to an earlier identity also decides whether a person still belongs to this one.
     this.accounts = parts.candidates.map((identity, index) => ({
       name: identity.name,
@@ -79,7 +74,7 @@ export class OidcBrowserLogin implements BrowserLogin {
   }
 
   async finish({ state, nonce, verifier, redirectUri }: PendingSignIn, query: string): Promise<SignedIn> {
-    const { login, identity, accessTokens, idTokens } = this.#parts
+    const { login, identity, identities } = this.#parts
     using _redemption = await this.#redemptions.acquire()
     const { resource } = login.parameters
     const checks = { expectedState: state, expectedNonce: nonce, pkceCodeVerifier: verifier }
@@ -91,22 +86,18 @@ export class OidcBrowserLogin implements BrowserLogin {
         resource ? { resource } : {},
       )
       .catch((error: Error) => Promise.reject(explain(error, identity.issuer)))
-    const { iss, aud } = attempt(() => decodeJwt(accessToken)) ?? {}
-    const isOurs = iss === identity.issuer && [aud].flat().includes(identity.audience)
-    const results = await Promise.allSettled([
-      idTokens.verify(idToken),
-      isOurs ? accessTokens.verify(accessToken) : undefined,
-    ])
-    // A claim may be in only one of the tokens, so the first identity that either one matches counts.
-    const matches = results.flatMap((result) => (result.status === 'fulfilled' && result.value) || [])
+    const isOurs = hasAudience(attempt(() => decodeJwt(accessToken)) ?? {}, identity.audience)
+    // An ID token is issued for the client that requested it, and the grant has checked that.
+    const byId = await identities.decide(idToken, identity.audience)
+    const decisions = [byId, isOurs ? await identities.decide(accessToken) : undefined]
+    // A claim may be in only one of the tokens, so the first identity that either one reaches counts.
     for (const account of this.accounts) {
-      const match = matches.find(({ identity }) => identity.name === account.name)
-      if (match !== undefined) return { account, holder: match.holder }
+      const reached = decisions.filter((each) => each?.identity === account.identity)
+      const decision = reached.find((each) => each?.result === 'yes') ?? reached[0]
+      if (decision?.result === 'yes') return { account, holder: decision.holder }
+      if (decision !== undefined) throw explain(decision.error, identity.issuer)
     }
-    throw explain(
-      results[0].status === 'rejected' ? results[0].reason : new Error('it issued no ID token'),
-      identity.issuer,
-    )
+    throw explain(byId && 'error' in byId ? byId.error : new Error('it issued no ID token'), identity.issuer)
   }
 
   async #discover(): Promise<oidc.Configuration> {

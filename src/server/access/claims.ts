@@ -1,5 +1,56 @@
+import type { JWTPayload } from 'jose'
 import type { TokenHolder } from '../../base/token-holder.ts'
+import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
+
+/** Unless the result is yes, `mismatch` says why, for operators. `missing` names a claim that the token lacks. */
+export type Match = Readonly<{ result: 'yes' | 'no' | 'undecided'; mismatch?: string; missing?: string }>
+
+/** Compares the audience and the claims of a token with an identity of its issuer. */
+export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStrict = false): Match {
+  const { name, audience, admin } = identity
+  // Some providers call every address unverified, so only an admin role depends on it.
+  const verified = admin && trustsUnverifiedEmail(identity, claims) && { email_verified: 'true' }
+  const unmatched = findUnmatched({ ...identity.claims, ...verified }, claims)
+  const differing = unmatched.find(([claim]) => !isLeftOut(claims, claim, isStrict))
+  const certain = hasAudience(claims, audience) ? differing : ['aud', audience]
+  const [claim, pattern] = certain ?? unmatched[0] ?? []
+  if (claim === undefined) return { result: 'yes' }
+  const value = JSON.stringify(findClaim(claims, claim))?.slice(0, 120)
+  const mismatch = `${name} requires ${claim} to match "${pattern}", but the claim is ${value ?? 'missing'} for ${toName(claims.sub)}`
+  return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
+}
+
+/** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. Everyone has a subject. */
+function isLeftOut(claims: JWTPayload, name: string, isStrict: boolean): boolean {
+  const names = Object.keys(Object(claims._claim_names))
+  if (claims.hasgroups === true || claims.hasgroups === 'true') names.push('groups')
+  if (isStrict && !claims.sub) names.push('sub')
+  return names.some((each) => each === name || each === /[^/.]+/.exec(name)?.[0])
+}
+
+/** True if a token that matches no identity must not count as one for an origin. */
+export function isMeantFor(identity: IdentityConfig, claims: JWTPayload, isStrict = false): boolean {
+  const { issuer, audience } = identity
+  const plain = (url: string) => url.toLowerCase().replace(/^https?:\/\/|(?::443)?\/?$/g, '')
+  const isForUs = [claims.aud].flat().some((each) => typeof each === 'string' && plain(each) === plain(audience))
+  if (isStrict) return isForUs || claims.iss === issuer
+  const isMisspelled = claims.iss === issuer ? !hasAudience(claims, audience) : plain(`${claims.iss}`) === plain(issuer)
+  return isForUs && isMisspelled && matchClaims(identity, { ...claims, aud: audience }).result !== 'no'
+}
+
+/** What links and sessions of an identity are bound to. */
+export function rulesOf({ issuer, audience, claims }: IdentityConfig): unknown[] {
+  return [issuer, audience, Object.entries(claims).sort()]
+}
+
+export function hasAudience({ aud }: JWTPayload, audience: string): boolean {
+  return [aud].flat().includes(audience)
+}
+
+export function trustsUnverifiedEmail({ claims: required }: IdentityConfig, claims: JWTPayload): boolean {
+  return 'email' in required && !('email_verified' in required) && hasUnverifiedEmail(claims)
+}
 
 /**
  * The value of a claim, or undefined. `name` is a top-level name, a dotted path (`realm_access.roles`) or a JSON pointer
@@ -36,11 +87,7 @@ const MAX_NAME_LENGTH = 300
 /** Whom a token was issued to. */
 export function findHolder(claims: unknown): TokenHolder {
   const findText = (names: readonly string[]): string =>
-    toName(
-      names
-        .map((name) => findClaim(claims, name))
-        .find((value): value is string => typeof value === 'string' && value !== ''),
-    )
+    toName(names.map((name) => findClaim(claims, name)).find((value) => typeof value === 'string' && value !== ''))
   const user = findText(USER_CLAIMS.filter((name) => name !== 'email' || !hasUnverifiedEmail(claims)))
   const project = findText(PROJECT_CLAIMS)
   const subject = toName(findClaim(claims, 'sub'))
@@ -48,12 +95,12 @@ export function findHolder(claims: unknown): TokenHolder {
 }
 
 /** Where people enter their own address, an unverified one may be that of a colleague. */
-export function hasUnverifiedEmail(claims: unknown): boolean {
-  return String(findClaim(claims, 'email_verified')) === 'false'
+function hasUnverifiedEmail(claims: unknown): boolean {
+  return findUnmatched({ email_verified: 'false' }, claims).length === 0
 }
 
 function toName(claim: unknown): string {
-  return String(claim ?? '')
+  return (typeof claim === 'object' ? '' : String(claim ?? ''))
     .slice(0, MAX_NAME_LENGTH)
     .replaceAll(/[\p{Cc}\p{Bidi_Control}]/gu, '?')
 }

@@ -35,7 +35,8 @@ export function createClientProfile(config: Config, view: View): ClientProfile {
   const programs = (view.servesPrograms?.() ? Object.values(PROGRAMS) : [])
     .filter(({ address }) => view.filter?.allowsAddress({ kind: 'provider', address }) !== false)
     .map(({ name }) => name)
-  return { origins, git: Object.fromEntries(git), ...(programs.length > 0 && { programs }) }
+  const rules = { hasIdentities: config.auth?.identities[0] && true, strictAccess: config.strictAccess || undefined }
+  return { ...rules, origins, git: Object.fromEntries(git), ...(programs.length > 0 && { programs }) }
 }
 
 /**

@@ -104,7 +104,7 @@ export interface BrowserLogin {
   begin(redirectUri: string): Promise<{ readonly url: URL; readonly pending: PendingSignIn }>
   /**
    * Redeems the code in the `query` with which the browser returned.
-   * @throws MirrorError `SIGN_IN_FAILED`, `UPSTREAM_*`, `OVERLOADED`; as `Identities.verify`
+   * @throws MirrorError `SIGN_IN_FAILED`, `UPSTREAM_*`, `OVERLOADED`; the error of a `Decision`
    */
   finish(pending: PendingSignIn, query: string): Promise<SignedIn>
 }

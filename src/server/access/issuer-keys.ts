@@ -1,12 +1,4 @@
-import {
-  createLocalJWKSet,
-  errors,
-  type JSONWebKeySet,
-  type JWTPayload,
-  type JWTVerifyGetKey,
-  type JWTVerifyOptions,
-  jwtVerify,
-} from 'jose'
+import { createLocalJWKSet, errors, type JSONWebKeySet, type JWTVerifyGetKey, jwtVerify } from 'jose'
 import { settledWithin } from '../../base/concurrency/deadline.ts'
 import { MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
@@ -21,9 +13,17 @@ const RETRY_MS = 5_000
 /** How long a request waits for keys that it cannot do without, and for newer ones than it has. */
 const WAIT_MS = 6_000
 const GRACE_MS = 1_000
+/** Only asymmetric ones: with any other, the public key would be enough to forge a token. */
+const ALGORITHMS = ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512', 'ES256', 'ES384', 'ES512', 'EdDSA', 'Ed25519']
+/** Times are compared later, because each identity has its own leeway. */
+const CHECKS = { algorithms: ALGORITHMS, requiredClaims: ['exp'], clockTolerance: Number.MAX_SAFE_INTEGER }
+
+/** Why a source did not verify a token. It `isCertain` if its current keys do not fit, and an `outage` if it has none. */
+export type Failure = Readonly<{ reason: string; isCertain?: boolean; outage?: MirrorError }>
 
 export interface IssuerKeysParts {
   readonly issuer: string
+  readonly isFile?: boolean
   /** Keys from a file or from an earlier run. */
   readonly known: JSONWebKeySet | undefined
   /** Gets the current keys, within a time limit of its own. */
@@ -34,10 +34,11 @@ export interface IssuerKeysParts {
   readonly log: Log
 }
 
-/** The public keys of one issuer. The last ones stay in use for as long as the issuer cannot be reached. */
+/** The public keys of one source. The last ones stay in use for as long as the source cannot be reached. */
 export class IssuerKeys {
   readonly #parts: IssuerKeysParts
-  #keys: ReturnType<typeof createLocalJWKSet> | undefined
+  readonly #seen = new Set<string | undefined>()
+  #keys: JWTVerifyGetKey | undefined
   #shared: Promise<JSONWebKeySet | undefined> | undefined
   #failure: unknown
   #loading: Promise<void> | undefined
@@ -46,42 +47,44 @@ export class IssuerKeys {
 
   constructor(parts: IssuerKeysParts) {
     this.#parts = parts
-    this.#keys = parts.known && createLocalJWKSet(parts.known)
+    if (parts.known) this.#use(parts.known)
   }
 
-  /**
-   * Verifies a token and returns its claims. If no known key fits, the keys are loaded again.
-   * @throws MirrorError `ISSUER_UNAVAILABLE` if no keys are known; the errors of jose
-   */
-  async verify(token: string, options: JWTVerifyOptions): Promise<JWTPayload> {
-    const { now, findShared } = this.#parts
+  /** Undefined if this source has signed the token. If no known key fits, the keys are loaded again. */
+  async check(token: string): Promise<Failure | undefined> {
+    const { issuer, isFile, now, findShared } = this.#parts
     const hasKeys = this.#keys !== undefined
     const isDue = !isYoung(now() - this.#askedAt, hasKeys ? FRESH_MS : RETRY_MS)
     if (isDue) this.#load()
     if (isDue && !hasKeys) this.#shared = findShared?.()
     if (isDue || !hasKeys) await this.#waitForKeys(hasKeys ? GRACE_MS : WAIT_MS)
     const shared = this.#keys === undefined && (await this.#shared)
-    if (shared) this.#keys ??= createLocalJWKSet(shared)
-    try {
-      return await this.#verify(token, options)
-    } catch (error) {
-      // Some issuers replace a key and keep its id, or use no ids.
-      if (!(error instanceof errors.JWKSNoMatchingKey || error instanceof errors.JWSSignatureVerificationFailed))
-        throw error
-      if (!isYoung(now() - this.#askedForUnknownAt, UNKNOWN_KEY_MS)) {
-        this.#askedForUnknownAt = now()
-        if (!isDue) this.#load()
-      }
-      await this.#waitForKeys(WAIT_MS)
-      return await this.#verify(token, options)
+    if (shared && this.#keys === undefined) this.#use(shared)
+    if (this.#keys === undefined) {
+      const reason = `the keys of ${issuer} could not be loaded`
+      const message = `the JWT cannot be checked, because ${reason}; see the mirror's log`
+      return { reason, outage: new MirrorError('ISSUER_UNAVAILABLE', message, { issuer }, this.#failure) }
     }
+    const first = await checkSignature(token, this.#keys, isFile)
+    if (!first?.isCertain) return first
+    if (!isYoung(now() - this.#askedForUnknownAt, UNKNOWN_KEY_MS)) {
+      this.#askedForUnknownAt = now()
+      if (!isDue) this.#load()
+    }
+    await this.#waitForKeys(WAIT_MS)
+    const isDown = this.#failure !== undefined || this.#loading !== undefined
+    const failure = await checkSignature(token, this.#keys, isFile)
+    return failure && isDown ? { reason: `${failure.reason}, and newer keys could not be loaded` } : failure
   }
 
-  #verify(token: string, options: JWTVerifyOptions): Promise<JWTPayload> {
-    if (this.#keys !== undefined) return verifyWithKeys(token, this.#keys, options)
-    const { issuer } = this.#parts
-    const message = `the JWT cannot be checked, because the keys of ${issuer} could not be loaded; see the mirror's log`
-    throw new MirrorError('ISSUER_UNAVAILABLE', message, { issuer }, this.#failure)
+  /** Sources that have had a key in common belong to one signer. If they disagree, one is out of date. */
+  isUnrelatedTo(other: IssuerKeys): boolean {
+    return ![...this.#seen].some((key) => other.#seen.has(key))
+  }
+
+  #use(keySet: JSONWebKeySet): void {
+    this.#keys = createLocalJWKSet(keySet)
+    for (const { n, x } of keySet.keys) this.#seen.add(n ?? x)
   }
 
   #load(): void {
@@ -89,7 +92,8 @@ export class IssuerKeys {
     this.#askedAt = now()
     this.#loading ??= load()
       .then((keys) => {
-        this.#keys = createLocalJWKSet(keys)
+        this.#use(keys)
+        this.#failure = undefined
       })
       .catch((error: unknown) => {
         this.#failure = error
@@ -105,24 +109,21 @@ export class IssuerKeys {
   }
 }
 
-/** Verifies a token and returns its claims. If several keys fit its header, each is tried. @throws the errors of jose */
-export async function verifyWithKeys(
-  token: string,
-  keys: JWTVerifyGetKey,
-  options: JWTVerifyOptions,
-): Promise<JWTPayload> {
+async function checkSignature(token: string, keys: JWTVerifyGetKey, isFile = false): Promise<Failure | undefined> {
   try {
-    return (await jwtVerify(token, keys, options)).payload
+    return void (await jwtVerify(token, keys, CHECKS))
   } catch (error) {
-    if (!(error instanceof errors.JWKSMultipleMatchingKeys)) throw error
-    for await (const key of error) {
-      try {
-        return (await jwtVerify(token, key, options)).payload
-      } catch (failure) {
-        // Claims are checked only after the signature, so this was the right key.
-        if (failure instanceof errors.JWTClaimValidationFailed) throw failure
-      }
+    if (error instanceof errors.JOSEAlgNotAllowed) return { reason: 'its algorithm is not asymmetric' }
+    if (error instanceof errors.JWTClaimValidationFailed) return { reason: `it has no valid claim "${error.claim}"` }
+    for await (const key of error instanceof errors.JWKSMultipleMatchingKeys ? error : []) {
+      const failure = await checkSignature(token, () => key)
+      if (!failure?.isCertain) return failure
     }
-    throw new errors.JWSSignatureVerificationFailed()
+    const unknown = isFile
+      ? 'its key is not in the identity\'s "keys" file, which may be out of date'
+      : 'its key is not among those that the mirror last loaded from its issuer'
+    // Some issuers replace a key and keep its id, or use no ids.
+    const reason = error instanceof errors.JWKSNoMatchingKey ? unknown : 'its signature is not valid'
+    return { reason, isCertain: true }
   }
 }

@@ -49,36 +49,46 @@ export class Issuers {
   }
 
   /** Reads the files that the identities name, and makes no connection. @throws MirrorError `CONFIGURATION`, `STORAGE_FAILED` */
-  async open(configs: readonly IdentityConfig[]): Promise<Identities> {
+  async open(all: readonly IdentityConfig[], isStrict = false): Promise<Identities> {
     const identities: Identity[] = []
-    for (const [index, config] of configs.entries()) {
-      identities.push({ config, keys: await this.#keysOf(config, `auth.identities[${index}]`, configs) })
+    for (const config of all) {
+      const sibling = identities.find((each) => sourceOf(each.config) === sourceOf(config))
+      if (config.keys === undefined) await readConnection(config, all)
+      identities.push({ config, keys: sibling?.keys ?? (await this.#keysOf(config, all)) })
     }
-    return new Identities(identities, this.#parts.now, this.#parts.log)
+    return new Identities(identities, { ...this.#parts, isStrict })
   }
 
-  /** The current keys of an identity, from its file or its issuer. `key` is its place in the configuration. */
-  loadKeys(config: IdentityConfig, key: string): Promise<KeySet> {
-    return config.keys === undefined ? this.#fetch(config, key) : readKeyFile(config.keys, `${key}.keys`)
+  /** The current keys of an identity's source. The connection settings of any identity of that source will do. */
+  async loadKeys(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<KeySet> {
+    const { records, fleet, log } = this.#parts
+    const { issuer, keysUrl } = config
+    if (config.keys !== undefined) return await readKeyFile(config.keys, `${settingOf(config, all)}.keys`)
+    const fetchKeys = (client: OriginClient) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_MS))
+    const attempts = [...connectionsOf(config, all)].map(([, each]) => this.#withClient(each, all, fetchKeys, keysUrl))
+    const keys = await Promise.any(attempts).catch(({ errors }: AggregateError) => Promise.reject(errors.at(-1)))
+    fleet?.share(recordKey(config), keys)
+    await records.put(recordKey(config), keys).catch((error: unknown) => {
+      log.warn({ issuer, err: error }, 'could not store the keys of an issuer')
+    })
+    return keys
   }
 
   /** Undefined without `auth.login`. The issuer is contacted only when a client requests service discovery. */
   offerLogin({ login, identities }: AuthConfig): LoginOffer | undefined {
     const { now, log } = this.#parts
-    const index = identities.findIndex(({ name }) => name === login?.identity)
-    const identity = identities[index]
+    const identity = identities.find(({ name }) => name === login?.identity)
     if (login === undefined || identity === undefined) return undefined
     const fetchEndpoints = () =>
-      this.#withClient(identity, index, (client) =>
+      this.#withClient(identity, identities, (client) =>
         fetchLoginEndpoints(identity.issuer, client, AbortSignal.timeout(FETCH_MS)),
       )
     return createLoginOffer(login, identity, { fetchEndpoints, now, log })
   }
 
-  /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. @throws as `open` */
+  /** Undefined without `auth.login.browser`, and if the mirror is sealed. Makes no connection. */
   async openBrowserLogin({ login, identities }: AuthConfig, opened: Identities): Promise<BrowserLogin | undefined> {
-    const index = identities.findIndex(({ name }) => name === login?.identity)
-    const identity = identities[index]
+    const identity = identities.find(({ name }) => name === login?.identity)
     if (login?.browser === undefined || identity === undefined) return undefined
     if (this.#parts.upstreams === undefined) {
       this.#parts.log.warn(
@@ -94,12 +104,8 @@ export class Issuers {
       client,
       identity,
       candidates: identities.filter(({ issuer }) => issuer === identity.issuer),
-      accessTokens: opened,
-      // An ID token is always issued for the client that requested it.
-      idTokens: await this.open(
-        identities.map((each) => (each.audience === identity.audience ? { ...each, audience: client.id } : each)),
-      ),
-      withClient: (work) => this.#withClient(identity, index, work),
+      identities: opened,
+      withClient: (work) => this.#withClient(identity, identities, work),
     })
   }
 
@@ -115,50 +121,48 @@ export class Issuers {
 
   async #withClient<T>(
     identity: IdentityConfig,
-    index: number,
+    all: readonly IdentityConfig[],
     work: (client: OriginClient) => Promise<T>,
+    url = identity.issuer,
   ): Promise<T> {
     const { upstreams } = this.#parts
-    if (upstreams === undefined) throw new MirrorError('CONFIGURATION', 'a sealed mirror contacts no issuer', {})
-    const connection = await readConnection(identity, `auth.identities[${index}]`)
-    return await upstreams.withClient(new URL(identity.issuer).host as Hostname, connection, work)
+    if (upstreams === undefined) throw sealed(settingOf(identity, all))
+    return await upstreams.withClient(new URL(url).host as Hostname, await readConnection(identity, all), work)
   }
 
-  async #keysOf(config: IdentityConfig, key: string, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
+  async #keysOf(config: IdentityConfig, all: readonly IdentityConfig[]): Promise<IssuerKeys> {
     const { upstreams, fleet, now, log } = this.#parts
-    const { issuer, keys: file, keysUrl, caFile, tokenFile, address, allowPrivateAddresses } = config
-    const load = () => this.loadKeys(config, key)
-    if (file !== undefined) return new IssuerKeys({ issuer, known: await load(), load, now, log })
-    if (upstreams === undefined) log.warn(sealed(key).message)
-    await readConnection(config, key)
-    const id = JSON.stringify([issuer, keysUrl, caFile, tokenFile, address, allowPrivateAddresses])
+    const parts = { issuer: config.issuer, load: () => this.loadKeys(config, all), now, log }
+    if (config.keys !== undefined) return new IssuerKeys({ ...parts, isFile: true, known: await parts.load() })
+    if (upstreams === undefined) log.warn(sealed(settingOf(config, all)).message)
+    const id = [sourceOf(config), ...connectionsOf(config, all).keys()].join()
     const known = await this.findStoredKeys(config, all)
     // A sealed replica would never learn that a key was withdrawn.
     const findShared = async () => upstreams && (await fleet?.find(recordKey(config)))
-    const keys = this.#fetched.get(id) ?? new IssuerKeys({ issuer, known, load, findShared, now, log })
+    const keys = this.#fetched.get(id) ?? new IssuerKeys({ ...parts, known, findShared })
     this.#fetched.set(id, keys)
-    return keys
-  }
-
-  async #fetch(config: IdentityConfig, key: string): Promise<KeySet> {
-    const { upstreams, records, fleet, log } = this.#parts
-    const { issuer, keysUrl } = config
-    if (upstreams === undefined) throw sealed(key)
-    const keys = await upstreams.withClient(
-      new URL(keysUrl ?? issuer).host as Hostname,
-      await readConnection(config, key),
-      (client) => fetchIssuerKeys(config, client, AbortSignal.timeout(FETCH_MS)),
-    )
-    fleet?.share(recordKey(config), keys)
-    await records.put(recordKey(config), keys).catch((error: unknown) => {
-      log.warn({ issuer, err: error }, 'could not store the keys of an issuer')
-    })
     return keys
   }
 }
 
+function sourceOf({ issuer, keys, keysUrl, address }: IdentityConfig): string {
+  return JSON.stringify([issuer, keys ?? [keysUrl, address]])
+}
+
+/** One identity for each way to connect to the source of `config`. */
+function connectionsOf(config: IdentityConfig, all: readonly IdentityConfig[]): Map<string, IdentityConfig> {
+  const siblings = all.filter((each) => sourceOf(each) === sourceOf(config))
+  return new Map(siblings.map((each) => [`${each.caFile} ${each.tokenFile} ${each.allowPrivateAddresses}`, each]))
+}
+
+function settingOf(config: IdentityConfig, all: readonly IdentityConfig[]): string {
+  return `auth.identities[${all.indexOf(config)}]`
+}
+
 /** Read for each fetch: Kubernetes replaces the token of a pod every hour. */
-async function readConnection({ caFile, tokenFile, address, allowPrivateAddresses }: IdentityConfig, key: string) {
+async function readConnection(config: IdentityConfig, all: readonly IdentityConfig[]) {
+  const { caFile, tokenFile, address, allowPrivateAddresses } = config
+  const key = settingOf(config, all)
   return {
     allowHttp: false,
     allowPrivateAddresses,

@@ -4,6 +4,7 @@ import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
 import type { IdentityMatch } from '../access/gate.ts'
+import type { Decision } from '../access/identities.ts'
 
 /** A person or program that may use the admin API. */
 export interface Operator {
@@ -41,8 +42,8 @@ export type TokenRefusal =
   | { readonly refusal: 'expired'; readonly name: string; readonly expires: number }
   | { readonly refusal: 'wrong' | 'expired'; readonly name?: string; readonly error: Error }
 
-/** As `Identities.verify`. Returns undefined if there are no identities. */
-type VerifyJwt = (token: string) => Promise<IdentityMatch | undefined> | undefined
+/** As `Identities.decide`. Returns undefined if there are no identities. */
+type VerifyJwt = (token: string) => Promise<Decision | undefined> | undefined
 
 const authenticated = new WeakMap<IncomingMessage, Operator>()
 
@@ -98,6 +99,7 @@ export class Operators {
     try {
       const verified = await this.#verifyJwt(token)
       if (verified === undefined) return { refusal: 'wrong' }
+      if (verified.result !== 'yes') throw verified.error
       const { identity, holder, mismatches = [] } = verified
       const cause = mismatches.length === 0 ? undefined : new Error(mismatches.join('; '))
       const name = nameOf(holder)

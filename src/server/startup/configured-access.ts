@@ -102,7 +102,7 @@ export class ConfiguredAccess {
    * @throws MirrorError `CONFIGURATION`, `STORAGE_FULL`, `STORAGE_FAILED`
    */
   async prepare(config: Config): Promise<() => void> {
-    const { auth, policy, policies, stateDir } = config
+    const { auth, policy, policies } = config
     const views = this.#createViews(config)
     const viewOf = (name: string | undefined): View => {
       const view = views.get(name)
@@ -110,7 +110,7 @@ export class ConfiguredAccess {
       return view
     }
     const callers = auth
-      ? await this.#openAuth(auth, stateDir, viewOf)
+      ? await this.#openAuth(auth, config, viewOf)
       : { gate: { anonymous: { fields: {}, view: viewOf(undefined) } } }
     const countsAge = [policy, ...Object.values(policies)].some(
       (each) => each !== undefined && (each.minimumAge > 0 || each.minimumAgeFor.some(({ age }) => age > 0)),
@@ -192,15 +192,16 @@ export class ConfiguredAccess {
     return { id, servesPrograms, allowsOrigin: (hostname) => shown.memo(hostname) && allowsOrigin(hostname), filter }
   }
 
-  async #openAuth(auth: AuthConfig, stateDir: string, viewOf: (name: string | undefined) => View): Promise<Callers> {
+  async #openAuth(auth: AuthConfig, config: Config, viewOf: (name: string | undefined) => View): Promise<Callers> {
     const { now, log } = this.#foundation
+    const { stateDir, strictAccess: isStrict } = config
     const identities =
-      auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities)
+      auth.identities.length === 0 ? undefined : await (await this.#loadIssuers()).open(auth.identities, isStrict)
     const keys = auth.linkKey ?? this.#fleet?.linkKeys ?? ([await openLinkKey(stateDir)] as const)
     const links = new SignedLinks({ keys, validForMs: auth.linksValidFor, now: this.#commonNow })
     const browserLogin = identities && (await (await this.#loadIssuers()).openBrowserLogin(auth, identities))
     const findSession = (cookie: string) => this.sessions.find(cookie, browserLogin?.accounts ?? [])
-    const gate = new AuthGate({ auth, viewOf, links, identities, findSession, now, log })
+    const gate = new AuthGate({ auth, isStrict, viewOf, links, identities, findSession, now, log })
     // Mirrors that serve one name share the key of their links, and it survives a restart.
     return { gate, identities, browserLogin, sessionKeys: keys.map((key) => `sessions ${key}`) }
   }

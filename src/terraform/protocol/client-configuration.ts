@@ -26,6 +26,9 @@ export interface ClientConfigurationOptions {
 /** The environment variable with a client's token, for jobs and for our commands. */
 export const TOKEN_VARIABLE = 'TERRAMIRROR_TOKEN'
 
+/** Starts every token that `terramirror token` creates, so that secret scanners and the mirror recognize it. */
+export const TOKEN_PREFIX = 'tmr_'
+
 /** What people replace in a printed configuration. */
 export const TOKEN_PLACEHOLDER = 'YOUR_TOKEN'
 export const CA_PLACEHOLDER = '/path/to/ca-bundle.pem'

@@ -25,6 +25,10 @@ export const ClientProfile = z.object({
   identity: z.string().optional(),
   /** The place of that identity among all, from 0. Of two tokens, the one with the lower rank is the better one. */
   identityRank: z.number().optional(),
+  /** Set if the mirror has identities, so that a JWT may change the caller's policy. */
+  hasIdentities: z.boolean().optional(),
+  /** Set if a caller whose token was rejected must not continue without it. */
+  strictAccess: z.boolean().optional(),
   /** Set if the caller is anonymous although it sent a token, other than a JWT of another issuer. */
   ignoresToken: z.boolean().optional(),
   /** Registry hosts as `host[:port]`, and patterns such as `*.corp.example`. */

@@ -31,7 +31,13 @@ function identitiesWith(keySets: unknown[][], configs: Partial<IdentityConfig>[]
   const keys = new IssuerKeys(parts)
   const usual = { name: 'ci', issuer: ISSUER, audience: AUDIENCE, claims: {}, leeway: 60_000 }
   const all = configs.map((each) => ({ config: { ...usual, allowPrivateAddresses: false, ...each }, keys }))
-  return new Identities(all, Date.now)
+  return new Identities(all, { now: Date.now })
+}
+
+async function verify(identities: Identities, token: string) {
+  const decision = await identities.decide(token)
+  if (decision?.result !== 'yes') throw decision?.error
+  return decision
 }
 
 describe('a claim', () => {
@@ -83,10 +89,10 @@ describe('a key set', () => {
     ],
   ])('works with %s', async (_, keys) => {
     const identities = identitiesWith([keys])
-    for (const header of [{}, { kid: undefined }]) expect(await identities.verify(key.jwt({}, header))).toBeDefined()
+    for (const header of [{}, { kid: undefined }]) expect(await verify(identities, key.jwt({}, header))).toBeDefined()
     const forged = key.jwt().replace(/[^.]*$/, key.jwt().split('.')[2] ?? '')
-    await expect(identities.verify(forged)).rejects.toThrow('signature is not valid')
-    await expect(identities.verify(key.jwt({ aud: 'other' }))).rejects.toThrow('another audience')
+    await expect(verify(identities, forged)).rejects.toThrow('signature is not valid')
+    await expect(verify(identities, key.jwt({ aud: 'other' }))).rejects.toThrow('another audience')
   })
 
   test('works with a key that is only a certificate', async () => {
@@ -96,7 +102,7 @@ describe('a key set', () => {
       alg: 'ES256',
     })
     expect(
-      await identitiesWith([[{ kty: 'EC', x5c }]]).verify(await unsigned.sign(createPrivateKey(issued.key))),
+      await verify(identitiesWith([[{ kty: 'EC', x5c }]]), await unsigned.sign(createPrivateKey(issued.key))),
     ).toBeDefined()
   })
 
@@ -104,15 +110,15 @@ describe('a key set', () => {
     'never verifies with a key that has %j',
     async (more) => {
       const identities = identitiesWith([[other, { ...jwk, ...more }]])
-      await expect(identities.verify(key.jwt())).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
+      await expect(verify(identities, key.jwt())).rejects.toMatchObject({ code: 'TOKEN_REFUSED' })
     },
   )
 
   test('is loaded again if the issuer has replaced a key and kept its id', async () => {
     const before = new IssuerKey()
     const identities = identitiesWith([[other, before.publicKey.export({ format: 'jwk' })], [jwk]])
-    expect(await identities.verify(before.jwt({}, { kid: undefined }))).toBeDefined()
-    expect(await identities.verify(key.jwt())).toBeDefined()
+    expect(await verify(identities, before.jwt({}, { kid: undefined }))).toBeDefined()
+    expect(await verify(identities, key.jwt())).toBeDefined()
   })
 })
 
@@ -137,28 +143,27 @@ describe('stored keys', () => {
       { ...usual, name: 'blue', ...second },
     ]
     const stored = new Map()
-    await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, 'red')
-    await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, 'blue')
-    const restarted = await issuersWith(stored).open([red, blue])
-    expect(await restarted.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+    await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, [red, blue])
+    await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, [red, blue])
+    const restarted = await issuersWith(stored).open([blue, red])
+    expect(await issuersWith(stored).findStoredKeys(red, [red, blue])).toEqual({ keys: [other] })
+    expect(await verify(restarted, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
   })
 
-  test('that are missing for one cluster lock out no other cluster with the same issuer name', async () => {
-    const withKeys = (config: IdentityConfig, known?: KeySet) => {
-      const load = () => Promise.reject(new Error('down'))
-      return { config, keys: new IssuerKeys({ issuer: ISSUER, known, load, now: Date.now, log: silentLog() }) }
-    }
-    const red = withKeys({ ...usual, name: 'red' })
-    const withBlue = (more: object) =>
-      new Identities([red, withKeys({ ...usual, name: 'blue', ...more }, { keys: [jwk] })], Date.now)
-    const clusters = withBlue({ address: 'blue.test:443' })
-    expect(await clusters.verify(key.jwt())).toMatchObject({ identity: { name: 'blue' } })
-    const outage = { code: 'ISSUER_UNAVAILABLE' }
-    await expect(clusters.verify(new IssuerKey().jwt())).rejects.toMatchObject(outage)
-    await expect(withBlue({ keys: 'same-issuer.json' }).verify(key.jwt())).rejects.toMatchObject(outage)
-    const team = withKeys({ ...usual, name: 'team', claims: { team: 'x' }, keys: 'same-issuer.json' }, { keys: [jwk] })
-    await expect(new Identities([team, red], Date.now).verify(key.jwt())).rejects.toMatchObject(outage)
-  })
+  test.each([undefined, { keys: [other] }])(
+    'of a cluster that is down lock out another cluster only for claims that match both (%#)',
+    async (stored) => {
+      const withKeys = (config: IdentityConfig, known?: KeySet) => {
+        const load = () => Promise.reject(new Error('down'))
+        return { config, keys: new IssuerKeys({ issuer: ISSUER, known, load, now: Date.now, log: silentLog() }) }
+      }
+      const red = withKeys({ ...usual, name: 'red', claims: { sub: 'red' } }, stored)
+      const clusters = new Identities([red, withKeys({ ...usual, name: 'blue' }, { keys: [jwk] })], { now: Date.now })
+      expect(await verify(clusters, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
+      const error = { code: stored ? 'TOKEN_REFUSED' : 'ISSUER_UNAVAILABLE' }
+      expect(await clusters.decide(key.jwt({ sub: 'red' }))).toMatchObject({ result: 'undecided', error })
+    },
+  )
 
   test('of another replica count only while the issuer is down', async () => {
     let inBucket: KeySet | undefined
@@ -169,7 +174,7 @@ describe('stored keys', () => {
       },
     }
     const verifyAtNewReplica = async (published: () => object) =>
-      (await issuersWith(new Map(), published, fleet).open([{ ...usual, name: 'ci' }])).verify(key.jwt())
+      verify(await issuersWith(new Map(), published, fleet).open([{ ...usual, name: 'ci' }]), key.jwt())
     const down = () => Promise.reject(new Error('down'))
     await expect(verifyAtNewReplica(down)).rejects.toMatchObject({ code: 'ISSUER_UNAVAILABLE' })
     await verifyAtNewReplica(() => ({ keys: [jwk] }))
@@ -197,16 +202,16 @@ describe('leeway', () => {
 
   test('extends the expiry for its own identity', async () => {
     const exp = inSeconds(-1_800)
-    const verified = await identities.verify(key.jwt({ exp }))
+    const verified = await verify(identities, key.jwt({ exp }))
     expect(verified).toMatchObject({ identity: { name: 'patient' }, validUntil: (exp + 3_600) * 1_000 })
-    await expect(identities.verify(key.jwt({ exp: inSeconds(-3_601) }))).rejects.toMatchObject({
+    await expect(verify(identities, key.jwt({ exp: inSeconds(-3_601) }))).rejects.toMatchObject({
       code: 'TOKEN_EXPIRED',
     })
   })
 
   test('neither moves an expired token to a later identity nor admits a token early', async () => {
-    await expect(identities.verify(key.jwt({ ref: 'strict', exp: inSeconds(-1) }))).rejects.toThrow('has expired')
-    await expect(identities.verify(key.jwt({ nbf: inSeconds(1_800) }))).rejects.toThrow('not valid yet')
+    await expect(verify(identities, key.jwt({ ref: 'strict', exp: inSeconds(-1) }))).rejects.toThrow('has expired')
+    await expect(verify(identities, key.jwt({ nbf: inSeconds(1_800) }))).rejects.toThrow('not valid yet')
   })
 })
 

@@ -1,0 +1,245 @@
+import { writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import fc from 'fast-check'
+import { afterAll, beforeAll, expect, test } from 'vitest'
+import { type LocalMirror, startMirror } from '../../fixtures/mirror-fixture.ts'
+import type { TestOrigin } from '../../fixtures/origin/origin.ts'
+import { jsonReply } from '../../fixtures/origin/reply.ts'
+import { AUDIENCE, ISSUER, IssuerKey } from './issuer.ts'
+import { HOST, ISSUER_HOST, startTeamsOrigin } from './two-teams.ts'
+
+const HOUR = 3_600_000
+const PERSON = { sub: 'kim', groups: ['contractors'], tid: 'acme' }
+const MATCHING = [{ groups: 'contractors' }, { sub: 'kim' }, { tid: 'acme' }, { tid: 'acme', groups: '**' }]
+const NOT_MATCHING = [{ sub: 'lee' }, { groups: 'staff' }]
+const NAMESPACES = { nothing: [], red: ['red'], both: ['red', 'blue'] }
+const policies = { nothing: {}, red: { providers: { include: [`${HOST}/red/*`] } }, both: { providers: {} } }
+const [key, nextKey, clusterKey] = [new IssuerKey(), new IssuerKey(), new IssuerKey()]
+
+const identities = fc.record({
+  // `cluster` has the same issuer name, but other keys.
+  source: fc.constantFrom('discovery', 'discovery', 'discovery', 'url', 'url', 'file', 'cluster'),
+  claims: fc.constantFrom<object>(...MATCHING, ...MATCHING, ...NOT_MATCHING),
+  policy: fc.constantFrom('nothing', 'red', 'both'),
+  leeway: fc.constantFrom('60s', '24h'),
+  isAdmin: fc.boolean(),
+  omitsCa: fc.boolean(),
+})
+const setups = fc.record({
+  identities: fc.array(identities, { minLength: 2, maxLength: 4 }),
+  anonymous: fc.constantFrom('refuse', 'both', 'both'),
+  browser: fc.constantFrom('catalog', 'console'),
+})
+type Setup = (typeof setups extends fc.Arbitrary<infer T> ? T : never) & { strictAccess: boolean }
+type Door = 'download' | 'admin' | Setup['browser']
+
+/** `who` is the name of an identity, `anonymous`, or `error`. The admin listener shows only `access`. */
+interface Outcome {
+  readonly who?: string
+  readonly access: string[]
+}
+const REJECTED: Outcome = { who: 'error', access: [] }
+
+interface Fault {
+  readonly claims?: object
+  readonly key?: IssuerKey
+  /** Makes the provider issue a JWT as the access token too, with these changes. */
+  readonly accessToken?: object
+  readonly clockMs?: number
+  /** The documented exceptions: where the token may end up without `strictAccess`. */
+  readonly mayBecome?: 'anonymous' | 'a later identity'
+}
+
+const FAULTS: Record<string, Fault> = {
+  'groups left out': {
+    claims: { groups: undefined, _claim_names: { groups: 'a' } },
+    accessToken: { groups: undefined },
+  },
+  hasgroups: { claims: { groups: undefined, hasgroups: true } },
+  'no groups': { claims: { groups: undefined }, mayBecome: 'a later identity' },
+  'no tenant': { claims: { tid: undefined }, mayBecome: 'a later identity' },
+  'no subject': { claims: { sub: undefined }, mayBecome: 'a later identity' },
+  'no expiry': { claims: { exp: undefined } },
+  'audience without slash': { claims: { aud: AUDIENCE.slice(0, -1) } },
+  'another audience': { claims: { aud: 'sts.example.test' }, mayBecome: 'anonymous' },
+  'another issuer': { claims: { iss: `${ISSUER}/v1` }, mayBecome: 'anonymous' },
+  'clock behind': { clockMs: -HOUR },
+  'clock ahead': { clockMs: 2 * HOUR },
+}
+
+const opened = new AsyncDisposableStack()
+let origin: TestOrigin
+let mirror: LocalMirror
+let aheadMs = 0
+/** Each setup has its own issuer, so that the mirror starts without keys. */
+let tenant = 0
+const issuer = () => `${ISSUER}/${tenant}`
+const base = { listen: { port: 0, tls: 'off' }, upstream: { retries: 0 }, log: { format: 'json', level: 'error' } }
+
+beforeAll(async () => {
+  origin = opened.use(await startTeamsOrigin(['1.0.0']))
+  mirror = opened.use(await startMirror({ origin, config: base, now: () => Date.now() + aheadMs }))
+  await writeFile(join(mirror.folder, 'keys.json'), JSON.stringify(key.keySet))
+})
+afterAll(() => opened.disposeAsync())
+
+function serve(path: string, body: object): void {
+  origin.page(ISSUER_HOST, `/${tenant}/${path}`, jsonReply(200, body))
+}
+
+/** The source named `down` serves no keys. */
+function publish(keys: IssuerKey[], down?: string): void {
+  for (const [source, own] of Object.entries({ discovery: keys, url: keys, cluster: [clusterKey] }))
+    serve(source, source === down ? {} : { keys: own.flatMap(({ keySet }) => Object(keySet).keys) })
+}
+
+/** False if the mirror rejects the configuration. */
+async function configure({ identities: all, anonymous, strictAccess }: Setup): Promise<boolean> {
+  tenant++
+  aheadMs = 0
+  serve('.well-known/openid-configuration', {
+    issuer: issuer(),
+    jwks_uri: `${issuer()}/discovery`,
+    authorization_endpoint: `${issuer()}/authorize`,
+    token_endpoint: `${issuer()}/token`,
+    id_token_signing_alg_values_supported: ['ES256'],
+  })
+  const identities = all.map(({ source, isAdmin, omitsCa, ...rest }, index) => ({
+    ...rest,
+    name: `id${index}`,
+    issuer: issuer(),
+    audience: AUDIENCE,
+    address: origin.address,
+    caFile: omitsCa && all.findLastIndex((each) => each.source === source) > index ? undefined : 'origin-ca.pem',
+    keys: source === 'file' ? 'keys.json' : undefined,
+    keysUrl: source === 'url' || source === 'cluster' ? `${issuer()}/${source}` : undefined,
+    admin: isAdmin ? { role: 'read' } : undefined,
+  }))
+  const login = { identity: identities.at(-1)?.name, clientId: 'web', browser: {} }
+  mirror.clearLog()
+  await mirror.reload({ ...base, strictAccess, policies, auth: { anonymous, identities, login } })
+  return !mirror.logText.includes('could not reload')
+}
+
+/** What the manual promises if nothing is broken. */
+function predict({ identities, anonymous, strictAccess }: Setup, door: Door): Outcome {
+  const found = identities.find(
+    ({ source, claims }) => source !== 'cluster' && MATCHING.some((each) => each === claims),
+  )
+  if (door === 'admin' || door === 'console') return { access: found?.isAdmin ? ['admin'] : [] }
+  if (found) return { who: `id${identities.indexOf(found)}`, access: NAMESPACES[found.policy] }
+  const isVerified = identities.some(({ source }) => source !== 'cluster')
+  const isAnonymous = door === 'download' && anonymous !== 'refuse' && isVerified && !strictAccess
+  return isAnonymous ? { who: 'anonymous', access: NAMESPACES[anonymous] } : REJECTED
+}
+
+async function get(url: string, headers: Record<string, string> = {}) {
+  const response = await fetch(url, { headers, redirect: 'manual' })
+  const text = await response.text()
+  expect(response.status, text).not.toBe(500)
+  const cookie = response.headers.getSetCookie().at(-1)?.split(';')[0] ?? ''
+  return { ok: response.status < 400, text, cookie, location: response.headers.get('location') ?? '' }
+}
+
+function issue(fault: Fault, claims: object = {}): string {
+  const now = Math.floor(Date.now() / 1_000)
+  const usual = { iss: issuer(), iat: now, nbf: now, exp: now + 3_600, ...PERSON }
+  return (fault.key ?? key).jwt({ ...usual, ...claims, ...fault.claims })
+}
+
+async function signIn(url: string, fault: Fault): Promise<{ cookie: string } | undefined> {
+  const { location, cookie } = await get(`${url}sso`)
+  const { state, nonce } = Object.fromEntries(new URL(location).searchParams)
+  const access_token = fault.accessToken ? issue({ claims: fault.accessToken }) : 'opaque'
+  serve('token', { token_type: 'Bearer', access_token, id_token: issue(fault, { aud: 'web', nonce }) })
+  const session = await get(`${url}callback?code=a&state=${state}`, { cookie })
+  return session.ok ? { cookie: session.cookie } : undefined
+}
+
+async function observe(door: Door, fault: Fault): Promise<Outcome> {
+  const url = { admin: `${mirror.adminUrl}admin/api/v1/pins`, console: `${mirror.adminUrl}console/` }[door as string]
+  const isBrowser = door === 'catalog' || door === 'console'
+  const headers = isBrowser ? await signIn(url ?? mirror.url, fault) : { authorization: `Bearer ${issue(fault)}` }
+  if (url !== undefined) return { access: headers && (await get(url, headers)).ok ? ['admin'] : [] }
+  return headers ? await download(headers) : REJECTED
+}
+
+async function download(headers: Record<string, string>): Promise<Outcome> {
+  const profile = await get(`${mirror.url}v1/client`, headers)
+  if (!profile.ok) return REJECTED
+  const access: string[] = []
+  for (const namespace of NAMESPACES.both) {
+    const path = mirror.archivePath(`${namespace}/widget`, '1.0.0', 'linux_amd64')
+    if ((await get(new URL(path, mirror.url).href, headers)).ok) access.push(namespace)
+  }
+  return { who: JSON.parse(profile.text).identity ?? 'anonymous', access }
+}
+
+async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<void> {
+  const movesOn = fault.mayBecome === 'a later identity'
+  if (movesOn && !setup.strictAccess) return
+  aheadMs += fault.clockMs ?? 0
+  for (const door of ['download', 'admin', setup.browser] as const) {
+    const [usual, { who, access }] = [predict(setup, door), await observe(door, fault)]
+    if (who === 'anonymous' && fault.mayBecome === who && !setup.strictAccess) continue
+    expect(usual.access, `${name}, ${door}`).toEqual(expect.arrayContaining(access))
+    if (!movesOn || who === 'anonymous') expect([usual.who, 'error'], `${name}, ${door}`).toContain(who)
+  }
+  aheadMs -= fault.clockMs ?? 0
+}
+
+async function breakEachThing(setup: Setup): Promise<void> {
+  const { source } = setup.identities[0] ?? {}
+  publish([key], source)
+  await expectNoGain(setup, 'source down from the start', {})
+  publish([key])
+  aheadMs += 60_000
+  for (const door of ['download', 'admin', setup.browser] as const)
+    expect(await observe(door, {}), `nothing broken, ${door}`).toEqual(predict(setup, door))
+  for (const [name, fault] of Object.entries(FAULTS)) await expectNoGain(setup, name, fault)
+  await expectNoGain(setup, 'issuer with slash', { claims: { iss: `${issuer()}/` } })
+  await expectNoGain(setup, 'unpublished key', { key: nextKey })
+  publish([key, nextKey])
+  aheadMs += 60_000
+  await expectNoGain(setup, 'new key', { key: nextKey })
+  const lastKey = new IssuerKey()
+  publish([lastKey], source)
+  aheadMs += 60_000
+  await expectNoGain(setup, 'new key, source down', { key: lastKey })
+}
+
+test.for([false, true])(
+  'one fault gives the same identity or an error, never more access (strictAccess: %s)',
+  { timeout: 300_000 },
+  async (strictAccess) => {
+    const property = fc.asyncProperty(fc.noBias(setups), async (generated) => {
+      const setup = { ...generated, strictAccess }
+      fc.pre(await configure(setup))
+      await breakEachThing(setup)
+    })
+    await fc.assert(property, { numRuns: 12, endOnFailure: true })
+  },
+)
+
+test.for([
+  [false, 'anonymous'],
+  [true, 'error'],
+] as const)('with strictAccess: %s, an ended session and a deleted token give: %s', async ([strictAccess, who]) => {
+  const person = {
+    source: 'url',
+    claims: { sub: 'kim' },
+    policy: 'red',
+    leeway: '60s',
+    isAdmin: false,
+    omitsCa: false,
+  } as const
+  await configure({ identities: [person], anonymous: 'both', browser: 'catalog', strictAccess })
+  publish([key])
+  const session = { ...(await signIn(mirror.url, {})) }
+  expect((await download(session)).who).toBe('id0')
+  aheadMs = 13 * HOUR
+  expect((await download(session)).who).toBe(who)
+  expect((await download({ authorization: 'Bearer tmr_deleted' })).who).toBe(who)
+  for (const token of ['of-the-origin', key.jwt({ aud: 'the origin' })])
+    expect((await download({ authorization: `Bearer ${token}` })).who).toBe('anonymous')
+})
