@@ -137,6 +137,9 @@ export class Issuers {
     if (upstreams === undefined) log.warn(sealed(settingOf(config, all)).message)
     const id = [sourceOf(config), ...connectionsOf(config, all).keys()].join()
     const known = await this.findStoredKeys(config, all)
+    // In a sealed mirror, only a file can have newer keys, so without one the stored keys count as current.
+    if (known && !upstreams && !all.some(({ issuer, keys }) => issuer === config.issuer && keys))
+      return new IssuerKeys({ ...parts, known, load: async () => known })
     // A sealed replica would never learn that a key was withdrawn.
     const findShared = async () => upstreams && (await fleet?.find(recordKey(config)))
     const keys = this.#fetched.get(id) ?? new IssuerKeys({ ...parts, known, findShared })

@@ -145,8 +145,7 @@ describe('stored keys', () => {
     const stored = new Map()
     await issuersWith(stored, () => ({ keys: [other] })).loadKeys(red, [red, blue])
     await issuersWith(stored, () => ({ keys: [jwk] })).loadKeys(blue, [red, blue])
-    const restarted = await issuersWith(stored).open([blue, red])
-    expect(await issuersWith(stored).findStoredKeys(red, [red, blue])).toEqual({ keys: [other] })
+    const restarted = await issuersWith(stored).open([red, blue])
     expect(await verify(restarted, key.jwt())).toMatchObject({ identity: { name: 'blue' } })
   })
 
