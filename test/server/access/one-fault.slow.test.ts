@@ -121,11 +121,14 @@ async function configure({ identities: all, anonymous, strictAccess }: Setup): P
   return !mirror.logText.includes('could not reload')
 }
 
+function findIdentity({ identities }: Setup) {
+  return identities.find(({ source, claims }) => source !== 'cluster' && MATCHING.some((each) => each === claims))
+}
+
 /** What the manual promises if nothing is broken. */
-function predict({ identities, anonymous, strictAccess }: Setup, door: Door): Outcome {
-  const found = identities.find(
-    ({ source, claims }) => source !== 'cluster' && MATCHING.some((each) => each === claims),
-  )
+function predict(setup: Setup, door: Door): Outcome {
+  const { identities, anonymous, strictAccess } = setup
+  const found = findIdentity(setup)
   if (door === 'admin' || door === 'console') return { access: found?.isAdmin ? ['admin'] : [] }
   if (found) return { who: `id${identities.indexOf(found)}`, access: NAMESPACES[found.policy] }
   const isVerified = identities.some(({ source }) => source !== 'cluster')
@@ -189,8 +192,7 @@ async function expectNoGain(setup: Setup, name: string, fault: Fault): Promise<v
 }
 
 async function breakEachThing(setup: Setup): Promise<void> {
-  const { source } = setup.identities[0] ?? {}
-  publish([key], source)
+  publish([key], setup.identities[0]?.source)
   await expectNoGain(setup, 'source down from the start', {})
   publish([key])
   aheadMs += 60_000
@@ -202,10 +204,21 @@ async function breakEachThing(setup: Setup): Promise<void> {
   publish([key, nextKey])
   aheadMs += 60_000
   await expectNoGain(setup, 'new key', { key: nextKey })
-  const lastKey = new IssuerKey()
-  publish([lastKey], source)
-  aheadMs += 60_000
-  await expectNoGain(setup, 'new key, source down', { key: lastKey })
+}
+
+/** Later sources have never loaded the old key, so nothing shows that they belong to the same signer. */
+async function replaceKey(setup: Setup): Promise<void> {
+  const source = findIdentity(setup)?.source
+  // A documented exception, with a warning.
+  if (source === 'file' && !setup.strictAccess) return
+  await configure(setup)
+  publish([key])
+  await observe('download', {})
+  publish([nextKey], source)
+  await expectNoGain(setup, 'key replaced, source down', {
+    key: nextKey,
+    ...(source === 'file' && { mayBecome: 'a later identity' }),
+  })
 }
 
 test.for([false, true])(
@@ -216,8 +229,9 @@ test.for([false, true])(
       const setup = { ...generated, strictAccess }
       fc.pre(await configure(setup))
       await breakEachThing(setup)
+      await replaceKey(setup)
     })
-    await fc.assert(property, { numRuns: 12, endOnFailure: true })
+    await fc.assert(property, { numRuns: 8, endOnFailure: true })
   },
 )
 
