@@ -61,6 +61,11 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
       : []) {
       if (listener && 'host' in listener && listener.host === '0.0.0.0') listener.host = '::'
     }
+    const { host, port, tls } = config.listen
+    if (config.clientConfigDir !== undefined && (host !== '127.0.0.1' || port === 0 || tls !== 'off')) {
+      const message = 'is for clients on this machine; set "listen: { host: 127.0.0.1, tls: off }", with a fixed port'
+      context.addIssue({ code: 'custom', path: ['clientConfigDir'], message })
+    }
     const stateDir = config.stateDir ?? resolve(config.dataDir, 'state')
     const origins = Object.fromEntries(
       Object.entries(configured).map(([host, settings]) => {
@@ -134,6 +139,11 @@ export function createSections(directory: string) {
       .describe(
         'Another Terramirror, from which a [sidecar](sidecar.md) fetches everything instead of from the origins.',
       ),
+    clientConfigDir: path.exactOptional().meta({
+      description:
+        'Where a [sidecar](sidecar.md#what-the-runner-gets) writes the CLI and git configuration for its runner, at startup and on each reload. Needs `listen.tls: off` and the default `listen.host`.',
+      example: '/terramirror',
+    }),
     defaultOrigin: host(readRegistryHost).exactOptional().meta({
       description:
         'The registry to use when an address does not name one, such as `hashicorp/aws` in a command or `mirror.example.com/hashicorp/aws` in Terraform code, unless that host is an origin itself. Rarely needed. Defaults to your upstream registry if you configure exactly one, and to `registry.terraform.io` otherwise.',

@@ -3,6 +3,7 @@ import { delimiter, isAbsolute, resolve } from 'node:path'
 import { withStorageErrors } from '../../base/files/storage-error.ts'
 import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
+import { MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { tfenvRemote } from '../../terraform/protocol/installer-configuration.ts'
 import type { OpenMirror } from '../open-mirror.ts'
@@ -27,8 +28,6 @@ import { writeShims } from './shims.ts'
 import { Traffic } from './traffic.ts'
 import { hasPipedConfiguration, readSharedCliConfiguration } from './user-cli-configuration.ts'
 
-/** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
-const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
 const PATH_VARIABLES = ['TERRAMIRROR_CACHE_DIR', 'TERRAMIRROR_CONFIG_DIR', 'TERRAMIRROR_CA_FILE']
 
 export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied' | 'prepare' | 'linkMode'> {

@@ -5,6 +5,7 @@ import { listChangedKeys, takeReloadable } from '../../config/reloadable.ts'
 import type { Config } from '../../config/schema.ts'
 import type { AdminServer } from './admin-server.ts'
 import type { Mirror } from './assemble-mirror.ts'
+import { writeClientFiles } from './client-files.ts'
 
 /** Loads the configuration again, and applies it as a whole or not at all. The log tells which. Never rejects. */
 export type Reload = (load: () => Promise<Config>, cause: 'signal' | 'file' | 'completeFile') => Promise<void>
@@ -45,6 +46,7 @@ async function apply(wanted: Config, mirror: Mirror, admin: AdminServer | undefi
   const changed = listChangedKeys(config, next)
   const applyToMirror = await mirror.prepare(next)
   const applyToAdmin = next.admin === 'off' ? undefined : await admin?.prepare(next.admin)
+  await writeClientFiles(next)
   // Nothing below waits or fails, so no request sees a part of it.
   Object.assign(config, next)
   applyToMirror()

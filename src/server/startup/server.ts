@@ -8,6 +8,7 @@ import { showLiveValues } from '../metrics/live-values.ts'
 import { createOperations } from './admin-operations.ts'
 import { openAdminServer } from './admin-server.ts'
 import { assembleMirror } from './assemble-mirror.ts'
+import { writeClientFiles } from './client-files.ts'
 import { openPublicServer } from './public-server.ts'
 import { createReload, type Reload, type ReloadResult } from './reload.ts'
 import type { ServerOptions } from './server-options.ts'
@@ -47,6 +48,7 @@ export async function startServer(options: ServerOptions): Promise<RunningServer
   const operations = createOperations(mirror, () => lastReload)
   const configure = await mirror.prepare(config)
   configure()
+  await writeClientFiles(config)
   await operations.recover()
 
   const identity = opened.use(await openIdentity(options))

@@ -4,6 +4,9 @@ import { findRepositoryAddress, type RepositoryAddress } from './repository-addr
 /** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
 export const REVALIDATE_HEADER = 'terramirror-revalidate'
 
+/** The `includeIf` conditions that limit rules to where clients and Terragrunt put modules. */
+export const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
+
 /** Another beginning of the URLs of a git host. `path` is what it stands for below `https://HOST/`. */
 export interface GitAlias {
   readonly prefix: string

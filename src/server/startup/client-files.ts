@@ -1,0 +1,42 @@
+import { mkdir } from 'node:fs/promises'
+import { join } from 'node:path'
+import { MirrorError } from '../../base/errors.ts'
+import { writeAtomically } from '../../base/files/replace-file.ts'
+import { describeErrno } from '../../base/files/storage-error.ts'
+import type { Config } from '../../config/schema.ts'
+import { formatClientConfiguration } from '../../terraform/protocol/client-configuration.ts'
+import { formatGitClientConfiguration } from '../../terraform/protocol/git-client-configuration.ts'
+import { MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
+
+/** Both git files take the place of the system's. Of two rules for one prefix, git uses the first, so this comes last. */
+const SYSTEM_SETTINGS = '[include]\n\tpath = /etc/gitconfig\n'
+
+/**
+ * Writes the configuration of clients on this machine to `clientConfigDir`, if that is set.
+ * @throws MirrorError `CONFIGURATION`
+ */
+export async function writeClientFiles(config: Config): Promise<void> {
+  const { clientConfigDir: directory } = config
+  if (directory === undefined) return
+  try {
+    await mkdir(directory, { recursive: true })
+    for (const [name, text] of Object.entries(formatFiles(config)))
+      await writeAtomically(join(directory, name), text, { mode: 0o644 })
+  } catch (error) {
+    const message = `clientConfigDir: cannot write to ${directory}: ${describeErrno(error)}; use a directory that the mirror's user can write to`
+    throw new MirrorError('CONFIGURATION', message, { key: 'clientConfigDir' }, error)
+  }
+}
+
+function formatFiles({ listen, origins, git }: Config): Record<string, string> {
+  const common = { client: 'terraform', baseUrl: `http://${listen.host}:${listen.port}/` } as const
+  const rules = formatGitClientConfiguration({ ...common, target: 'gitconfig', hosts: git, hasOwnAuthority: false })
+  const inModules = MODULE_DIRECTORIES.map((condition) => `[includeIf "${condition}"]\n\tpath = git-rules\n`)
+  return {
+    'cli.tfrc': formatClientConfiguration({ ...common, door: 'host', direct: false, origins: Object.keys(origins) }),
+    // Unlike Terraform, git sends loopback requests to a proxy.
+    'git-rules': `${rules}[http "${common.baseUrl}"]\n\tproxy = ""\n`,
+    gitconfig: inModules.join('') + SYSTEM_SETTINGS,
+    'gitconfig-all': `[include]\n\tpath = git-rules\n${SYSTEM_SETTINGS}`,
+  }
+}
