@@ -30,6 +30,7 @@ const SPECIAL_VALUES: Readonly<Record<string, JsonSchema>> = {
   livenessProbe: OBJECT,
   revisionHistoryLimit: COUNT,
   terminationGracePeriodSeconds: COUNT,
+  'sidecar.kind': { enum: ['StatefulSet', 'Job'] },
   'sidecar.runner': OBJECT,
   'gateway.controller.serviceType': { enum: ['ClusterIP', 'LoadBalancer'] },
   'gateway.controller.resources': OBJECT,

@@ -9,6 +9,7 @@ import { DEPLOY, loadText } from './kubernetes.ts'
 const read = (file: string) => readFileSync(join(DEPLOY, file), 'utf8')
 const compose = parse(read('compose.yaml'))
 const fleet = parse(read('compose-fleet/compose.yaml'), { merge: true })
+const sidecar = parse(read('compose-sidecar/compose.yaml'))
 const { terramirror } = compose.services
 
 /** It says that it is of a draft of which it uses nothing, and names its parts in the way of an older one. */
@@ -17,8 +18,8 @@ const { $schema: _draft, ...schema } = composeSchema as Record<string, unknown>
 const ajv = new Ajv({ strict: false, allErrors: true, validateFormats: false })
 const validate = ajv.removeKeyword('id').compile(schema)
 
-it('compose.yaml is as the schema of compose-spec says', () => {
-  validate(compose)
+it.each([compose, sidecar])('compose.yaml is as the schema of compose-spec says (%#)', (file) => {
+  validate(file)
   expect(validate.errors ?? []).toEqual([])
 })
 
@@ -56,8 +57,10 @@ it('names the version of the program', () => {
   const { version } = JSON.parse(readFileSync(join(DEPLOY, '../package.json'), 'utf8'))
   expect(terramirror.image).toBe(`terramirror:${version}`)
   expect(fleet.services.terramirror.image).toBe(terramirror.image)
+  expect(sidecar.services.terramirror.image).toBe(terramirror.image)
+  expect(read('../docs/sidecar.md')).toContain(terramirror.image)
   expect(parse(read('helm/terramirror/Chart.yaml'))).toMatchObject({ version, appVersion: version })
-  for (const folder of ['base', 'overlays/ci-sidecar']) {
+  for (const folder of ['base', 'overlays/ci-sidecar', 'sidecar/job']) {
     const kustomization = parse(readFileSync(join(DEPLOY, 'kubernetes', folder, 'kustomization.yaml'), 'utf8'))
     expect(kustomization.images[0].newTag).toBe(version)
   }

@@ -14,6 +14,16 @@ export const fleet = {
   config: { shared: { bucket: 'your-bucket/terramirror' } },
 }
 export const sidecar = { mode: 'sidecar', sidecar: { runner: { image: 'registry.example/your-terraform-runner:1' } } }
+const job = { ...sidecar.sidecar, kind: 'Job' }
+export const parentJob = {
+  mode: 'sidecar',
+  sidecar: { ...job, parent: { caConfigMapName: 'terramirror-parent-ca' } },
+  config: { parent: { url: 'https://mirror.example.com/' } },
+}
+export const seedJob = {
+  mode: 'sidecar',
+  sidecar: { ...job, seed: { persistentVolumeClaim: { claimName: 'terramirror-seed', readOnly: true } } },
+}
 
 /** Values that have the name of a field of the pod. */
 export const POD_FIELDS = {

@@ -2,7 +2,7 @@ import { mkdtempDisposable, readFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, expect, it } from 'vitest'
-import { parse } from 'yaml'
+import { parse, stringify } from 'yaml'
 import { configOf, hasHelm, helm, podOf, renderChart, scaffoldChart } from './helm.ts'
 import {
   FULL_RELEASES,
@@ -12,6 +12,8 @@ import {
   ingress,
   POD_FIELDS,
   POD_VALUES,
+  parentJob,
+  seedJob,
   serviceMonitor,
   sidecar,
 } from './helm-values.ts'
@@ -41,6 +43,8 @@ describe.runIf(hasHelm)('the Helm chart', () => {
   it.runIf(canRender).each([
     [['base'], { serviceMonitor }],
     [['overlays/ci-sidecar'], sidecar],
+    [['sidecar/parent'], parentJob],
+    [['sidecar/seed'], seedJob],
     [['overlays/fleet'], { ...fleet, serviceMonitor }],
     [['base', 'gateway'], { gateway, serviceMonitor }],
   ])('renders the same objects as Kustomize does for %j', (folders, values) => {
@@ -49,9 +53,27 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     const rendered = renderChart(values)
     const { data } = find(rendered, 'ConfigMap')
     data['config.yaml'] = configOf(rendered)
-      .replace('mirror.example.com', 'terramirror.ci.svc:8443')
+      .replace('publicUrl: https://mirror.example.com', 'publicUrl: https://terramirror.ci.svc:8443')
       .replace(/.*behindTlsProxy.*\n/, '')
     expect(normalize(rendered)).toEqual(normalize(kustomized))
+  })
+
+  // A changed pod restarts at the next upgrade. Update the file only if that is intended.
+  it('renders the same sidecar as released charts for the same values', async () => {
+    const rendered = renderChart({ ...sidecar, image: { repository: 'terramirror', tag: 'any' } })
+    await expect(stringify(rendered)).toMatchFileSnapshot('released-sidecar.yaml')
+  })
+
+  it.each([
+    seedJob,
+    { ...parentJob, sidecar: { ...parentJob.sidecar, job: { activeDeadlineSeconds: 1_000_000 } } },
+    { ...parentJob, sidecar: { ...sidecar.sidecar, parent: { tokenSecretName: 'token' } } },
+    { ...sidecar, config: { seed: '/in/the/image' } },
+  ])('keeps a sidecar with a parent or a seed to its own pod: %j', async (values) => {
+    const resources = renderChart(values)
+    for (const resource of resources) expect(await findProblems(resource)).toEqual([])
+    expect((await loadText(configOf(resources))).listen.host).toBe('127.0.0.1')
+    expect(podOf(resources).spec.containers[0].volumeMounts).toMatchObject([{ name: 'terramirror-client' }])
   })
 
   it('passes helm lint', () => {
@@ -216,6 +238,10 @@ describe.runIf(hasHelm)('the Helm chart', () => {
     ['config.shared.bucket', { ...fleet, config: {} }],
     ['tls.secretName', { ...fleet, tls: {} }],
     ['sidecar.runner.image', { mode: 'sidecar' }],
+    ['either config.parent or the seed', { ...seedJob, config: parentJob.config }],
+    ['config.parent.url', { ...parentJob, config: {} }],
+    ['mode=sidecar', { sidecar: seedJob.sidecar }],
+    ['only its own pod', { ...seedJob, config: { listen: { host: '0.0.0.0' } } }],
     ['gateway.hostname', { gateway: { enabled: true } }],
     ['ingress.hosts', { ingress: { enabled: true } }],
     ['httpRoute.parentRefs', { httpRoute: { enabled: true } }],

@@ -55,6 +55,7 @@ const SCHEMAS: Readonly<Record<string, string>> = {
   'v1 ServiceAccount': 'kubernetes-models/v1/ServiceAccount',
   'apps/v1 Deployment': 'kubernetes-models/apps/v1/Deployment',
   'apps/v1 StatefulSet': 'kubernetes-models/apps/v1/StatefulSet',
+  'batch/v1 Job': 'kubernetes-models/batch/v1/Job',
   'autoscaling/v2 HorizontalPodAutoscaler': 'kubernetes-models/autoscaling/v2/HorizontalPodAutoscaler',
   'networking.k8s.io/v1 Ingress': 'kubernetes-models/networking.k8s.io/v1/Ingress',
   'policy/v1 PodDisruptionBudget': 'kubernetes-models/policy/v1/PodDisruptionBudget',

@@ -83,10 +83,27 @@ podDisruptionBudget:
   minAvailable: null
   maxUnavailable: null
 
+# A Job, and a sidecar with config.parent or a seed, accept connections only from their own pod, and serve modules and git
+# sources too (docs/sidecar.md).
 sidecar:
-  # The name of the StatefulSet.
+  # StatefulSet, or Job. A Job uses an emptyDir, unless you set persistence.existingClaim.
+  kind: StatefulSet
   name: terraform-runner
+  # Only for a StatefulSet.
   replicas: 1
+  # Fields of the Job's spec, merged over backoffLimit: 0 and activeDeadlineSeconds: 21600. Without a deadline, a Job
+  # whose sidecar cannot start never ends.
+  job: {}
+  # How to connect to config.parent.url. By default, the sidecar sends a token of the pod's service account.
+  parent:
+    # The audience of that token. Default: config.parent.url.
+    audience: ""
+    # A Secret with a static token under `token`, to send instead.
+    tokenSecretName: ""
+    # A ConfigMap with the parent's private CA under ca.pem.
+    caConfigMapName: ""
+  # A volume with exports, which becomes config.seed: { persistentVolumeClaim: { claimName: exports, readOnly: true } }.
+  seed: {}
   # The same as serviceAccount.name.
   serviceAccountName: ""
   # Your runner, as a Kubernetes container; `image` is required. The chart adds to its env and volumeMounts.

@@ -1,6 +1,6 @@
 import { expect, test } from 'vitest'
 import { hasHelm, podOf, renderChart } from '../../deploy/helm.ts'
-import { FULL_RELEASES, fleet, gateway, httpRoute } from '../../deploy/helm-values.ts'
+import { FULL_RELEASES, fleet, gateway, httpRoute, parentJob, seedJob } from '../../deploy/helm-values.ts'
 import type { Resource } from '../../deploy/kubernetes.ts'
 import { admin, OWN_NAMESPACE, pathOf } from './api.ts'
 
@@ -8,6 +8,8 @@ import { admin, OWN_NAMESPACE, pathOf } from './api.ts'
 export function testHelmChart(): void {
   const releases = {
     ...FULL_RELEASES,
+    parentJob,
+    seedJob,
     gateway: { gateway, commonLabels: { team: 'platform' } },
     httpRoute: { ...fleet, httpRoute },
   }

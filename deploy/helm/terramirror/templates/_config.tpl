@@ -20,9 +20,24 @@
 {{- $ownTls := (.Values.config.listen).tls -}}
 dataDir: /data
 log: { format: json }
+{{- if include "terramirror.isPrivate" . }}
+listen: { host: 127.0.0.1, tls: "off" }
+clientConfigDir: /terramirror
+{{- if .Values.sidecar.seed }}
+seed: /seed
+{{- end }}
+{{- if .Values.config.parent }}
+parent:
+  tokenFile: /etc/terramirror-parent/token
+  {{- if (.Values.sidecar.parent).caConfigMapName }}
+  caFile: /etc/terramirror-parent/ca.pem
+  {{- end }}
+{{- end }}
+{{- else }}
 listen:
   host: 0.0.0.0
   dualStack: true
+{{- end }}
 {{- if ne .Values.mode "sidecar" }}
   {{- if and $publicHost (not .Values.config.publicUrl) (eq (include "terramirror.scheme" .) "https") }}
   # Otherwise the mirror would replace its CA to cover the public name, and nothing would trust the new one.
@@ -64,7 +79,7 @@ admin:
 {{/* A checksum of the settings that need a restart. The mirror reloads the others when the kubelet updates the file. */}}
 {{- define "terramirror.restartChecksum" -}}
 {{- $config := include "terramirror.config" . | fromYaml }}
-{{- $restart := omit $config "auth" "policy" "policies" "origins" "hosts" "upstream" "verification" }}
+{{- $restart := omit $config "auth" "policy" "policies" "strictAccess" "origins" "hosts" "upstream" "verification" }}
 {{- $reloadable := dict "listen" (list "trustedProxies") "admin" (list "token" "tokens") "log" (list "level") "verify" (list "rate") "archives" (list "maxArchiveSize" "recheckAfter") }}
 {{- range $name, $keys := $reloadable }}
   {{- $section := index $config $name }}

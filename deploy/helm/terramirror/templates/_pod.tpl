@@ -7,12 +7,14 @@
 {{- end }}
 {{- include "terramirror.image" . }}
 resources: {{ toJson $resources }}
+{{- if not (include "terramirror.isPrivate" .) }}
 ports:
   - { name: {{ $scheme }}, containerPort: {{ (.Values.config.listen).port | default 8443 | int }} }
   {{- if .Values.serviceMonitor.tokenSecretName }}
   {{- $admin := ternary .Values.config.admin dict (kindIs "map" .Values.config.admin) }}
   - { name: admin, containerPort: {{ ($admin.listen).port | int | default 8444 }} }
   {{- end }}
+{{- end }}
 {{- range $name, $probe := include "terramirror.probes" . | fromYaml }}
   {{- $probe = include "terramirror.override" (list $ $name $probe) | fromJson }}
   {{- if or $probe.exec $probe.tcpSocket $probe.grpc }}{{ $_ := unset $probe "httpGet" }}{{ end }}
@@ -26,9 +28,15 @@ ports:
 {{- end }}
 
 {{- define "terramirror.probes" -}}
-startupProbe: { httpGet: { path: /readyz }, periodSeconds: 1, failureThreshold: 60 }
+{{- if include "terramirror.isPrivate" . }}
+# The kubelet cannot reach a loopback address. The port opens after the seed, which gets 30 minutes.
+startupProbe: { exec: { command: [terramirror, healthcheck] }, periodSeconds: 2, timeoutSeconds: 10, failureThreshold: 900 }
+livenessProbe: { exec: { command: [terramirror, healthcheck] }, periodSeconds: 30, timeoutSeconds: 10 }
+{{- else }}
+startupProbe: { httpGet: { path: /readyz }, periodSeconds: 1, failureThreshold: {{ if .Values.config.seed }}1800{{ else }}60{{ end }} }
 readinessProbe: { httpGet: { path: /readyz }, timeoutSeconds: 5 }
 livenessProbe: { httpGet: { path: /healthz }, timeoutSeconds: 5, failureThreshold: 6 }
+{{- end }}
 {{- end }}
 
 {{/* As JSON. */}}

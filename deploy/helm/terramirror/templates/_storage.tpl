@@ -4,7 +4,7 @@
 emptyDir: { sizeLimit: {{ toJson .Values.fleet.cacheSize }} }
 {{- else if .Values.persistence.existingClaim -}}
 persistentVolumeClaim: { claimName: {{ quote .Values.persistence.existingClaim }} }
-{{- else if eq (toString .Values.persistence.enabled) "false" -}}
+{{- else if or (include "terramirror.isJob" .) (eq (toString .Values.persistence.enabled) "false") -}}
 emptyDir: { sizeLimit: {{ include "terramirror.volumeSize" . }} }
 {{- end }}
 {{- end }}

@@ -4,7 +4,8 @@
 {{- $gateway := $values.gateway }}
 {{- $tls := ($config.listen).tls }}
 {{- $hasFiles := and (kindIs "map" $tls) (or $tls.certFile $tls.keyFile $tls.clientCaFile) }}
-{{- $isPlain := eq (include "terramirror.scheme" .) "http" }}
+{{- $isPrivate := include "terramirror.isPrivate" . }}
+{{- $isPlain := and (not $isPrivate) (eq (include "terramirror.scheme" .) "http") }}
 {{- $isPublished := or $gateway.enabled ($values.ingress).enabled ($values.httpRoute).enabled }}
 
 {{- if eq $values.mode "fleet" }}
@@ -43,6 +44,19 @@
   {{- if and $values.persistence.existingClaim (gt (int (include "terramirror.firstSet" (list $values.replicaCount $values.sidecar.replicas))) 1) }}
     {{- fail "replicas cannot share a volume: remove persistence.existingClaim, or run one replica" }}
   {{- end }}
+{{- end }}
+
+{{- if and $config.seed $config.parent }}
+  {{- fail "a mirror with a seed fetches nothing: remove either config.parent or the seed" }}
+{{- end }}
+{{- if and ($values.sidecar).seed (not $isPrivate) }}
+  {{- fail "sidecar.seed needs mode=sidecar; in other modes, use config.seed with extraVolumes and extraVolumeMounts" }}
+{{- end }}
+{{- if and (($values.sidecar).parent | default dict | values | compact) (not (and $isPrivate $config.parent)) }}
+  {{- fail "sidecar.parent needs mode=sidecar and config.parent.url" }}
+{{- end }}
+{{- if and $isPrivate (or (ne (toString $config.listen.host) "127.0.0.1") (not (has (toString $tls | lower) (list "off" "false")))) }}
+  {{- fail "this sidecar serves only its own pod, over loopback: remove host and tls from config.listen" }}
 {{- end }}
 
 {{- if and (hasKey ($config.listen | default dict) "port") (eq (int $config.listen.port) 0) }}

@@ -7,7 +7,7 @@ data:
   config.yaml: |
     {{- include "terramirror.config" . | nindent 4 }}
     ...
-  {{- if eq .Values.mode "sidecar" }}
+  {{- if and (eq .Values.mode "sidecar") (not (include "terramirror.isPrivate" .)) }}
   terraformrc: |
     provider_installation {
       network_mirror {

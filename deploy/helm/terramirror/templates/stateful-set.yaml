@@ -1,15 +1,22 @@
+{{- /* The runner with its sidecar: a StatefulSet, or a Job. */}}
 {{- if eq .Values.mode "sidecar" }}
 {{- $set := .Values.sidecar }}
+{{- $isJob := include "terramirror.isJob" . }}
+{{- $isPrivate := include "terramirror.isPrivate" . }}
+{{- $parentSources := include "terramirror.parentSources" . }}
 {{- $selector := dict "app.kubernetes.io/name" $set.name }}
 {{- $volume := include "terramirror.unclaimedVolume" . }}
 {{- /* The runner keeps its own user, so what a container can set goes on the mirror's container. */}}
 {{- $podContext := include "terramirror.podSecurityContext" . | fromJson }}
 {{- $user := pick $podContext "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" }}
-apiVersion: apps/v1
-kind: StatefulSet
+apiVersion: {{ if $isJob }}batch{{ else }}apps{{ end }}/v1
+kind: {{ $set.kind | default "StatefulSet" }}
 metadata:
   {{- include "terramirror.plainMetadata" (list . $set.name .Release.Namespace) | nindent 2 }}
 spec:
+  {{- if $isJob }}
+  {{- include "terramirror.merge" (list (dict "backoffLimit" 0 "activeDeadlineSeconds" 21600) $set.job) | fromJson | toYaml | trimSuffix "{}" | nindent 2 }}
+  {{- else }}
   serviceName: {{ $set.name }}
   replicas: {{ include "terramirror.firstSet" (list .Values.replicaCount $set.replicas) }}
   {{- if not (kindIs "invalid" .Values.revisionHistoryLimit) }}
@@ -17,11 +24,15 @@ spec:
   {{- end }}
   selector:
     matchLabels: {{ toJson $selector }}
+  {{- end }}
   template:
     metadata:
       {{- include "terramirror.podMetadata" (list . $selector) | nindent 6 }}
     spec:
       {{- include "terramirror.podSettings" . | nindent 6 }}
+      {{- if $isJob }}
+      restartPolicy: Never
+      {{- end }}
       securityContext: {{ omit $podContext "runAsUser" "runAsGroup" "runAsNonRoot" "seccompProfile" | toJson }}
       initContainers:
         {{- include "terramirror.items" (list .Values.extraInitContainers) | indent 8 }}
@@ -35,20 +46,38 @@ spec:
             - { name: terramirror-data, mountPath: /data{{ with .Values.persistence.subPath }}, subPath: {{ quote . }}{{ end }} }
             - { name: terramirror-config, mountPath: /etc/terramirror, readOnly: true }
             - { name: terramirror-tmp, mountPath: /tmp }
+            {{- if $isPrivate }}
+            - { name: terramirror-client, mountPath: /terramirror }
+            {{- end }}
+            {{- if $parentSources }}
+            - { name: terramirror-parent, mountPath: /etc/terramirror-parent, readOnly: true }
+            {{- end }}
+            {{- if $set.seed }}
+            - { name: terramirror-seed, mountPath: /seed, readOnly: true }
+            {{- end }}
             {{- include "terramirror.items" (list .Values.volumeMounts .Values.extraVolumeMounts) | indent 12 }}
       containers:
         - {{ omit $set.runner "env" "volumeMounts" | toYaml | indent 10 | trim }}
           env:
+            {{- if $isPrivate }}
+            - { name: TF_CLI_CONFIG_FILE, value: /terramirror/cli.tfrc }
+            - { name: GIT_CONFIG_SYSTEM, value: /terramirror/gitconfig }
+            {{- else }}
             - { name: TF_CLI_CONFIG_FILE, value: /etc/terraform/terraformrc }
             - { name: SSL_CERT_FILE, value: /etc/terraform/ca-bundle.pem }
+            {{- end }}
             {{- include "terramirror.items" (list $set.runner.env) | indent 12 }}
           volumeMounts:
+            {{- if $isPrivate }}
+            - { name: terramirror-client, mountPath: /terramirror, readOnly: true }
+            {{- else }}
             - { name: terramirror-config, mountPath: /etc/terraform/terraformrc, subPath: terraformrc, readOnly: true }
             # Mount only this file, because the mirror's private keys are in the same directory.
             - name: terramirror-data
               mountPath: /etc/terraform/ca-bundle.pem
               subPath: {{ with .Values.persistence.subPath }}{{ . }}/{{ end }}state/tls/ca-bundle.pem
               readOnly: true
+            {{- end }}
             {{- include "terramirror.items" (list $set.runner.volumeMounts) | indent 12 }}
         {{- include "terramirror.items" (list .Values.extraContainers) | indent 8 }}
       volumes:
@@ -60,6 +89,18 @@ spec:
           configMap: { name: {{ include "terramirror.configMapName" . }} }
         - name: terramirror-tmp
           emptyDir: { medium: Memory, sizeLimit: 32Mi }
+        {{- if $isPrivate }}
+        - name: terramirror-client
+          emptyDir: {}
+        {{- end }}
+        {{- with $parentSources }}
+        - name: terramirror-parent
+          projected:
+            sources: {{- trim . | nindent 14 }}
+        {{- end }}
+        {{- with $set.seed }}
+        - {{ merge (dict "name" "terramirror-seed") . | toJson }}
+        {{- end }}
         {{- include "terramirror.items" (list .Values.volumes .Values.extraVolumes) | indent 8 }}
   {{- if not $volume }}
   volumeClaimTemplates:

@@ -1,0 +1,12 @@
+# A Job whose sidecar fetches everything from a central mirror (Kubernetes 1.29 or newer). See docs/sidecar.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+namespace: ci
+resources:
+  - ../job
+patches:
+  - path: volume.yaml
+configMapGenerator:
+  - name: terramirror-sidecar
+    files:
+      - config.yaml

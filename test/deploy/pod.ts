@@ -1,0 +1,124 @@
+import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { findPrograms } from '../clients.ts'
+import { hasPrograms, prefers, runsAsRoot } from '../prerequisites.ts'
+import { BASE_ENV, MAIN, quote } from '../programs.ts'
+
+/*
+ * Stands in for a container runtime. A pod and its neighbor are two network namespaces, linked only to each other.
+ * The neighbor is the pod's router, its name server, and the way to the parent.
+ */
+export const POD = '10.58.0.2'
+export const NEIGHBOR = '10.58.0.1'
+export const PARENT_HOST = 'mirror.example.com'
+export const IMAGE_USER = 65532
+
+const LONE_NETWORK = new URL('../fixtures/lone-network.ts', import.meta.url)
+
+const NETWORK = `
+ip link set lo up
+ip link add name eth0 type veth peer name eth0 netns "$NEIGHBOR_PID"
+nsenter -n -t "$NEIGHBOR_PID" sh -ec 'ip address add ${NEIGHBOR}/24 dev eth0; ip link set eth0 up'
+ip address add ${POD}/24 dev eth0
+ip link set eth0 up
+ip route add default via ${NEIGHBOR}
+[ ! -e /proc/net/if_inet6 ] || ip -6 route add default dev eth0
+nft -f - <<END
+table inet pod {
+  counter parent {}
+  counter other {}
+  chain output {
+    type filter hook output priority 0
+    oifname lo accept
+    meta skuid ${IMAGE_USER} ip daddr ${NEIGHBOR} tcp dport 443 counter name parent accept
+    meta skuid ${IMAGE_USER} counter name other
+    meta skuid != 0 reject
+  }
+}
+END`
+
+/** What the Dockerfile provides, on top of this machine's programs. */
+const IMAGE_FILES = {
+  'opt/bin/terramirror': '#!/bin/sh\nexec node /app/dist/terramirror.js "$@"\n',
+  'etc/passwd': `terramirror:x:${IMAGE_USER}:0::/data:/usr/sbin/nologin\n`,
+  'etc/hosts': `127.0.0.1 localhost\n${NEIGHBOR} ${PARENT_HOST}\n`,
+  'etc/resolv.conf': `nameserver ${NEIGHBOR}\n`,
+  'etc/gitconfig': '[user]\nname = From the image\n',
+}
+
+export interface Container {
+  /** `UID:GID` */
+  readonly user: string
+  readonly env: Readonly<Record<string, string>>
+  readonly mounts: readonly { source: string; target: string; readOnly?: boolean }[]
+  readonly cwd: string
+}
+
+export function podsPermitted(): boolean {
+  const probe = () => spawnSync('unshare', ['-nm', 'sh', '-ec', 'ip link add type veth; nft add table inet pod'])
+  return runsAsRoot() && hasPrograms('ip', 'nft', 'nsenter') && prefers('network namespaces', probe().status === 0)
+}
+
+/** `parentSocket` leads to the parent. Disposing of `opened` stops every process. */
+export async function openPod(root: string, parentSocket: string, opened: AsyncDisposableStack) {
+  const start = (command: string, ...args: string[]) => {
+    const child = spawn(command, args, { env: BASE_ENV })
+    let output = ''
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', (chunk) => (output += chunk))
+    const ended = once(child, 'close').then(([code]) => ({ code, output }))
+    opened.defer(async () => void (child.kill('SIGKILL') && (await ended)))
+    return { child, ended }
+  }
+  const openNetwork = async (...command: string[]) => {
+    const { child } = start('unshare', '-n', ...command)
+    await once(child.stdout, 'data')
+    return String(child.pid)
+  }
+  const relay = `import { forward } from ${JSON.stringify(LONE_NETWORK)}
+    await forward({ host: '0.0.0.0', port: 443 }, { path: process.argv[1] })
+    console.log()`
+  const neighbor = await openNetwork(process.execPath, '--input-type=module', '-e', relay, parentSocket)
+  const pod = await openNetwork('sh', '-c', 'echo; exec cat')
+  const administer = (script: string) =>
+    execFileSync('nsenter', ['-n', '-t', pod, 'sh', '-ec', script], { env: { ...BASE_ENV, NEIGHBOR_PID: neighbor } })
+  administer(NETWORK)
+  writeFiles(root, IMAGE_FILES, 0o755)
+  return {
+    /** Runs a script in a container, whose root is read-only. */
+    run: (container: Container, script: string) =>
+      start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', enter(root, container, script)),
+    runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
+    /** How many packets the sidecar has tried to send out of the pod. */
+    packets: (to: 'parent' | 'other') =>
+      Number(/packets (\d+)/.exec(String(administer(`nft list counter inet pod ${to}`)))?.[1]),
+  }
+}
+
+export function writeFiles(directory: string, files: Readonly<Record<string, string | Buffer>>, mode = 0o644): void {
+  for (const [name, content] of Object.entries(files)) {
+    mkdirSync(dirname(join(directory, name)), { recursive: true })
+    writeFileSync(join(directory, name), content, { mode })
+  }
+}
+
+/** Every mount ends with the process, because it is in a private namespace. */
+function enter(root: string, { user, env, mounts, cwd }: Container, script: string): string {
+  const programs = { node: process.execPath, terraform: findPrograms('terraform')[0], tofu: findPrograms('tofu')[0] }
+  const variables = Object.entries({ PATH: '/opt/bin:/usr/bin:/bin', ...env }).map((pair) => quote(pair.join('=')))
+  const bind = (source: string, target: string, mode: string) => `mount --bind -o ${mode} ${quote(source)} .${target}`
+  return [
+    `cd ${quote(root)}`,
+    `mkdir -p app dev proc tmp ${mounts.map(({ target }) => `.${target}`).join(' ')}`,
+    'for each in /usr /bin /lib*; do mkdir -p .$each; mount --bind -o ro $each .$each; done',
+    'for each in null urandom; do : >> dev/$each; mount --bind /dev/$each dev/$each; done',
+    'mount --rbind /proc proc',
+    bind(dirname(dirname(MAIN)), '/app', 'ro'),
+    ...Object.entries(programs).map(
+      ([name, path = '']) => `: >> opt/bin/${name}; ${bind(path, `/opt/bin/${name}`, 'ro')}`,
+    ),
+    ...mounts.map(({ source, target, readOnly }) => bind(source, target, readOnly ? 'ro' : 'rw')),
+    `exec chroot --userspec=${user} --groups= . env -i -C ${cwd} ${variables.join(' ')} sh -ec ${quote(script)}`,
+  ].join('\n')
+}

@@ -1,0 +1,236 @@
+import { chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { exportJWK, generateKeyPair, SignJWT } from 'jose'
+import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { parse, stringify } from 'yaml'
+import { blocksOf } from '../docs/guide.ts'
+import { GitStage, itemOf, operate } from '../fixtures/git-stage.ts'
+import { forward } from '../fixtures/lone-network.ts'
+import { startMirror, type TestMirror } from '../fixtures/mirror-fixture.ts'
+import { HOST } from '../fixtures/mirror-workspace.ts'
+import { moduleCalls } from '../fixtures/module-client.ts'
+import { CURRENT_PLATFORM } from '../fixtures/terraform-cli.ts'
+import { hasPrograms } from '../prerequisites.ts'
+import { requires } from '../server/e2e/transfers/air-gap.ts'
+import { configOf, hasHelm, podOf, renderChart } from './helm.ts'
+import { DEPLOY, type Resource } from './kubernetes.ts'
+import { type Container, IMAGE_USER, NEIGHBOR, openPod, PARENT_HOST, POD, podsPermitted, writeFiles } from './pod.ts'
+
+const [values, access, seedValues, sidecarLines, actionsValues] = blocksOf('sidecar.md', 'yaml').map((text) =>
+  parse(text),
+)
+const ORIGINS = { origins: [HOST], git: { [HOST]: { include: ['git/acme/*'] } } }
+const REPOSITORY = `https://${HOST}/git/acme/leaf.git`
+const ROOT_MODULE = {
+  'versions.tf': requires('widget'),
+  'main.tf': moduleCalls({
+    registry: { source: `${HOST}/acme/net/aws`, version: '1.0.0' },
+    https: { source: `git::${REPOSITORY}?ref=v1.0.0` },
+    ssh: { source: `git@${HOST}:git/acme/leaf.git` },
+  }),
+}
+
+/** What the manifests say. */
+interface Deployment {
+  readonly sidecar: Omit<Container, 'cwd'>
+  readonly runner: Pick<Container, 'env' | 'mounts'>
+  readonly probe: readonly string[]
+}
+
+let stage: GitStage
+let parent: TestMirror
+let parentSocket: string
+let exported: string
+const clusterKey = await generateKeyPair('ES256')
+const read = (file: string) => readFileSync(join(DEPLOY, file), 'utf8')
+
+/** As an `emptyDir`, it belongs to root and is open to everyone. */
+function createVolume(files: Record<string, string> = {}): string {
+  const directory = stage.newPath()
+  mkdirSync(directory)
+  chmodSync(directory, 0o777)
+  writeFiles(directory, files)
+  return directory
+}
+
+/** The copy keeps the mode that `export` gave the file. */
+function addExport(directory: string): string {
+  mkdirSync(directory, { recursive: true })
+  copyFileSync(exported, join(directory, 'mirror.tar'))
+  return directory
+}
+
+function issueToken(aud: string, account: string): Promise<string> {
+  const claims = { iss: access.auth.identities[0].issuer, sub: `system:serviceaccount:ci:${account}`, aud }
+  return new SignJWT(claims)
+    .setProtectedHeader({ alg: 'ES256' })
+    .setIssuedAt()
+    .setExpirationTime('1h')
+    .sign(clusterKey.privateKey)
+}
+
+async function fromPod(spec: Resource, config: string): Promise<Deployment> {
+  const volumes: Record<string, string> = {}
+  for (const { name, configMap, projected, persistentVolumeClaim } of spec.volumes) {
+    const files: Record<string, string> = configMap ? { 'config.yaml': config } : {}
+    for (const { serviceAccountToken: token, configMap: ca } of projected?.sources ?? []) {
+      if (token) files[token.path] = await issueToken(token.audience, spec.serviceAccountName)
+      else files[ca.items[0].path] = parent.caPem
+    }
+    volumes[name] = persistentVolumeClaim ? addExport(stage.newPath()) : createVolume(files)
+  }
+  const describeContainer = ({ env = [], volumeMounts }: Resource) => ({
+    env: Object.fromEntries(env.map(({ name, value }: Resource) => [name, value])),
+    mounts: volumeMounts.map(({ name, mountPath, readOnly }: Resource) => ({
+      source: volumes[name],
+      target: mountPath,
+      readOnly,
+    })),
+  })
+  const [sidecar] = spec.initContainers
+  const { runAsUser, runAsGroup } = sidecar.securityContext
+  return {
+    sidecar: { ...describeContainer(sidecar), user: `${runAsUser}:${runAsGroup}` },
+    runner: describeContainer(spec.containers[0]),
+    probe: sidecar.startupProbe.exec.command,
+  }
+}
+
+/** Kustomize renders the same objects; see `helm.test.ts`. */
+function fromChart(source: string): Promise<Deployment> {
+  const resources = renderChart(
+    source === 'parent'
+      ? { ...values, config: { ...values.config, ...ORIGINS } }
+      : { ...values, sidecar: { ...values.sidecar, parent: {}, ...seedValues.sidecar }, config: ORIGINS },
+  )
+  return fromPod(podOf(resources).spec, configOf(resources))
+}
+
+function fromRunnerLines(source: string): Promise<Deployment> {
+  const config = read(`kubernetes/sidecar/${source}/config.yaml`) + stringify(ORIGINS)
+  return fromPod({ ...actionsValues.template.spec, ...sidecarLines }, config)
+}
+
+async function fromCompose(source: string): Promise<Deployment> {
+  const { terramirror, runner } = parse(
+    read('compose-sidecar/compose.yaml').replace(/\$\{SIDECAR.*\}/, source),
+  ).services
+  expect(runner.network_mode).toBe('service:terramirror')
+  const directory = createVolume({
+    'config.yaml': read(`compose-sidecar/${source}/config.yaml`) + stringify(ORIGINS),
+    'ca.pem': parent.caPem,
+    token: await issueToken(values.config.parent.url, values.serviceAccount.name),
+  })
+  addExport(join(directory, 'exports'))
+  const volumes: Record<string, string> = { [`./${source}`]: directory }
+  const describeService = ({ environment = {}, volumes: mounts, tmpfs = [] }: Resource) => ({
+    env: environment,
+    mounts: [...mounts, ...tmpfs.map((path: string) => `tmpfs:${path}`)].map((mount) => {
+      const [name, target, mode] = mount.split(':')
+      volumes[name] ??= createVolume()
+      return { source: volumes[name], target, readOnly: mode === 'ro' }
+    }),
+  })
+  return {
+    sidecar: { ...describeService(terramirror), user: `${IMAGE_USER}:0` },
+    runner: describeService(runner),
+    probe: terramirror.healthcheck.test.slice(1),
+  }
+}
+
+/** Resolves when the runner would start. */
+async function deploy({ sidecar, runner, probe }: Deployment, opened: AsyncDisposableStack) {
+  const pod = await openPod(stage.newPath(), parentSocket, opened)
+  const inSidecar = (script: string) => pod.run({ ...sidecar, cwd: '/etc/terramirror' }, script)
+  const server = inSidecar('exec terramirror serve')
+  while ((await inSidecar(probe.join(' ')).ended).code !== 0) {
+    if (server.child.exitCode !== null) throw new Error((await server.ended).output)
+  }
+  const inRunner = async (script: string) => {
+    const mounts = [...runner.mounts, { source: createVolume(ROOT_MODULE), target: '/tmp' }]
+    const env = { ...runner.env, HOME: '/tmp', CHECKPOINT_DISABLE: '1' }
+    const { code, output } = await pod.run({ user: '1001:1001', env, mounts, cwd: '/tmp' }, script).ended
+    expect(code, output).toBe(0)
+    return output
+  }
+  return { ...pod, server, inSidecar, inRunner }
+}
+
+test('the guide gives GitLab Runner the same variables and mounts as Actions Runner Controller', () => {
+  const [, patch = ''] = blocksOf('sidecar.md', 'toml').join().split("'''")
+  const [{ env, volumeMounts }] = actionsValues.template.spec.containers
+  expect(parse(patch)).toEqual({ containers: [{ name: 'build', env, volumeMounts }] })
+})
+
+describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && podsPermitted())('a sidecar', () => {
+  const shared = new AsyncDisposableStack()
+  afterAll(() => shared.disposeAsync())
+  beforeAll(async () => {
+    stage = shared.use(await GitStage.open())
+    await stage.publish('leaf')
+    await stage.publish('net', { 'main.tf': '# net' })
+    stage.origin.publishModule({
+      module: 'acme/net/aws',
+      version: '1.0.0',
+      location: `${itemOf('net')}.git?ref=v1.0.0`,
+    })
+    await stage.origin.publish({ provider: 'acme/widget', version: '1.0.0' })
+    const folder = stage.newPath()
+    writeFiles(folder, { 'cluster-keys.json': JSON.stringify({ keys: [await exportJWK(clusterKey.publicKey)] }) })
+    const listen = { port: 0, tls: { auto: true, names: [PARENT_HOST] } }
+    parent = shared.use(await startMirror({ ...stage.options({ ...access, listen }), folder }))
+    parentSocket = stage.newPath()
+    const relay = await forward({ path: parentSocket }, { host: '127.0.0.1', port: Number(new URL(parent.url).port) })
+    shared.defer(() => void relay.close())
+    exported = stage.newPath()
+    expect(await operate(parent, 'warm', createVolume(ROOT_MODULE), '--platform', CURRENT_PLATFORM)).toMatchObject({
+      code: 0,
+    })
+    expect(await operate(parent, 'export', exported)).toMatchObject({ code: 0 })
+  })
+
+  test.each([
+    ['the chart', 'parent', fromChart],
+    ['the chart', 'seed', fromChart],
+    ['Compose', 'parent', fromCompose],
+    ['Compose', 'seed', fromCompose],
+    ['the lines for CI runners', 'parent', fromRunnerLines],
+  ])(
+    'from %s, with a %s, serves a plain init to its own pod only, and connects to nothing else',
+    async (_, source, render) => {
+      await using opened = new AsyncDisposableStack()
+      const deployment = await render(source)
+      const pod = await deploy(deployment, opened)
+      for (const client of ['terraform', 'tofu']) {
+        const output = await pod.inRunner(`${client} init; cat .terraform/modules/*/main.tf`)
+        expect(output).toContain(`Installed ${HOST}/acme/widget v1.0.0`)
+        expect(output).toContain('# one# net# one')
+      }
+      const { sidecar, runner } = deployment
+      const common = sidecar.mounts.filter((mount) => runner.mounts.some((each) => each.source === mount.source))
+      expect(common).toMatchObject([{ target: '/terramirror' }])
+      for (const port of [8443, 8444])
+        expect((await pod.runInNeighbor('curl', '-v', `http://${POD}:${port}/`)).output).toContain('Connection refused')
+      pod.server.child.kill()
+      expect(await pod.server.ended).toMatchObject({ code: 0 })
+      expect([pod.packets('parent') > 0, pod.packets('other')]).toEqual([source === 'parent', 0])
+
+      // The observer would have seen a connection or a DNS query.
+      for (const attempt of [`curl http://${NEIGHBOR}/`, `getent hosts ${HOST}`]) {
+        const before = pod.packets('other')
+        await pod.inSidecar(attempt).ended
+        expect(pod.packets('other')).toBeGreaterThan(before)
+      }
+    },
+  )
+
+  test("leaves the runner's checkout alone, and gets modules despite its proxy and git rules", async () => {
+    await using opened = new AsyncDisposableStack()
+    const { inRunner } = await deploy(await fromChart('seed'), opened)
+    const checkout = `git init -q -b main own; cd own; git ls-remote --get-url ${REPOSITORY}; git config user.name`
+    expect(await inRunner(checkout)).toBe(`${REPOSITORY}\nFrom the image\n`)
+    await inRunner(`git config --global url.https://token@${HOST}/.insteadOf https://${HOST}/
+      http_proxy=http://${NEIGHBOR}:3128 terraform init
+      TF_DATA_DIR=elsewhere GIT_CONFIG_SYSTEM=/terramirror/gitconfig-all terraform init`)
+  })
+})
