@@ -125,6 +125,7 @@ describe.runIf(hasHelm)('the configuration that the Helm chart writes', () => {
 
     it.each([
       [{}, reloadable, false],
+      [{}, { strictAccess: true }, false],
       [git('a/*'), git('b/*'), false],
       [{}, git('a/*'), true],
       [{}, { origins: ['a.example'] }, true],

@@ -86,7 +86,7 @@ export async function openPod(root: string, parentSocket: string, opened: AsyncD
   administer(NETWORK)
   writeFiles(root, IMAGE_FILES, 0o755)
   return {
-    /** Runs a script in a container, whose root is read-only. */
+    /** Runs a script in a container, which can write only to its volumes. */
     run: (container: Container, script: string) =>
       start('nsenter', '-n', '-t', pod, 'unshare', '-m', 'sh', '-ec', enter(root, container, script)),
     runInNeighbor: (...command: string[]) => start('nsenter', '-n', '-t', neighbor, ...command).ended,
@@ -110,11 +110,12 @@ function enter(root: string, { user, env, mounts, cwd }: Container, script: stri
   const bind = (source: string, target: string, mode: string) => `mount --bind -o ${mode} ${quote(source)} .${target}`
   return [
     `cd ${quote(root)}`,
-    `mkdir -p app dev proc tmp ${mounts.map(({ target }) => `.${target}`).join(' ')}`,
+    `mkdir -p app node_modules dev proc tmp ${mounts.map(({ target }) => `.${target}`).join(' ')}`,
     'for each in /usr /bin /lib*; do mkdir -p .$each; mount --bind -o ro $each .$each; done',
     'for each in null urandom; do : >> dev/$each; mount --bind /dev/$each dev/$each; done',
     'mount --rbind /proc proc',
     bind(dirname(dirname(MAIN)), '/app', 'ro'),
+    bind(join(import.meta.dirname, '../../node_modules'), '/node_modules', 'ro'),
     ...Object.entries(programs).map(
       ([name, path = '']) => `: >> opt/bin/${name}; ${bind(path, `/opt/bin/${name}`, 'ro')}`,
     ),

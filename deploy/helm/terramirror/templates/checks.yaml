@@ -46,6 +46,9 @@
   {{- end }}
 {{- end }}
 
+{{- if and $config.shared (or $config.seed $config.parent) }}
+  {{- fail "a fleet cannot have a parent or a seed: remove config.shared, and use mode=sidecar or mode=standalone" }}
+{{- end }}
 {{- if and $config.seed $config.parent }}
   {{- fail "a mirror with a seed fetches nothing: remove either config.parent or the seed" }}
 {{- end }}
