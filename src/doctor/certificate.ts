@@ -24,8 +24,9 @@ export async function checkCertificate(context: CheckContext): Promise<readonly 
   return findings.length > 0 ? findings : [about.ok('clients accept its chain, key, names, validity and strength')]
 }
 
-function judgePlain({ baseUrl }: CheckContext, about: FindingsAbout): Finding {
+function judgePlain({ baseUrl, config }: CheckContext, about: FindingsAbout): Finding {
   if (baseUrl !== undefined) return about.ok(`listen.tls is off: the proxy at ${baseUrl.href} must terminate TLS`)
+  if (config.clientConfigDir !== undefined) return about.ok('none is needed, because clients connect over loopback')
   return about.warning(
     'listen.tls is off, and clients reject a network mirror over plain http',
     'Put a TLS proxy in front of the mirror and give its address (publicUrl or --base-url), or set listen.tls to auto.',

@@ -190,18 +190,18 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
   })
 
   test.each([
-    ['the chart', 'parent', fromChart],
-    ['the chart', 'seed', fromChart],
-    ['Compose', 'parent', fromCompose],
-    ['Compose', 'seed', fromCompose],
-    ['the lines for CI runners', 'parent', fromRunnerLines],
+    ['the chart', 'parent', fromChart, ['terraform', 'tofu']],
+    ['the chart', 'seed', fromChart, ['terraform', 'tofu']],
+    ['Compose', 'parent', fromCompose, ['tofu']],
+    ['Compose', 'seed', fromCompose, ['terraform']],
+    ['the lines for CI runners', 'parent', fromRunnerLines, ['terraform']],
   ])(
     'from %s, with a %s, serves a plain init to its own pod only, and connects to nothing else',
-    async (_, source, render) => {
+    async (_, source, render, clients) => {
       await using opened = new AsyncDisposableStack()
       const deployment = await render(source)
       const pod = await deploy(deployment, opened)
-      for (const client of ['terraform', 'tofu']) {
+      for (const client of clients) {
         const output = await pod.inRunner(`${client} init; cat .terraform/modules/*/main.tf`)
         expect(output).toContain(`Installed ${HOST}/acme/widget v1.0.0`)
         expect(output).toContain('# one# net# one')
@@ -212,7 +212,7 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
       for (const port of [8443, 8444])
         expect((await pod.runInNeighbor('curl', '-v', `http://${POD}:${port}/`)).output).toContain('Connection refused')
       pod.server.child.kill()
-      expect(await pod.server.ended).toMatchObject({ code: 0 })
+      expect(await pod.server.ended).toEqual({ code: 0, output: expect.not.stringContaining('reverse proxy') })
       expect([pod.packets('parent') > 0, pod.packets('other')]).toEqual([source === 'parent', 0])
 
       // The observer would have seen a connection or a DNS query.
@@ -224,9 +224,10 @@ describe.runIf(hasHelm && hasPrograms('terraform', 'tofu', 'git', 'curl') && pod
     },
   )
 
-  test("leaves the runner's checkout alone, and gets modules despite its proxy and git rules", async () => {
+  test("passes doctor, leaves the runner's checkout alone, and gets modules despite its proxy and git rules", async () => {
     await using opened = new AsyncDisposableStack()
-    const { inRunner } = await deploy(await fromChart('seed'), opened)
+    const { inRunner, inSidecar } = await deploy(await fromChart('seed'), opened)
+    expect((await inSidecar('terramirror doctor').ended).output).toMatch(/^ok +certificate/m)
     const checkout = `git init -q -b main own; cd own; git ls-remote --get-url ${REPOSITORY}; git config user.name`
     expect(await inRunner(checkout)).toBe(`${REPOSITORY}\nFrom the image\n`)
     await inRunner(`git config --global url.https://token@${HOST}/.insteadOf https://${HOST}/

@@ -38,6 +38,10 @@ export function startNotice(config: Config, server: StartedServer, file?: string
     '',
     ...authLines(config),
   ]
+  if (config.clientConfigDir !== undefined) {
+    lines.push(`The CLI and git configuration for clients is in ${config.clientConfigDir}.`)
+    return [...lines, ...operatorLines(config, server), ''].join('\n')
+  }
   if (config.listen.tls === 'off' && config.publicUrl === undefined) {
     lines.push(
       'TLS is off: put a reverse proxy that terminates TLS in front of this port, and set publicUrl to its address.',
