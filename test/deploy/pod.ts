@@ -32,6 +32,7 @@ table inet pod {
   chain output {
     type filter hook output priority 0
     oifname lo accept
+    tcp sport { 8443, 8444 } accept
     meta skuid ${IMAGE_USER} ip daddr ${NEIGHBOR} tcp dport 443 counter name parent accept
     meta skuid ${IMAGE_USER} counter name other
     meta skuid != 0 reject

@@ -1,3 +1,4 @@
+import { once } from 'node:events'
 import { chmodSync, copyFileSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { exportJWK, generateKeyPair, SignJWT } from 'jose'
@@ -143,6 +144,7 @@ async function deploy({ sidecar, runner, probe }: Deployment, opened: AsyncDispo
   const pod = await openPod(stage.newPath(), parentSocket, opened)
   const inSidecar = (script: string) => pod.run({ ...sidecar, cwd: '/etc/terramirror' }, script)
   const server = inSidecar('exec terramirror serve')
+  await Promise.race([once(server.child.stdout, 'data'), server.ended])
   while ((await inSidecar(probe.join(' ')).ended).code !== 0) {
     if (server.child.exitCode !== null) throw new Error((await server.ended).output)
   }
