@@ -40,6 +40,7 @@ dataDir: ./data # archives, checksums, signatures and records; safe to copy
   #url: https://mirror.example.com/ # the parent's URL
   #caFile: ./parent-ca.pem # trusted in addition to the public roots
   #tokenFile: ./parent-token # a client token or a JWT; read again when it changes
+#clientConfigDir: /terramirror # where a sidecar writes its runner's CLI and git configuration; needs listen.tls: off
 # The origin for names without a host in commands, and for source addresses that begin with this
 # mirror's own host: rarely needed, see docs/configuration.md. Default: the origin if there is exactly one,
 # otherwise registry.terraform.io.

@@ -18,11 +18,18 @@ export function parent(path: Path) {
   })
 }
 
-/** Reports the settings that contradict `seed` or `parent`. */
-export function checkSidecar(
-  config: Partial<Record<'seed' | 'parent' | 'mode' | 'shared', unknown>>,
-  report: Report,
-): void {
+interface SidecarSettings extends Partial<Record<'seed' | 'parent' | 'clientConfigDir' | 'mode' | 'shared', unknown>> {
+  readonly listen: { readonly host: string; readonly port: number; readonly tls: unknown }
+}
+
+/** Reports the settings that contradict `seed`, `parent` or `clientConfigDir`. */
+export function checkSidecar(config: SidecarSettings, report: Report): void {
+  const { host, port, tls } = config.listen
+  if (config.clientConfigDir && (host !== '127.0.0.1' || port === 0 || tls !== 'off'))
+    report(
+      ['clientConfigDir'],
+      'is for clients on this machine; set "listen: { host: 127.0.0.1, tls: off }", with a fixed port',
+    )
   const conflicts = [
     ['seed', config.parent, 'parent, because a mirror with a seed fetches nothing; remove one of them'],
     [

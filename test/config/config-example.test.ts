@@ -32,8 +32,10 @@ test('the example loads with every setting switched on, without warnings, and na
   const seen = new Set<string>()
   // A sidecar's settings exclude many others.
   const variants = [0, 1, 2].flatMap((choice) => {
-    const { seed, parent, ...others } = parseDocument(switchOn(text, choice)).toJS()
-    return [others, { seed }, { parent }].map((settings) => JSON.stringify(settings))
+    const { seed, parent, clientConfigDir, ...others } = parseDocument(switchOn(text, choice)).toJS()
+    return [others, { seed }, { parent, clientConfigDir, listen: { tls: 'off' } }].map((settings) =>
+      JSON.stringify(settings),
+    )
   })
   for (const variant of variants) {
     await writeFile(join(folder, 'all.yaml'), variant)

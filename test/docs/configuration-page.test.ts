@@ -81,6 +81,7 @@ function completed(config: unknown): unknown {
     return { hosts: { [host]: { sshKeyFile: './id_ed25519', knownHostsFile: './known_hosts', ...settings } } }
   }
   const { policy, parent } = config as { policy?: object; parent?: object }
+  if ('clientConfigDir' in Object(config)) return { ...Object(config), listen: { tls: 'off' } }
   if (parent !== undefined) return { parent: { url: 'https://mirror.example.com/', ...parent } }
   if (policy !== undefined) return { ...EXAMPLE_HOSTS, policy }
   const { shared } = config as { shared?: object }
