@@ -1,3 +1,4 @@
+import type { MirrorError } from '../../base/errors.ts'
 import type { JsonObject } from '../../base/json.ts'
 import type { TokenHolder } from '../../base/token-holder.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
@@ -108,3 +109,12 @@ export interface BrowserLogin {
    */
   finish(pending: PendingSignIn, query: string): Promise<SignedIn>
 }
+
+/**
+ * Only after a `no` may a request continue as anonymous. `identity` is the one at which the search ended. The message of
+ * an error never says what the configuration expects; its cause does, for operators.
+ */
+export type Decision =
+  | (IdentityMatch & { readonly result: 'yes'; readonly validUntil: number })
+  | { readonly result: 'no'; readonly identity?: undefined; readonly error: MirrorError<'TOKEN_REFUSED'> }
+  | { readonly result: 'undecided'; readonly identity?: IdentityConfig | undefined; readonly error: MirrorError }

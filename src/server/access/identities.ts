@@ -5,7 +5,7 @@ import { redactUrl } from '../../base/redaction.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { CLAIM_LEFT_OUT, CLOCK_SKEW_SECONDS } from '../../terraform/protocol/login.ts'
 import { findHolder, hasAudience, isMeantFor, type Match, matchClaims, trustsUnverifiedEmail } from './claims.ts'
-import type { IdentityMatch } from './gate.ts'
+import type { Decision } from './gate.ts'
 import type { Failure, IssuerKeys } from './issuer-keys.ts'
 
 /** A long-lived token is verified again after this time, because its issuer may have withdrawn the key. */
@@ -25,15 +25,6 @@ export interface Identity {
 
 /** An identity of a token's issuer. `failure` is set if its source did not verify the token. */
 type Candidate = Identity & Match & { failure?: Failure }
-
-/**
- * Only after a `no` may a request continue as anonymous. `identity` is the one at which the search ended. The message of
- * an error never says what the configuration expects; its cause does, for operators.
- */
-export type Decision =
-  | (IdentityMatch & { readonly result: 'yes'; readonly validUntil: number })
-  | { readonly result: 'no'; readonly identity?: undefined; readonly error: MirrorError<'TOKEN_REFUSED'> }
-  | { readonly result: 'undecided'; readonly identity?: IdentityConfig | undefined; readonly error: MirrorError }
 
 /** Decides about the JWTs of jobs, pods and people. */
 export class Identities {

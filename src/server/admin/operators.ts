@@ -3,8 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { nameOf } from '../../base/token-holder.ts'
 import type { AddressPattern } from '../../terraform/protocol/address-pattern.ts'
-import type { IdentityMatch } from '../access/gate.ts'
-import type { Decision } from '../access/identities.ts'
+import type { Decision, IdentityMatch } from '../access/gate.ts'
 
 /** A person or program that may use the admin API. */
 export interface Operator {
