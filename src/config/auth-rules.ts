@@ -15,6 +15,16 @@ const LITERAL_OWNER = /^[^*/]+(?:\/|$)/
 export const GITHUB = 'https://token.actions.githubusercontent.com'
 const GOOGLE = 'https://accounts.google.com'
 
+/** Claims that every token of these issuers has. GitLab is missing, because its tokens for people and for jobs differ. */
+const ALWAYS_ISSUED: Readonly<Record<string, readonly string[]>> = {
+  [GITHUB]: ['repository', 'repository_id', 'repository_owner', 'repository_owner_id', 'actor', 'actor_id', 'ref'],
+}
+
+/** With `strictAccess`, a token that lacks such a claim is rejected, so it cannot move on to a later identity. */
+export function isMandatoryClaim(issuer: string, name: string): boolean {
+  return ['iss', 'aud', 'sub', ...(ALWAYS_ISSUED[issuer] ?? [])].includes(name)
+}
+
 /** Issuers that give anybody a token for any audience, each with the claims that can tie a token to one owner. */
 const PUBLIC_ISSUERS: Readonly<Record<string, Readonly<Record<string, RegExp>>>> = {
   [GITHUB]: {
@@ -151,7 +161,7 @@ function normalizeIssuer(issuer: string): string {
 export function checkOwner({ issuer, claims }: IdentityConfig, report: (message: string) => void): void {
   const owners = PUBLIC_ISSUERS[normalizeIssuer(issuer)]
   if (owners === undefined || Object.entries(owners).some(([claim, form]) => form.test(claims[claim] ?? ''))) return
-  const names = Object.keys(owners).join(', ')
+  const names = Object.keys(owners).join(', ') + ('hd' in owners ? '; for example, add `hd: example.com`' : '')
   report(
     `anyone can get a token from this issuer; require your organization, without wildcards, in one of these claims: ${names}`,
   )

@@ -1,15 +1,15 @@
 import { matchesGlob } from '../terraform/protocol/glob.ts'
-import { checkOwner, coversIdentity, GITHUB } from './auth-rules.ts'
+import { checkOwner, coversIdentity, GITHUB, isMandatoryClaim } from './auth-rules.ts'
 import type { AuthConfig, IdentityConfig } from './auth-schema.ts'
 import { allowsNoType, coversPatterns, coversPolicy } from './policy-comparison.ts'
 import type { PolicyRules } from './policy-schema.ts'
 import type { Config } from './schema.ts'
 import type { Report } from './schema-path.ts'
 
-/** OIDC requires these in every token, and `strictAccess` does not let a token without them move on. */
-const MANDATORY_CLAIMS = ['iss', 'aud', 'sub']
 /** Any other claim may be a list, which can match two different values. */
 const SINGLE_VALUED = /^(?:sub|email|ref|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
+
+const ONE_HOLDER = /^(?:sub|email|upn|oid|(?:actor|repository|project)(?:_id|_path)?)$/
 
 type PolicyOf = (caller: { readonly policy?: string | undefined }) => PolicyRules | undefined
 
@@ -22,6 +22,8 @@ export function reviewAuth({ auth, policies }: Config, report: Report): void {
     const reportClaims = (message: string) => report(['auth', 'identities', index, 'claims'], message)
     checkOwner(identity, reportClaims)
     reviewGitHubSubject(identity, reportClaims)
+    const unreached = findUnreachedBlock(identity, auth.identities, policyOf)
+    if (unreached !== undefined) report(['auth', 'identities', index], unreached)
     const stricter = auth.identities
       .slice(0, index)
       .filter((other) => mayShareTokens(other, identity))
@@ -34,6 +36,27 @@ export function reviewAuth({ auth, policies }: Config, report: Report): void {
       `if the "keys" file of ${withFile.name} is out of date, its tokens match ${identity.name}, which can allow more; use \`keys: ${JSON.stringify(withFile.keys)}\` for both, or give each its own audience`,
     )
   }
+}
+
+/** Why an identity that blocks one person or repository may not have that effect. */
+function findUnreachedBlock(
+  block: IdentityConfig,
+  all: readonly IdentityConfig[],
+  policyOf: PolicyOf,
+): string | undefined {
+  const isBlock = (identity: IdentityConfig): boolean => {
+    const rules = policyOf(identity)
+    return rules !== undefined && allowsNoType(rules) && identity.admin === undefined
+  }
+  const namesOne = Object.entries(block.claims).some(([name, value]) => ONE_HOLDER.test(name) && !value.includes('*'))
+  const others = all.filter((each) => !isBlock(each))
+  if (!isBlock(block) || !namesOne || others.length === 0) return undefined
+  // An earlier identity for the same holder is a deliberate exception.
+  const isBefore = (other: IdentityConfig) => all.indexOf(other) < all.indexOf(block) && !coversIdentity(block, other)
+  const first = others.find((other) => isBefore(other) && mayShareTokens(other, block))
+  if (first) return `${block.name} does not block a token that matches ${first.name} first; move it above ${first.name}`
+  if (others.some(({ issuer, audience }) => issuer === block.issuer && audience === block.audience)) return undefined
+  return `${block.name} blocks no token that another identity accepts; copy "issuer" and "audience" from the identity that it should override`
 }
 
 /** A pattern for one repository is left alone, because that repository has only one form of `sub`. */
@@ -67,7 +90,7 @@ function reviewMissingPolicies({ tokens, identities }: AuthConfig, policyOf: Pol
     const other = wider ?? limited
     report(
       ['auth', ...path],
-      `${name} has no policy although ${other.name} has one, so it can use the items of every team; add \`policy: ${other.policy}\` or another policy, which can be \`{ providers: {}, modules: {}, git: {}, programs: {} }\` to allow everything`,
+      `${name} has no policy although ${other.name} has one, so it can use the items of every team; add \`policy: ${wider?.policy ?? 'NAME'}\`. To allow everything, define "all: { providers: {}, modules: {}, git: {}, programs: {} }" under "policies", and use that name`,
     )
   }
 }
@@ -78,7 +101,9 @@ function reviewMissingClaims(
   report: (message: string) => void,
 ): void {
   const listUnchecked = ({ claims }: IdentityConfig) =>
-    Object.keys(claims).filter((name) => !MANDATORY_CLAIMS.includes(name) && !Object.hasOwn(identity.claims, name))
+    Object.keys(claims).filter(
+      (name) => !isMandatoryClaim(identity.issuer, name) && !Object.hasOwn(identity.claims, name),
+    )
   const claims = [...new Set(stricter.flatMap(listUnchecked))].map((name) => JSON.stringify(name))
   if (claims.length === 0) return
   const skipped = stricter
@@ -87,7 +112,7 @@ function reviewMissingClaims(
     .join(' and ')
   const line = claims.map((name) => `${name}: "**"`).join(', ')
   report(
-    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` so that such tokens do not match`,
+    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` to the claims of ${identity.name}, or move it up if it is an exception to ${skipped}`,
   )
 }
 

@@ -40,7 +40,7 @@ function reviewHosts(rules: PolicyRules, config: Config, report: Report): void {
       const [host = ''] = pattern.split('/')
       if (host === '*' || findProgram(pattern) || isServed(config[section], host)) continue
       const hint = host === TERRAFORM ? '; a pattern without a host means that registry' : ''
-      const remedy = `correct the host, remove the pattern, or write "*${pattern.slice(host.length)}" for every host`
+      const remedy = 'add the host there, correct it, or remove the pattern'
       report([key], `${pattern} matches nothing, because ${host} is not in "${section}"${hint}; ${remedy}`)
     }
   }
@@ -72,7 +72,7 @@ function reviewHostless(policy: unknown, report: Report): void {
     )
     const effect =
       path[1] === 'include' ? 'OpenTofu cannot get these items from the mirror' : 'this rule does not apply to OpenTofu'
-    const key = isSigners ? ' with the key that signs there' : ''
+    const key = isSigners ? ' with the ID of the key that signs these providers in that registry' : ''
     report(
       path,
       `a pattern without a host means ${TERRAFORM}, so ${effect}; add \`${lines.join(', ')}\`${key}, or name the host if you mean only that registry, as in "${TERRAFORM}/${lacking[0].text}"`,

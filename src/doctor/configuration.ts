@@ -7,6 +7,7 @@ import type { Config } from '../config/schema.ts'
 import { type Finding, findingsAbout } from './finding.ts'
 import { findOtherUser } from './other-user.ts'
 
+const FIX_ACCESS = 'Make that change, then set "strictAccess: true"; see docs/access.md.'
 const LEAVE_IT = 'If this is intended, no action is needed.'
 
 /** The configuration as the mirror would read it, if it can; a finding for each thing that is wrong with it. */
@@ -25,7 +26,8 @@ export async function readConfigured(
   try {
     const warnings: string[] = []
     const config = await loadConfig({ ...place, onWarning: (text) => warnings.push(text) })
-    return { config, findings: [about.ok(found), ...warnings.map((text) => about.warning(text, LEAVE_IT))] }
+    const warn = (text: string) => about.warning(text, config.accessWarnings?.includes(text) ? FIX_ACCESS : LEAVE_IT)
+    return { config, findings: [about.ok(found), ...warnings.map(warn)] }
   } catch (error) {
     if (!isMirrorError(error) || !error.is('CONFIGURATION')) throw error
     const { problems = [error.message] } = error.fields

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
+import { matchClaims } from '../../src/server/access/claims.ts'
 import { policiesOf } from '../../src/server/access/policies.ts'
 import { judgeAddress, judgeVersion } from '../../src/server/policy/policy.ts'
 import { matchesGlob } from '../../src/terraform/protocol/glob.ts'
@@ -71,7 +72,7 @@ test.each([
 
 test('a token without a policy is reported if an identity has one', async () => {
   const auth = { tokens: { a: { sha256: 'a'.repeat(64) } }, identities: identities({ policy: 'TEAM' }) }
-  expect(await suggestionFor({ auth, policies: { TEAM } })).toBe('policy: TEAM')
+  expect(await suggestionFor({ auth, policies: { TEAM } })).toBe('policy: NAME')
 })
 
 describe('a missing claim', () => {
@@ -109,8 +110,8 @@ describe('a missing claim', () => {
   test.each([{ audience: 'b' }, { issuer: 'https://b.example' }, { claims: { repository_id: 2 } }])(
     'is harmless if the later identity has %j',
     async (other) => {
-      const first = { claims: { repository_id: 1, environment: 'test' }, policy: 'none' }
-      await expect(loadStrictly(pair(first, other, { none: {} }))).resolves.toBeDefined()
+      const first = { claims: { repository_id: 1, environment: 'test' }, policy: 'TEAM' }
+      await expect(loadStrictly(pair(first, { ...other, policy: 'ALL' }, { TEAM, ALL }))).resolves.toBeDefined()
     },
   )
 })
@@ -133,3 +134,28 @@ test.each(['repo:acme/**', 'repo:acme/a*:ref:refs/heads/main'])(
       expect(matchesGlob(claims.sub, `repo:${name}:ref:refs/heads/main`)).toBe(true)
   },
 )
+
+describe('a block of one person or repository', () => {
+  const block = { claims: { sub: 'kim' }, policy: 'none' }
+  const staff = { claims: { groups: 'staff' } }
+  const inOrder = (...entries: object[]) => ({ auth: { identities: identities(...entries) }, policies: { none: {} } })
+
+  test.each([
+    ['is listed last', [staff, block], 'move it above id0'],
+    ['has another audience', [{ ...block, audience: 'b' }, staff], 'blocks no token'],
+    ['has a misspelled issuer', [{ ...block, issuer: 'https://sso.example/' }, staff], 'blocks no token'],
+  ])('is reported if it %s', async (_, entries, text) => {
+    await expect(loadStrictly(inOrder(...entries))).rejects.toThrow(text)
+  })
+
+  test('needs no change to other identities if GitHub always issues its claim', async () => {
+    const issuer = 'https://token.actions.githubusercontent.com'
+    const entries = [
+      { issuer, claims: { repository_id: 7 }, policy: 'none' },
+      { issuer, claims: { repository_owner_id: 1 } },
+    ]
+    const { auth } = await loadStrictly(inOrder(...entries))
+    const lacking = { iss: issuer, aud: 'a', repository_owner_id: '1' }
+    expect(auth?.identities.map((each) => matchClaims(each, lacking, true).result)).toEqual(['undecided', 'yes'])
+  })
+})

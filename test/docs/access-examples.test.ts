@@ -4,7 +4,7 @@ import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { policiesOf } from '../../src/server/access/policies.ts'
 import { showsOrigin } from '../../src/server/policy/visible-origin.ts'
-import { blocksOf, EXAMPLE_HOSTS } from './guide.ts'
+import { blocksOf } from './guide.ts'
 
 const pages = ['../README.md', ...readdirSync(new URL('../../docs', import.meta.url))]
 const examples = pages
@@ -12,10 +12,18 @@ const examples = pages
   .flatMap((page) => blocksOf(page, 'yaml').map((text, index) => ({ page, index, text })))
   .filter(({ text }) => /^ *(?:auth|policy|policies):/m.test(text))
   // The chart has the mirror's settings under `config`.
-  .map(({ text, ...place }) => ({ ...place, settings: parse(text).config ?? parse(text) }))
+  .map(({ text, ...place }) => ({
+    ...place,
+    settings: { ...hostsOf(place.page), ...(parse(text).config ?? parse(text)) },
+  }))
 
-const load = (settings: object) =>
-  loadConfig({ skipsFile: true, adjust: () => ({ ...EXAMPLE_HOSTS, ...settings }), set: [], cwd: '/', env: {} })
+/** An example may rely on the origins that its own page sets up. */
+function hostsOf(page: string): object {
+  const block = blocksOf(page, 'yaml').find((text) => /^origins:/m.test(text))
+  return block === undefined ? {} : { origins: parse(block).origins }
+}
+
+const load = (settings: object) => loadConfig({ skipsFile: true, adjust: () => settings, set: [], cwd: '/', env: {} })
 
 test.each(examples)(
   'example $index of $page has no warning, and is enforced for both clients',
@@ -36,7 +44,10 @@ test.each(examples)(
 test.each(examples)('with strictAccess, a person can be blocked in example $index of $page', async ({ settings }) => {
   const block = parse(blocksOf('access.md', 'yaml', 'Identities').join(''))
   const { auth, policies } = settings
-  const identities = [{ ...block.auth.identities[0], name: 'first' }, ...(auth?.identities ?? [])]
+  const [{ issuer, audience, keys }] = auth?.identities ?? block.auth.identities
+  const claims = { sub: 'repo:acme/app:ref:refs/heads/main' }
+  const first = { ...block.auth.identities[0], name: 'first', issuer, audience, claims, ...(keys && { keys }) }
+  const identities = [first, ...(auth?.identities ?? [])]
   const blocked = { auth: { ...auth, identities }, policies: { ...policies, ...block.policies } }
   await expect(load({ ...settings, ...blocked, strictAccess: true })).resolves.toBeDefined()
 })

@@ -6,7 +6,6 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { stringify } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
 import { isSetting, listKeys, renderConfigurationPage } from './configuration-page.ts'
-import { EXAMPLE_HOSTS } from './guide.ts'
 
 const keys = listKeys()
 const settings = keys.filter(isSetting).map((key) => ({ ...key, name: key.path.join('.') }))
@@ -83,7 +82,12 @@ function completed(config: unknown): unknown {
   const { policy, parent } = config as { policy?: object; parent?: object }
   if ('clientConfigDir' in Object(config)) return { ...Object(config), listen: { tls: 'off' } }
   if (parent !== undefined) return { parent: { url: 'https://mirror.example.com/', ...parent } }
-  if (policy !== undefined) return { ...EXAMPLE_HOSTS, policy }
+  if (policy !== undefined)
+    return {
+      origins: { 'tf.acme.example': { filesystem: '.' } },
+      git: { 'github.com': { include: ['acme/*'] } },
+      policy,
+    }
   const { shared } = config as { shared?: object }
   if (shared !== undefined) return { shared: { bucket: 'mirror', key: 'k'.repeat(64), ...shared } }
   if (tls === undefined || 'auto' in tls) return config

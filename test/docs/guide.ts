@@ -11,12 +11,6 @@ import { PROGRAM } from '../programs.ts'
 
 type Variables = Readonly<Record<string, string>>
 
-/** The hosts of the company guide, which the examples of policies refer to. */
-export const EXAMPLE_HOSTS = {
-  origins: { 'tf.acme.example': { filesystem: '.' } },
-  git: { 'github.com': { include: ['acme/*'] } },
-}
-
 /** The code blocks in one language of a page in `docs`, or of the section whose heading begins with `heading`. */
 export function blocksOf(page: string, language: string, heading = ''): string[] {
   const sections = readFileSync(new URL(`../../docs/${page}`, import.meta.url), 'utf8').split(/^## /m)

@@ -1,5 +1,6 @@
 import type { JWTPayload } from 'jose'
 import type { TokenHolder } from '../../base/token-holder.ts'
+import { isMandatoryClaim } from '../../config/auth-rules.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
 import { matchesGlob } from '../../terraform/protocol/glob.ts'
 
@@ -21,11 +22,11 @@ export function matchClaims(identity: IdentityConfig, claims: JWTPayload, isStri
   return { result: certain ? 'no' : 'undecided', mismatch, ...(!(certain && value) && { missing: claim }) }
 }
 
-/** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. Everyone has a subject. */
+/** `_claim_names` is from OpenID Connect Core 5.6.2, and `hasgroups` from Entra ID. */
 function isLeftOut(claims: JWTPayload, name: string, isStrict: boolean): boolean {
   const names = Object.keys(Object(claims._claim_names))
   if (claims.hasgroups === true || claims.hasgroups === 'true') names.push('groups')
-  if (isStrict && !claims.sub) names.push('sub')
+  if (isStrict && !claims[name] && isMandatoryClaim(`${claims.iss}`, name)) return true
   return names.some((each) => each === name || each === /[^/.]+/.exec(name)?.[0])
 }
 
