@@ -59,20 +59,36 @@ export async function openMirror({ url, ...options }: MirrorOptions): Promise<Op
       // Nothing renews the token of `terraform login`, and the mirror may do without it.
       note(`${error.message}. Trying without it.`)
       const anonymous = await openAs({ url, ca }, undefined)
-      if (!anonymous.profile.strictAccess) return anonymous
-      anonymous[Symbol.dispose]()
-      const message = `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`
-      throw new MirrorError('TOKEN_REFUSED', message, {})
+      if (anonymous.profile.strictAccess)
+        stop(
+          anonymous,
+          `${url.host} has strictAccess, so a rejected token ends the command\nRun: terramirror login ${url}`,
+        )
+      return anonymous
     },
   )
-  if (missing && mirror.profile.hasIdentities) {
-    mirror[Symbol.dispose]()
-    const message = `${missing.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`
-    throw new MirrorError('CREDENTIALS_MISSING', message, {})
-  }
+  if (missing && mirror.profile.hasIdentities)
+    stop(mirror, `${missing.message}. Without the token, ${url.host} might apply the wrong policy. Run the job again`)
   if (missing) note(`${missing.message}. Continuing without credentials, which ${url.host} allows.`)
+  // A script that failed to get its token leaves the variable empty.
+  if (mirror.profile.hasIdentities && !mirror.hasCredentials && process.env[TOKEN_VARIABLE] !== undefined)
+    continueAnonymously(mirror, `${TOKEN_VARIABLE} is set, but empty`)
   if (login !== undefined && credentials?.source === LOGIN_SOURCE) await noteNewScopes(url, mirror, login)
   return mirror
+}
+
+function continueAnonymously(mirror: OpenMirror, problem: string): void {
+  if (mirror.profile.strictAccess)
+    stop(
+      mirror,
+      `${problem}. The mirror has strictAccess, so correct the token, or remove it to continue as an anonymous client`,
+    )
+  note(`${problem}. Continuing as an anonymous client.`)
+}
+
+function stop(mirror: OpenMirror, message: string): never {
+  mirror[Symbol.dispose]()
+  throw new MirrorError('CREDENTIALS_MISSING', message, {})
 }
 
 /** A renewal cannot add a scope. Without the claims of that scope, a login may match only a later identity, with another policy. */
@@ -98,7 +114,7 @@ async function openAs(
       : openConnection(new MirrorConnection(endpoint), false),
   )
   if (mirror.profile.ignoresToken)
-    note(`The token from ${source} matches no identity or token of ${url.host}. Continuing as an anonymous client.`)
+    continueAnonymously(mirror, `The token from ${source} matches no identity or token of ${url.host}`)
   const hasPrivateCa = (ca ?? readInstalledCa(url.hostname)) !== undefined
   return { ...mirror, hasPrivateCa, hasCredentials: getToken !== undefined }
 }

@@ -7,7 +7,8 @@ import type { Config } from './schema.ts'
 import type { Report } from './schema-path.ts'
 
 /** Any other claim may be a list, which can match two different values. */
-const SINGLE_VALUED = /^(?:sub|email|ref|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
+const SINGLE_VALUED =
+  /^(?:sub|email|ref|kubernetes\.io\.namespace|(?:repository|repository_owner|project|namespace)(?:_id|_path)?)$/
 
 const ONE_HOLDER = /^(?:sub|email|upn|oid|(?:actor|repository|project)(?:_id|_path)?)$/
 
@@ -112,18 +113,24 @@ function reviewMissingClaims(
     .join(' and ')
   const line = claims.map((name) => `${name}: "**"`).join(', ')
   report(
-    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` to the claims of ${identity.name}, or move it up if it is an exception to ${skipped}`,
+    `a token without the claim ${claims.join(' or ')} skips ${skipped} and matches ${identity.name}, which can allow more; add \`${line}\` to the claims of ${identity.name} to reject such tokens, or move it up if it is an exception to ${skipped}`,
   )
 }
 
 function mayShareTokens(a: IdentityConfig, b: IdentityConfig): boolean {
   const rulesOut = (value: string, pattern: string) =>
-    !value.includes('*') && !matchesGlob(pattern.toLowerCase(), value.toLowerCase())
+    value.includes('*') ? !startsAlike(value, pattern) : !matchesGlob(pattern.toLowerCase(), value.toLowerCase())
   const areDisjoint = Object.entries(a.claims).some(([name, pattern]) => {
     const other = b.claims[name] ?? '**'
     return SINGLE_VALUED.test(name) && (rulesOut(pattern, other) || rulesOut(other, pattern))
   })
   return a.issuer === b.issuer && a.audience === b.audience && !areDisjoint
+}
+
+/** False if two patterns differ before their first wildcards. */
+function startsAlike(...patterns: [string, string]): boolean {
+  const [a = '', b = ''] = patterns.map((pattern) => pattern.toLowerCase().split('*')[0])
+  return a.startsWith(b) || b.startsWith(a)
 }
 
 function coversRole(wide: IdentityConfig['admin'], narrow: IdentityConfig['admin']): boolean {

@@ -63,7 +63,7 @@ function reviewHostless(policy: unknown, report: Report): void {
             (other) =>
               coversGlob(other.pattern, pattern.replace(TERRAFORM, OPENTOFU)) &&
               other.version === version &&
-              (isSigners || other.value === value),
+              (isSigners || other.value === value || other.pattern === pattern.replace(TERRAFORM, OPENTOFU)),
           ),
       )
     if (lacking[0] === undefined) return

@@ -360,6 +360,27 @@ test('a login whose ID token leaves out the groups does not get a later identity
   await expect(signIn()).rejects.toThrow(/left out the claim "groups".*app roles/s)
 })
 
+test('a login whose access token cannot be verified does not get a later identity with its ID token', async () => {
+  await configure({ name: 'contractors', policy: 'guests' }, { claims: {} })
+  const [id_token, access_token] = await Promise.all([sign({ groups: undefined }), sign({ nbf: 2 ** 33 })])
+  habits.token = () => ({ id_token, access_token })
+  await expect(signIn()).rejects.toThrow('not valid yet')
+})
+
+test.each(['', 'null'])(
+  'the token %j of a failed script is reported, and ends the command with strictAccess',
+  async (token) => {
+    anonymous = 'guests'
+    await logOut(new URL(mirror.url), () => undefined)
+    for (strictAccess of [false, true]) {
+      await configure({})
+      expect(await run(['client-config'], { TERRAMIRROR_TOKEN: token })).toContain(
+        strictAccess ? 'has strictAccess' : 'Continuing as an anonymous',
+      )
+    }
+  },
+)
+
 test('a login that lacks a new scope is told so if it misses an earlier identity', async () => {
   await configure({ name: 'team', claims: { team: 'red' } }, {})
   await signIn()

@@ -58,6 +58,21 @@ describe('a pattern without a host', () => {
 
 test.each([
   ['a rule for one registry', { policy: { versions: { 'registry.terraform.io/acme/a': '> 1' } } }],
+  [
+    'another rule for each registry',
+    { policy: { versions: { 'acme/a': '> 1', 'registry.opentofu.org/acme/a': '> 2' } } },
+  ],
+  [
+    'teams with separate projects',
+    {
+      auth: {
+        identities: identities(
+          { claims: { project_path: 'a/*', ref: 'main' }, policy: 'TEAM' },
+          { claims: { project_path: 'b/*' }, policy: 'ALL' },
+        ),
+      },
+    },
+  ],
   ['a rule for a program', { policy: { versions: { terraform: '< 1.6' } } }],
   ['no host at a mirror of one registry', { origins: 'registry.terraform.io', policy: { versions: { 'a/b': '> 1' } } }],
   ['a policy for anonymous callers only', { auth: { anonymous: 'TEAM', identities: identities({}) } }],

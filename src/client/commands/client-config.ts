@@ -195,6 +195,7 @@ async function fetchFacts(text: string, options: Options): Promise<MirrorFacts> 
   const credentials = {
     token: token === true ? undefined : token,
     tokenFile: process.env.TERRAMIRROR_TOKEN_FILE || undefined,
+    audience: process.env.TERRAMIRROR_AUDIENCE || undefined,
   }
   using mirror = await openMirror({ url: new URL(baseUrl), caFile, caFingerprint, ...credentials })
   const { profile, hasPrivateCa = false, hasCredentials = false } = mirror

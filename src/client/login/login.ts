@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { isMirrorError } from '../../base/errors.ts'
 import { parseJsonObject } from '../../base/json.ts'
 import { CommandError } from '../../command-line/command-error.ts'
-import { CLAIM_LEFT_OUT, LOGIN_PATH, LoginSettings } from '../../terraform/protocol/login.ts'
+import { LOGIN_PATH, LoginSettings, NO_IDENTITY } from '../../terraform/protocol/login.ts'
 import { readJwtClaims } from '../jwt-claims.ts'
 import { MirrorConnection, type MirrorEndpoint } from '../mirror-connection.ts'
 import { findPrivateCa, type TrustOptions } from '../mirror-trust.ts'
@@ -116,10 +116,11 @@ async function findAccepted(
       if (isMirrorError(error) && !(error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus < 500)) throw error
       const rejection = new CommandError((error as Error).message + explainRejection(token, issuer), { cause: error })
       failure ??= rejection
-      if (rejection.message.includes(CLAIM_LEFT_OUT)) undecided = rejection
+      const isDenied = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.upstreamStatus === 401
+      if (isDenied && !isForeign(token) && !error.message.includes(NO_IDENTITY)) undecided = rejection
     }
   }
-  // The other token may lack the same claim without saying so.
+  // That token might have matched an earlier identity than the accepted one.
   if (undecided !== undefined) throw undecided
   if (best !== undefined) return { ...best.token, identity: best.identity }
   const remedy = scopes.includes('openid')

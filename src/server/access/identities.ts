@@ -3,7 +3,7 @@ import { attempt, MirrorError } from '../../base/errors.ts'
 import type { Log } from '../../base/log.ts'
 import { redactUrl } from '../../base/redaction.ts'
 import type { IdentityConfig } from '../../config/auth-schema.ts'
-import { CLAIM_LEFT_OUT, CLOCK_SKEW_SECONDS } from '../../terraform/protocol/login.ts'
+import { CLAIM_LEFT_OUT, CLOCK_SKEW_SECONDS, NO_IDENTITY } from '../../terraform/protocol/login.ts'
 import { findHolder, hasAudience, isMeantFor, type Match, matchClaims, trustsUnverifiedEmail } from './claims.ts'
 import type { Decision } from './gate.ts'
 import type { Failure, IssuerKeys } from './issuer-keys.ts'
@@ -54,7 +54,7 @@ export class Identities {
     const isOurs = this.#identities.some(({ config }) => isMeantFor(config, claims, this.#parts.isStrict))
     return {
       result: isOurs ? 'undecided' : 'no',
-      error: refuse(addressed ? 'its claims match no identity' : misdirected),
+      error: refuse(addressed ? NO_IDENTITY : misdirected),
     }
   }
 

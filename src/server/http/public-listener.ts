@@ -15,8 +15,8 @@ import { INSTALLER_PATH } from './routes/installer-routes.ts'
 const OPEN_PATH =
   /^\/(?:healthz|readyz|ca\.pem|ca-bundle\.pem|v1\/login|(?:[^/?#]+\/)?\.well-known\/terraform\.json|releases\/[^/?#]+\/(?:\.well-known\/pgp-key\.txt|opentofu\.asc))(?:\?|$)/
 
-/** A browser visits these to get its credentials. Unlike open paths, they count toward the limit on requests. */
-const SIGN_IN_PATH = /^\/(?:sso|callback)(?:\?|$)/
+/** A browser visits these to get or discard its credentials. Unlike open paths, they count toward the limit on requests. */
+const SIGN_IN_PATH = /^\/(?:sso|sign-out|callback)(?:\?|$)/
 
 /** What the public listener needs besides its app. A reload changes the results of `gate` and `proxies`. */
 export interface PublicListenerParts extends Pick<RequestListenerParts, 'account'> {

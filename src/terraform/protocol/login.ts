@@ -10,8 +10,11 @@ export const OFFLINE_SCOPE = 'offline_access'
 /** How far the clock of an issuer may be off. */
 export const CLOCK_SKEW_SECONDS = 60
 
-/** Part of the message for a JWT whose identity depends on a claim that it omits. `terramirror login` looks for it. */
+/** Part of the message for a JWT whose identity depends on a claim that it omits. `doctor` looks for it. */
 export const CLAIM_LEFT_OUT = 'its issuer left out the claim'
+
+/** Part of the message for a verified JWT that certainly has no identity. `terramirror login` looks for it. */
+export const NO_IDENTITY = 'its claims match no identity'
 
 /** What a public client needs to get a token for the mirror from an OIDC provider. None of it is secret. */
 export const LoginSettings = z.object({

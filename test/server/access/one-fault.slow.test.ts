@@ -253,6 +253,7 @@ test.for([
   expect((await download(session)).who).toBe('id0')
   aheadMs = 13 * HOUR
   expect((await download(session)).who).toBe(who)
+  expect((await get(`${mirror.url}sign-out`, session)).cookie).toBe('terramirror-session=')
   expect((await download({ authorization: 'Bearer tmr_deleted' })).who).toBe(who)
   for (const token of ['of-the-origin', key.jwt({ aud: 'the origin' })])
     expect((await download({ authorization: `Bearer ${token}` })).who).toBe('anonymous')

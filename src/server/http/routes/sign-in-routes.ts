@@ -39,9 +39,10 @@ export function createSignInRoutes(parts: SignInRouteParts): Hono<HttpEnv> {
     return redirect(context, `./${next}`)
   })
   routes.get('/sign-out', (context) => {
-    const { caller } = accountForRoute(context)
-    if (caller?.hasSession && context.req.header('sec-fetch-site') !== 'cross-site') {
-      sessions.end(getCookie(context, SESSION_COOKIE) ?? '')
+    accountForRoute(context)
+    const cookie = getCookie(context, SESSION_COOKIE)
+    if (cookie && context.req.header('sec-fetch-site') !== 'cross-site') {
+      if (sessions.find(cookie, browserLogin()?.accounts ?? [])) sessions.end(cookie)
       setCookie(context, SESSION_COOKIE, '', { lifetimeMs: 0, isSecure: false })
     }
     return redirect(context, './')
