@@ -16,6 +16,11 @@ export function reviewPolicies(config: Config, written: unknown, report: Report)
   const review = (path: KeyPath, rules: PolicyRules): void => {
     const reportBelow: Report = (below, message) => report([...path, ...below], message)
     reviewHosts(rules, config, reportBelow)
+    if (config.parent && (rules.minimumAge > 0 || rules.minimumAgeFor.some(({ age }) => age > 0)))
+      report(
+        path,
+        "a minimum age misses new modules, because a parent does not pass on their dates; move it to the sidecar's policy at the parent",
+      )
     if (isServed(config.origins, TERRAFORM) && isServed(config.origins, OPENTOFU))
       reviewHostless(valueAt(written, path), reportBelow)
   }

@@ -174,3 +174,8 @@ describe('a block of one person or repository', () => {
     expect(auth?.identities.map((each) => matchClaims(each, lacking, true).result)).toEqual(['undecided', 'yes'])
   })
 })
+
+test('a minimum age in a sidecar is reported', async () => {
+  const settings = { parent: { url: 'https://mirror.example/' }, policy: { minimumAge: '3d' } }
+  await expect(loadStrictly(settings)).rejects.toThrow('misses new modules')
+})

@@ -14,6 +14,7 @@ import type { ClientWork } from './client-work.ts'
 import { type FreshnessFor, whileYoung } from './freshness.ts'
 import { refreshFor } from './patience.ts'
 import { reviveError, storeError } from './stored-error.ts'
+import type { Sources } from './upstreams.ts'
 
 /** A list of versions as an origin gives it. */
 export interface OriginList {
@@ -40,6 +41,7 @@ export interface RememberedList<List> {
 /** What the lists of providers and the lists of modules have in common. */
 export interface OriginListsParts {
   readonly cache: MetadataCache
+  readonly sources?: Sources
   readonly freshness: FreshnessFor
   /** Called after a failed refresh: until `untilMs`, cached lists of this origin may be served stale without querying it. */
   readonly onBackOff?: (hostname: Hostname, untilMs: number) => void
@@ -171,7 +173,8 @@ export class OriginLists<Address extends { readonly hostname: Hostname }, List e
   }
 
   #refresh(address: Address, call: Call): Refresh<Entry<List>> {
-    const what = { name: this.#key(address), hostname: address.hostname }
+    const parent = this.#parts.sources?.parentOf?.(address.hostname)
+    const what = { name: this.#key(address), hostname: (parent?.host ?? address.hostname) as Hostname }
     return refreshFor(call, what, (abandoned) => this.#ask(address, { hops: call.hops, abandoned }))
   }
 

@@ -2,10 +2,10 @@ import type { UpstreamRequest } from './provider-upstream.ts'
 
 /** What a sidecar needs from its parent, besides the protocols of an origin. */
 export interface Parent {
-  /**
-   * Requests a path below the parent's URL, to learn why something is missing. Resolves during an outage too.
-   * @throws MirrorError that `isFromParent`
-   */
+  readonly host: string
+  /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
+  get(path: string, request: UpstreamRequest): Promise<Buffer>
+  /** As `get`, to learn why something is missing. Resolves during an outage too. @throws MirrorError that `isFromParent` */
   assertHas(path: string, request: UpstreamRequest): Promise<void>
   /** Call it before git connects to the parent. */
   refreshToken(): Promise<void>

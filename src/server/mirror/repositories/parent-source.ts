@@ -1,4 +1,4 @@
-import { isMirrorError, MirrorError } from '../../../base/errors.ts'
+import { isFromParent, isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
@@ -23,16 +23,16 @@ export function createParentSource(
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {
-        if (!isMirrorError(error) || !error.is('MODULE_NOT_FOUND', 'UPSTREAM_STATUS')) throw error
+        if (!isMirrorError(error) || !error.is('MODULE_NOT_FOUND', 'UPSTREAM_STATUS', 'UPSTREAM_TLS')) throw error
         // Git does not pass on the parent's error code.
         const path = `git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`
         await parent()
-          .assertHas(path, { signal, hops: [] })
-          .catch(async (reason: MirrorError) => {
-            await cache.set(keyOf(address), storeError(reason))
+          .get(path, { signal, hops: [] })
+          .catch(async (reason: unknown) => {
+            if (isFromParent(reason)) await cache.set(keyOf(address), storeError(reason))
             throw reason
           })
-        // This 404 is not the parent's, so it is an outage.
+        // The parent has the repository, so a 404 was an outage.
         throw error.code === 'MODULE_NOT_FOUND' ? (error.cause ?? error) : error
       }
     },

@@ -113,8 +113,12 @@ export class Repositories {
     const { copies, updates, sources, now } = this.#parts
     const isCached = (await copies.has(address)) || (await updates.restore(address))
     const last = updates.last(address)
+    // After a denial, the next fetch may have a new token.
     const isFresh =
-      last !== undefined && isYoung(now() - last.at, FRESH_MS) && (!revalidate || last.failure !== undefined)
+      last !== undefined &&
+      last.failure?.code !== 'PARENT_DENIED' &&
+      isYoung(now() - last.at, FRESH_MS) &&
+      (!revalidate || last.failure !== undefined)
     if (isCached && (!sources.canFetch(address.host) || isFresh)) return 'hit'
     if (isFresh && last.failure?.is('MODULE_NOT_FOUND')) throw last.failure
     const { done, joined } = updates.join(address)

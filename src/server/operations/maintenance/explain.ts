@@ -93,7 +93,10 @@ export class Explain {
       return { summary, facts: [...list.facts, ...general, explainVersions(cached)] }
     }
     const explained = await operations.explainVersion(version)
-    const summary = summarizeVersion({ list, ...explained }, isSealed)
+    const isWithheld = list.listing !== 'listed' && sources.parentOf?.(item.address.hostname)
+    const summary = isWithheld
+      ? 'is not served until the parent lists it'
+      : summarizeVersion({ list, ...explained }, isSealed)
     return { summary, facts: [...list.facts, ...explained.facts, ...general] }
   }
 }

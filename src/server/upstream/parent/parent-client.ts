@@ -19,12 +19,14 @@ const DOWNLOAD_METADATA = /\/download\/\w+\/\w+$/
  * parent's error for a 404. See `isFromParent`.
  */
 export class ParentClient implements OriginClient, Parent {
+  readonly host: string
   readonly #url: string
   readonly #client: OriginClient
   readonly #token: TokenFile | undefined
 
   /** `client` must send the current value of `token`. */
   constructor(url: string, client: OriginClient, token: TokenFile | undefined) {
+    this.host = new URL(url).host
     this.#url = url
     this.#client = client
     this.#token = token
@@ -46,7 +48,6 @@ export class ParentClient implements OriginClient, Parent {
     return await this.#client.openArchive(request)
   }
 
-  /** Fetches a path below the parent's URL. @throws MirrorError for any status but 200 */
   async get(path: string, request: UpstreamRequest): Promise<Buffer> {
     const response = await this.fetchDocument({ ...request, url: this.#url + path, maxBytes: MAX_BYTES })
     if (response.status !== 200) throw this.#errorOf(response)

@@ -5,7 +5,7 @@ import { MirrorError } from '../../../base/errors.ts'
 import { measureDiskUsage } from '../../../base/runtime/disk-usage.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
 import { parseRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
-import { placeOf } from '../failure.ts'
+import { invalid, placeOf } from '../failure.ts'
 import type { GitRepositories } from '../git/git-repositories.ts'
 import type { Workspaces } from '../module-source/workspace.ts'
 import type {
@@ -44,9 +44,7 @@ export interface BareCopiesParts {
   /** Git under the rules of a host. */
   readonly repositoriesOf: (host: string) => GitRepositories
   /** The URL below which a host has its repositories, and which commits may be requested from it. */
-  readonly settingsOf: (
-    host: string,
-  ) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
+  readonly settingsOf: (host: string) => { readonly base: string } & Pick<Wanted, 'allowsUnlisted' | 'isMirror'>
   /** Whether every client that may have a repository may also have the one that it was renamed to. */
   readonly mayFollow: (from: RepositoryAddress, to: RepositoryAddress) => boolean
   /** The commits that pin sets record. */
@@ -121,6 +119,12 @@ export class BareCopies implements RepositoryCopies {
       .connect(sourceOf(address, base), signal, async (git) => {
         const seenAt = Date.now()
         const { url, listing } = await listOrigin(git, address, { ...options, base, mayFollow })
+        // Git takes some error pages with status 200 for an empty repository.
+        if (listing === '' && (await this.has(address)) && (await listRefs(git, copy)) !== '')
+          throw invalid(
+            url,
+            'it no longer lists any ref, so it may be an error page; if the repository was emptied, purge it',
+          )
         const remote = { git, url, lost, refs: parseRefs(listing), pinned: pinnedOf(address) }
         const updated = await this.#follow(address, remote, options)
         await writeRefsDate(copy, seenAt)

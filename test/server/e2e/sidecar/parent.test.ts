@@ -112,7 +112,10 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
       ]
       for (const path of uncached) expect((await sidecar.ask(path)).status, `${name} ${path}`).toBe(502)
     }
-    expect(await stage.clone(sidecar, 'net')).toBe('# one')
+    network.fault = (_, outgoing) => outgoing.end('<html>Back soon</html>')
+    stage.expire()
+    expect(await served(sidecar, paths)).toEqual(paths)
+    expect(await stage.clone(sidecar, 'net', 'main')).toBe('# one')
   })
 
   test("applies the parent's ban to cached files, also after a restart during an outage, and deletes nothing", async () => {
@@ -176,6 +179,7 @@ describe.runIf(hasPrograms('git'))('a sidecar with a parent', () => {
     const paths = await fill(sidecar)
     await configureParent({ auth: { tokens: { second: tokenEntry('second') } } })
     expect((await sidecar.ask(DOCUMENTS.index)).json()).toMatchObject({ code: 'PARENT_DENIED' })
+    expect((await sidecar.ask(refsOf('net'))).status).toBe(403)
     await writeFile(tokenFile, tokenOf('second'))
     expect((await sidecar.ask(refsOf('net'))).headers['terramirror-cache']).toBe('hit')
     expect(await served(sidecar, paths)).toEqual(paths)
