@@ -27,6 +27,16 @@ export const CORRECTIONS: readonly Correction[] = [
   },
   {
     release: '2db78cd',
+    difference: /^publish-built-program: .*bin\/tool.*(?:exit code 1 → 0$|none → )/,
+    reason: 'It published a version without a program that the module runs.',
+  },
+  {
+    release: '2db78cd',
+    difference: /^publish-unused-submodule: .*exit code 2 → 0$/,
+    reason: 'It rejected a working module because of a submodule that nothing uses.',
+  },
+  {
+    release: '2db78cd',
     difference: /^list-published: .*(?:\.cachedAt: null.* → string|while read.*exit code 1 → 0)$/,
     reason: 'It listed rows without a date, and other commands rejected those rows.',
   },

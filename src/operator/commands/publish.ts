@@ -19,7 +19,7 @@ import { packRelease, type Release } from '../publish/release.ts'
 
 const EXAMPLES = [
   'terramirror publish dist tf.acme.example/team/tool',
-  'terramirror publish ./network tf.acme.example/team/network/aws 1.2.0',
+  'terramirror publish ./network tf.acme.example/team/network/aws 1.2.0 --strict',
   'terramirror publish . tf.acme.example/team/network/aws 1.2.0 --include build/ --exclude test/ --dry-run',
 ]
 
@@ -31,6 +31,7 @@ A version is never replaced. Publishing the same files again succeeds.`
 
 interface Options extends AdminOptions, Patterns {
   readonly dryRun: boolean
+  readonly strict: boolean
   readonly force: boolean
   readonly quiet: boolean
 }
@@ -48,6 +49,7 @@ export function definePublish(command: Command): void {
         [],
       )
       .option('--exclude <pattern>', 'leave out these files of a module; repeatable', collect, [])
+      .option('--strict', 'reject a module that has undecided files or differs from its git tag', false)
       .option('--dry-run', 'list and check the files without contacting the mirror', false)
       .option('--force', 'publish even if the release looks broken', false)
       .option('-q, --quiet', 'do not show progress or the published files', false),
@@ -63,7 +65,7 @@ async function publish(command: Command, words: readonly string[], options: Opti
   }
   await using resources = new AsyncDisposableStack()
   const release = await (isModule
-    ? readModuleRelease(files, { ...options, version: version ?? '' }, resources)
+    ? readModuleRelease(files, { ...options, name: address.split('/')[2] ?? '', version: version ?? '' }, resources)
     : readProviderRelease(files))
   const errors = [...release.errors, ...(isModule ? checkVersion(version) : [])]
   const warnings = [...(options.force ? errors : []), ...release.warnings]

@@ -87,13 +87,32 @@ async function readIndex(place: Place, readSubmodule: (directory: string) => Pro
   return checkout
 }
 
-/** The files that differ between the last commit and a version's tag. None if there is no such tag. */
-export async function findChangesSinceTag(directory: string, version: string): Promise<string[]> {
-  const since = (tag: string) =>
-    git({ cwd: directory }, ['diff', '--name-only', '--no-renames', `refs/tags/${tag}`, 'HEAD', '--'])
-  return await since(`v${version}`)
-    .catch(() => since(version))
-    .catch(() => [])
+/** The files of a directory that differ from a tag: in the commit `until`, or else on disk. Throws as `readCheckout`. */
+export function findChanges(cwd: string, tag: string, ...until: string[]): Promise<string[]> {
+  const options = ['--name-only', '--no-renames', '--relative', '--ignore-submodules=untracked']
+  return git({ cwd }, ['diff', ...options, `refs/tags/${tag}`, ...until, '--'])
+}
+
+/**
+ * The tags that end with a version. Those that name the module or its directory win, then those without a prefix. Those that
+ * name another directory never count. Throws as `readCheckout`.
+ */
+export async function findTags(cwd: string, { name, version }: { name: string; version: string }): Promise<string[]> {
+  const listed = (await run({ cwd }, ['tag', '--list', '--no-column', `*${version}`])).split('\n')
+  const tags = listed.filter((tag) => tag !== '' && !/\d\.?$/.test(tag.slice(0, -version.length)))
+  if (tags.length === 0) return []
+  const words = (text: string): string => `-${text}-`.toLowerCase().replaceAll(/[^a-z\d]+/g, '-')
+  const endings = (path: string): string[] => path.split('/').map((_, at, parts) => words(parts.slice(at).join('/')))
+  const own = [name, (await run({ cwd }, ['rev-parse', '--show-prefix'])).trim()].flatMap(endings)
+  const directories = await git({ cwd }, ['ls-tree', '-dr', '--name-only', '--full-tree', 'HEAD'])
+  const names = [...own, ...directories.flatMap(endings)].sort((a, b) => b.length - a.length)
+  const groups = Object.groupBy(tags, (tag) => {
+    const prefix = words(tag.slice(0, -version.length)).replace(/-v-$/, '-')
+    const named = names.find((each) => each !== '-' && prefix.endsWith(each))
+    if (named === undefined) return prefix === '-' ? 'plain' : 'prefixed'
+    return own.includes(named) ? 'own' : 'foreign'
+  })
+  return groups.own ?? groups.plain ?? groups.prefixed ?? []
 }
 
 async function findFiltered(place: Place, paths: readonly string[]): Promise<string[]> {

@@ -2,16 +2,31 @@ import { Readable } from 'node:stream'
 import { isMirrorError } from '../../base/errors.ts'
 import { firstPiece } from '../../base/files/first-piece.ts'
 import { CommandError, wrongUse } from '../../command-line/command-error.ts'
-import { checkModule } from '../../terraform/hcl/module-check.ts'
+import { checkModule, isModuleFile } from '../../terraform/hcl/module-check.ts'
+import { joinPath, parentOf } from '../../terraform/hcl/source-tree.ts'
 import { layOutTree } from '../../terraform/module-archive/tree-layout.ts'
 import { MAX_POINTER_BYTES, parseLfsPointer } from '../../terraform/protocol/git-lfs.ts'
 import { findEnclosingPath } from '../../terraform/protocol/release-files.ts'
-import { type Patterns, patternMatcher, REASONS, selectFiles, withDirectories } from './module-selection.ts'
+import {
+  type ModuleOptions,
+  naming,
+  type Patterns,
+  patternMatcher,
+  REASONS,
+  type Selection,
+  selectFiles,
+  withDirectories,
+} from './module-selection.ts'
 import { LIMITS, type ModuleEntry, openModuleSource } from './module-source.ts'
+import { findUses } from './module-use.ts'
 import { type LeftOut, type Release, type ReleaseContent, reading } from './release.ts'
 
 /** Every version of the mirror removes a directory that encloses all files. With this file beside it, none does. */
 const TOP_MARKER = '.terramirror-keep'
+
+const UNVERSIONED =
+  'is left out, because git ignores it or does not track it. Add it with git add or --include. If clients do not need it, pass --exclude.'
+const ABSENT = 'is not checked out. Run git submodule update --init or git sparse-checkout disable, or pass --exclude.'
 
 /**
  * Selects and checks the files of a module's directory or archive. They can be read until `resources` is disposed of.
@@ -19,7 +34,7 @@ const TOP_MARKER = '.terramirror-keep'
  */
 export async function readModuleRelease(
   [path = '', ...others]: readonly string[],
-  options: Patterns & { readonly version: string },
+  options: ModuleOptions,
   resources: AsyncDisposableStack,
 ): Promise<Release> {
   if (others.length > 0) throw wrongUse('a module is one directory or one archive')
@@ -32,40 +47,103 @@ export async function readModuleRelease(
   }
 }
 
-async function readRelease(
-  root: string,
-  { version, ...patterns }: Patterns & { readonly version: string },
-  resources: AsyncDisposableStack,
-): Promise<Release> {
+async function readRelease(root: string, options: ModuleOptions, resources: AsyncDisposableStack): Promise<Release> {
   const source = await openModuleSource(root, resources)
   if (source.entries.length === 0) throw new CommandError(`${root} has no files`)
-  const selection = await selectFiles(source, patterns, version)
+  const selection = await selectFiles(source, options)
   const reasons = new Map(source.entries.map(({ path }) => [path, selection.reasonToLeaveOut(path)]))
   const chosen = selection.entries.filter(({ path }) => reasons.get(path) === undefined)
-  const { files, errors } = layOut(chosen)
-  const omitted = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
-  const findings = await checkModule(files, {
-    // Excluding a file that git would leave out anyway confirms that the module works without it.
-    leftOut: omitted.filter((path) => !(reasons.get(path) === REASONS.excluded && selection.reasonOfGit(path))),
-    unversioned: omitted.filter((path) => reasons.get(path) === selection.reasonOfGit(path)),
-  })
+  const isAbsent = (path: string) => withDirectories(`${path}/`).some((each) => selection.absent.includes(each))
+  const dangling = chosen.filter((each) => each.kind === 'link' && isAbsent(joinPath(parentOf(each.path), each.target)))
+  const { files, errors } = layOut(chosen.filter((each) => !dangling.includes(each)))
+  const absent = [
+    ...selection.absent.filter((path) => selection.reasonToLeaveOut(path) === undefined),
+    // The target of such a link may be a directory.
+    ...dangling.map(({ path }) => (isModuleFile(path) ? path : `${path}/`)),
+  ]
+  const findings = await checkFiles(files, { selection, reasons, absent })
+  const leftOut = summarize(reasons)
+  const doubts = [...selection.doubts, ...findings.doubts, ...askForDecisions(leftOut, options.strict)]
   const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof Patterns): string[] =>
-    patterns[option]
+    options[option]
       .filter((pattern) => !pattern.startsWith('!') && !known.some(patternMatcher([pattern])))
       .map((pattern) => `--${option} ${pattern} matches no file. Patterns are relative to the module.`)
   return {
     files,
-    leftOut: summarize(reasons),
+    leftOut,
     errors: [
       ...errors,
       ...selection.errors,
-      ...(await checkBeginnings(files)),
       ...unmatched('include'),
       ...findings.errors,
+      ...(options.strict ? doubts : []),
     ],
-    warnings: [...source.warnings, ...selection.warnings, ...unmatched('exclude'), ...findings.warnings],
+    warnings: [
+      ...source.warnings,
+      ...selection.warnings,
+      ...unmatched('exclude'),
+      ...findings.warnings,
+      ...(options.strict ? [] : doubts),
+    ],
   }
+}
+
+/** A file that is left out or damaged is an error if the module may use it. */
+async function checkFiles(
+  files: Release['files'],
+  {
+    selection,
+    reasons,
+    absent,
+  }: { selection: Selection; reasons: ReadonlyMap<string, string | undefined>; absent: readonly string[] },
+) {
+  const leftOut = [...reasons.keys()].filter((path) => reasons.get(path) !== undefined)
+  const missing = [...leftOut.map((path) => path.replace(/\/$/, '')), ...absent]
+  const module = await checkModule(files, { leftOut: missing })
+  const faults = new Map([...absent.map((path) => [path, ABSENT] as const), ...(await checkBeginnings(files))])
+  const damaged = new Set(faults.keys())
+  const uses = await findUses(await module.listTexts(), { files, missing, damaged })
+  for (const path of leftOut) {
+    const reasonOfGit = selection.reasonOfGit(path)
+    // Excluding a file that git would leave out anyway confirms that the module works without it.
+    const isConfirmed = reasons.get(path) === REASONS.excluded && reasonOfGit !== undefined
+    if (reasons.get(path) === reasonOfGit) faults.set(path, UNVERSIONED)
+    else if (uses.get(path)?.isNeeded && !isConfirmed) faults.set(path, 'is left out. Add it with --include.')
+  }
+  const hasRoot = [...files.keys()].some((path) => isModuleFile(path) && !path.includes('/'))
+  const userOf = (path: string): string | undefined => {
+    const isConfiguration = path.endsWith('/')
+      ? module.isCallable(path.slice(0, -1), !hasRoot && damaged.has(path))
+      : isModuleFile(path) && module.isCallable(parentOf(path), damaged.has(path))
+    return isConfiguration ? 'Terraform' : uses.get(path)?.place
+  }
+  const errors = [...module.errors]
+  const doubts: string[] = []
+  for (const [fault, all] of Map.groupBy(faults.keys(), (path) => faults.get(path))) {
+    for (const [user, [path, ...more]] of Map.groupBy(all, userOf)) {
+      const others = naming('The same applies to', more)
+      if (user !== undefined) errors.push([`${user} may use ${path}, which ${fault}`, ...others].join(' '))
+      else if (fault !== UNVERSIONED) doubts.push([`${path} ${fault}`, ...others].join(' '))
+    }
+  }
+  return { errors, doubts, warnings: module.warnings }
+}
+
+/** Names what is left out although no one chose that. Never suggests publishing a secret. */
+function askForDecisions(leftOut: readonly LeftOut[], strict: boolean): string[] {
+  const having = (...some: string[]) => leftOut.filter(({ reason }) => some.includes(reason)).map(({ path }) => path)
+  const unversioned = having(REASONS.ignored, REASONS.untracked)
+  if (!strict)
+    return naming('These files are not in git, so they are left out (see --include and --exclude)', unversioned)
+  const all = [...unversioned, ...having(REASONS.secret)]
+  const quote = (path: string) => `'/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
+  const offer = (text: string, option: string, paths: readonly string[]) =>
+    paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => `${option} ${quote(path)}`).join(' ')}`]
+  return [
+    ...offer('With --strict, each ignored or untracked file needs a decision. To leave files out', '--exclude', all),
+    ...offer('To publish files instead', '--include', unversioned),
+  ]
 }
 
 /** Replaces links with their targets, as the mirror would. */
@@ -87,19 +165,20 @@ function layOut(entries: readonly ModuleEntry[]): { files: Map<string, ReleaseCo
 }
 
 /** By default, CI systems check out the pointers of Git LFS, and Git for Windows converts line endings. */
-async function checkBeginnings(files: ReadonlyMap<string, ReleaseContent>): Promise<string[]> {
-  const errors: string[] = []
+async function checkBeginnings(files: ReadonlyMap<string, ReleaseContent>): Promise<Map<string, string>> {
+  const faults = new Map<string, string>()
   for (const [path, { size, executable, read }] of files) {
     const beginning = (await firstPiece(read())).toString()
     const isPointer = size < MAX_POINTER_BYTES && parseLfsPointer(beginning) !== undefined
-    if (isPointer) errors.push(`${path} is only a Git LFS pointer. Run git lfs pull.`)
+    if (isPointer) faults.set(path, 'is only a Git LFS pointer. Run git lfs pull.')
     if ((executable ? /^#!.*\r\n/ : /^#!.*\b(?:ba)?sh\b.*\r\n/).test(beginning)) {
-      errors.push(
-        `${path} has CRLF line endings, so it does not run on Linux. Convert it, or clone with -c core.autocrlf=false.`,
+      faults.set(
+        path,
+        'has CRLF line endings, so it does not run on Linux. Convert it, or clone with -c core.autocrlf=false.',
       )
     }
   }
-  return errors
+  return faults
 }
 
 /** Names a directory instead of its files if all are left out for one reason. */

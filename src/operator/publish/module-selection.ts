@@ -6,7 +6,7 @@ import { LocalDirectory } from '../../command-line/local-directory.ts'
 import { textOf } from '../../command-line/text-files.ts'
 import { isModuleFile } from '../../terraform/hcl/module-check.ts'
 import { isWorkingFile } from '../../terraform/protocol/release-files.ts'
-import { type Checkout, findChangesSinceTag, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
+import { type Checkout, findChanges, findTags, readCheckout, readUntrustedCheckout } from './git-checkout.ts'
 import { gitignoreMatcher, type Matcher, terraformignoreMatcher } from './ignore-rules.ts'
 import type { ModuleEntry, ModuleSource } from './module-source.ts'
 import { reading } from './release.ts'
@@ -15,6 +15,13 @@ import { reading } from './release.ts'
 export interface Patterns {
   readonly include: readonly string[]
   readonly exclude: readonly string[]
+}
+
+export interface ModuleOptions extends Patterns {
+  /** The name in the module's address. */
+  readonly name: string
+  readonly version: string
+  readonly strict: boolean
 }
 
 /** Why a file is left out, as the user reads it. */
@@ -38,6 +45,8 @@ export interface Selection {
   /** The tracked paths that are not checked out. */
   readonly absent: readonly string[]
   readonly errors: readonly string[]
+  /** Errors with `--strict`, and otherwise warnings. */
+  readonly doubts: readonly string[]
   readonly warnings: readonly string[]
 }
 
@@ -47,8 +56,8 @@ interface GitView {
   /** The tracked files that nobody has changed or deleted. */
   readonly expected?: readonly string[]
   readonly checkout?: Checkout
-  /** As `findChangesSinceTag` returns them. */
-  readonly sinceTag?: readonly string[]
+  /** What git could not tell. */
+  readonly doubts?: readonly string[]
   readonly reasonToLeaveOut: Selection['reasonToLeaveOut']
   readonly warnings: readonly string[]
 }
@@ -67,14 +76,11 @@ const SECRET = new RegExp(
 const MAX_NAMED = 10
 
 /** Reads the ignore files of a source, and queries git about a directory. @throws CommandError */
-export async function selectFiles(
-  source: ModuleSource,
-  { include, exclude }: Patterns,
-  version: string,
-): Promise<Selection> {
+export async function selectFiles(source: ModuleSource, options: ModuleOptions): Promise<Selection> {
+  const { include, exclude } = options
   const [[, rules = ''] = []] = await readTexts(source, (path) => path === '.terraformignore')
   const isInTerraformignore = terraformignoreMatcher(rules)
-  const git = await queryGit(source, version)
+  const git = await queryGit(source)
   const isIncluded = patternMatcher(include)
   const isExcluded = patternMatcher(exclude)
   // Including a directory does not include the secrets in it.
@@ -94,16 +100,18 @@ export async function selectFiles(
   const absent = (git.expected ?? []).filter((path) => !present.has(path.normalize()))
   const unnamed = (some?: readonly string[]) =>
     published(some).filter((path) => !(isIncluded(path) && isNamed(posix.basename(path))))
+  const tag = git.checkout && source.directory ? await compareWithTag(source.directory, options) : undefined
+  const movedOn = published(tag?.committed).filter(isModuleFile)
+  // Git no longer tracks a file that was deleted after the tag.
+  const differing = (tag?.changed ?? []).filter((path) =>
+    present.has(path.normalize()) ? unnamed([path]).length > 0 : !isExcluded(path) && !isInTerraformignore(path),
+  )
   return {
     reasonToLeaveOut,
     reasonOfGit: git.reasonToLeaveOut,
     entries: git.checkout ? await asInGit(git.checkout, source.entries) : source.entries,
     absent,
     errors: [
-      ...naming(
-        'These tracked files are not checked out (see git submodule update --init, git sparse-checkout disable, or --exclude)',
-        published(absent),
-      ),
       ...naming(
         'Git stores these files through a filter such as git-crypt, so they may be decrypted secrets (--exclude them, or --include them by name)',
         unnamed(git.checkout?.filtered),
@@ -117,12 +125,36 @@ export async function selectFiles(
         published(git.checkout?.conflicted),
       ),
       ...naming(
-        `These files differ from the git tag of ${version} (check out that tag, or pass another version)`,
-        published(git.sinceTag).filter(isModuleFile),
+        `These files differ from the git tag of ${options.version} (check out that tag, or pass another version)`,
+        movedOn,
+      ),
+    ],
+    doubts: [
+      ...(git.doubts ?? []),
+      ...naming(
+        `These files differ from the git tag ${tag?.name} (check out that tag, or confirm each by name with --include or --exclude)`,
+        differing.filter((path) => !movedOn.includes(path)),
       ),
     ],
     warnings: [...git.warnings, ...naming('Git tracks these files, which may hold secrets (see --exclude)', secrets)],
   }
+}
+
+/** Of several tags, the closest one counts. `committed` is empty unless the tag is this module's beyond doubt. */
+async function compareWithTag(directory: string, options: ModuleOptions) {
+  const { top, workTree } = new LocalDirectory(directory)
+  const compare = async (name: string) => {
+    const isCertain = top === workTree && name.replace(/^v/, '') === options.version
+    return {
+      name,
+      changed: await findChanges(top, name),
+      committed: isCertain ? await findChanges(top, name, 'HEAD') : [],
+    }
+  }
+  const tags = await findTags(top, options)
+    .then((names) => Array.fromAsync(names, compare))
+    .catch(() => [])
+  return tags.sort((a, b) => a.changed.length - b.changed.length)[0]
 }
 
 /** Matches what these arguments of `--include` or `--exclude` name. */
@@ -150,7 +182,7 @@ async function asInGit(checkout: Checkout, entries: readonly ModuleEntry[]): Pro
   })
 }
 
-async function queryGit(source: ModuleSource, version: string): Promise<GitView> {
+async function queryGit(source: ModuleSource): Promise<GitView> {
   if (source.directory === undefined) return await viewOfArchive(source)
   const local = new LocalDirectory(source.directory)
   const byIgnoreFiles = async (...warnings: string[]): Promise<GitView> => {
@@ -172,13 +204,10 @@ async function queryGit(source: ModuleSource, version: string): Promise<GitView>
     })
     .catch((error: Error) => error)
   if (checkout instanceof Error) {
-    return await byIgnoreFiles(`Git cannot list the files, ${consequence}: ${checkout.message}`)
+    return { ...(await byIgnoreFiles()), doubts: [`Git cannot list the files, ${consequence}: ${checkout.message}`] }
   }
   if (checkout.tracked.length === 0) return await byIgnoreFiles(`Git tracks no file in this directory, ${consequence}.`)
-  // In a monorepo, a tag with this number may belong to something else.
-  const sinceTag = local.top === local.workTree ? await findChangesSinceTag(local.top, version) : []
-  const view = viewOfCheckout(checkout)
-  return { ...view, checkout, sinceTag, warnings: [...unchecked, ...view.warnings] }
+  return { ...viewOfCheckout(checkout), checkout, doubts: unchecked }
 }
 
 function viewOfCheckout({ tracked, untracked, changed }: Checkout): GitView {
@@ -239,7 +268,8 @@ export function withDirectories(path: string): string[] {
   return [...path.matchAll(/[^/]+\/?/g)].map((match) => path.slice(0, match.index + match[0].length))
 }
 
-function naming(subject: string, paths: readonly string[]): string[] {
+/** One sentence, or none if there are no paths. */
+export function naming(subject: string, paths: readonly string[]): string[] {
   const more = paths.length > MAX_NAMED ? `, and ${paths.length - MAX_NAMED} more` : ''
   return paths.length === 0 ? [] : [`${subject}: ${paths.slice(0, MAX_NAMED).join(', ')}${more}.`]
 }

@@ -2,94 +2,61 @@ import { posix } from 'node:path'
 import { blocksOf, type Expression, type HclBody, isKind } from './hcl-body.ts'
 import { joinPath, parentOf } from './source-tree.ts'
 
-/** Files that the author has, but the package lacks. */
-export interface Omissions {
-  readonly leftOut?: readonly string[]
-  /** Those of `leftOut` that no one chose to leave out: git ignores them, or does not track them. */
-  readonly unversioned?: readonly string[]
+/** A string in a Terraform file, with `MODULE` for `path.module` and `*` for other variable parts. */
+export interface ModuleText {
+  readonly file: string
+  readonly line: number
+  readonly text: string
+  /** It names a file to create. */
+  readonly isOutput: boolean
+  /** False if it depends on the caller, who can change a default or leave a directory unused. */
+  readonly isCertain: boolean
 }
 
-/** The remedy for an unversioned file. */
-export const DECIDE = 'Add it with git add or --include. If clients do not need it, pass --exclude.'
-
 /** Stands for `path.module` in a pattern. */
-const MODULE = '\0'
+export const MODULE = '\0'
 const PATH_IN_COMMAND = new RegExp(`${MODULE}(/[^\\s"';${MODULE}]*)`, 'g')
 /** Each use of a local repeats its text, so a long one would multiply the work. */
 const MAX_LOCAL_LENGTH = 100
-/** Running tests leaves these next to the source code. */
-const TOOL_CACHE = /(?:^|\/)(?:__pycache__|\.\w+_cache)\//
 
-/** Collects the paths that begin with `path.module`. A variable part matches any name, and a directory all its files. */
-export class FileReferences {
-  /** The place that uses each pattern. */
-  readonly #patterns = new Map<string, string>()
-  /** The place that uses each path without variable parts. */
-  readonly #paths = new Map<string, string>()
-  readonly #created = new Set<string>()
-  /** `fileset()` uses only some files of its directory. */
-  readonly #filesetDirectories = new Set<Expression>()
-  /** The locals that begin with `path.module`, by directory and name. */
-  readonly #locals = new Map<string, Map<string, string>>()
+/** What `local.NAME` and `var.NAME` stand for in the files of one directory. */
+export function valuesIn(body: HclBody): (readonly [string, string])[] {
+  const locals = blocksOf(body, 'locals').flatMap((block) => [...block.body.attributes])
+  return [
+    ...locals.map(([name, { value }]) => [`local.${name}`, toPattern(value)] as const),
+    ...blocksOf(body, 'variable').map(
+      (block) => [`var.${block.labels[0]}`, toPattern(block.body.attributes.get('default')?.value || null)] as const,
+    ),
+  ].filter(([, pattern]) => pattern.length <= MAX_LOCAL_LENGTH)
+}
 
-  /** Add the locals of all files before any expression. */
-  addLocals(file: string, body: HclBody): void {
-    const locals = this.#locals.get(parentOf(file)) ?? new Map<string, string>()
-    this.#locals.set(parentOf(file), locals)
-    for (const [name, { value }] of blocksOf(body, 'locals').flatMap((block) => [...block.body.attributes])) {
-      const pattern = toPattern(value, undefined)
-      if (pattern.startsWith(MODULE) && pattern.length <= MAX_LOCAL_LENGTH) locals.set(name, pattern)
-    }
-  }
+/** The paths that begin with `path.module`: the whole text, and each word of a command. */
+export function pathsIn(text: string, directory: string): string[] {
+  const whole = text.startsWith(`${MODULE}/`) ? [text.slice(1)] : []
+  const words = Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)
+  return [...whole, ...words].map((suffix) => joinPath(directory, `.${suffix}`))
+}
 
-  /** Add an expression before its parts. `isOutput` is true in an argument that names a file to create. */
-  add(node: Expression, { file, line, isOutput }: { file: string; line: number; isOutput: boolean }): void {
-    const isFileset = isKind(node, 'call') && node.name === 'fileset'
-    if (!isKind(node, 'call') && !isKind(node, 'template')) return
-    if (isFileset) this.#filesetDirectories.add(node.args[0] ?? null)
-    const locals = this.#locals.get(parentOf(file))
-    const text = (isFileset ? node.args : [node]).map((each) => toPattern(each, locals)).join('/')
-    const whole = text.startsWith(`${MODULE}/`) ? [text.slice(1)] : []
-    for (const suffix of [...whole, ...Array.from(text.matchAll(PATH_IN_COMMAND), ([, path]) => path)]) {
-      const path = joinPath(parentOf(file), `.${suffix}`)
-      if (isOutput) this.#created.add(path)
-      // A pattern that matches every file says nothing about any.
-      if (/[^*/]/.test(path) && !this.#filesetDirectories.has(node)) this.#patterns.set(path, `${file}:${line}`)
-      const isLiteral = suffix === whole[0] && !isFileset && !path.includes('*') && !path.includes(MODULE)
-      if (isLiteral) this.#paths.set(path, `${file}:${line}`)
-    }
-  }
-
-  /** Compares the references with the files of the package. Returns sentences with their remedy. */
-  check(files: readonly string[], { leftOut = [], unversioned = [] }: Omissions) {
-    const errors: string[] = []
-    const warnings: string[] = []
-    const outputs = [...this.#created].filter((pattern) => /[^*/]/.test(pattern)).map(matcher)
-    const created = withDirectories(this.#created)
-    for (const [pattern, place] of this.#patterns) {
-      if (this.#created.has(pattern)) continue
-      if (isOutside(pattern) && !created.has(pattern) && !outputs.some((creates) => creates(pattern))) {
-        errors.push(`${place} uses ${pattern}, which is outside the module. Move it into the module.`)
-      }
-      const matches = matcher(pattern)
-      const isUsed = (path: string): boolean =>
-        path === pattern || (matches(path) && !TOOL_CACHE.test(path) && !outputs.some((creates) => creates(path)))
-      const [forgotten, ...more] = unversioned.filter(isUsed)
-      const omitted = leftOut.find(isUsed)
-      if (forgotten !== undefined) {
-        const others = more.length > 0 ? `, like ${more.length} more in ${pattern}` : ''
-        errors.push(`${place} uses ${forgotten}, which is left out${others}. ${DECIDE}`)
-      } else if (omitted !== undefined && !files.some(matches)) {
-        errors.push(`${place} uses ${omitted}, which is left out. Add it with --include.`)
+/** Finds paths that leave the package or do not exist. Returns sentences with their remedy. */
+export function checkReferences(texts: readonly ModuleText[], files: readonly string[]) {
+  const errors = new Map<string, string>()
+  const warnings = new Map<string, string>()
+  const outputs = texts.flatMap(({ text, file, isOutput }) => (isOutput ? pathsIn(text, parentOf(file)) : []))
+  const creators = outputs.filter((pattern) => /[^*/]/.test(pattern)).map(matcher)
+  const existing = withDirectories([...files, ...outputs])
+  for (const { text, file, line } of texts) {
+    for (const [index, path] of pathsIn(text, parentOf(file)).entries()) {
+      if (existing.has(path)) continue
+      const subject = `${file}:${line} uses ${path}, which`
+      if (isOutside(path)) {
+        if (!creators.some((creates) => creates(path)))
+          errors.set(path, `${subject} is outside the module. Move it into the module.`)
+      } else if (index === 0 && text.lastIndexOf(MODULE) === 0 && !/[*?[{]/.test(path)) {
+        warnings.set(path, `${subject} does not exist. Unless the module creates it, build it first.`)
       }
     }
-    const existing = withDirectories([...files, ...leftOut])
-    for (const [path, place] of this.#paths) {
-      if (this.#created.has(path) || existing.has(path) || isOutside(path)) continue
-      warnings.push(`${place} uses ${path}, which does not exist. Unless the module creates it, build it first.`)
-    }
-    return { errors, warnings }
   }
+  return { errors: [...errors.values()], warnings: [...warnings.values()] }
 }
 
 /** True for a normalized path that leaves the package. */
@@ -97,18 +64,20 @@ export function isOutside(path: string): boolean {
   return `${path}/`.startsWith('../')
 }
 
-function toPattern(node: Expression, locals: ReadonlyMap<string, string> | undefined): string {
-  const inner = (part: Expression = null): string => toPattern(part, locals)
+/** The text of an expression, as in `ModuleText`. */
+export function toPattern(node: Expression, lookUp?: (name: string) => string | undefined): string {
+  const inner = (part: Expression = null): string => toPattern(part, lookUp)
   if (typeof node === 'string') return node
   if (isKind(node, 'template')) return node.parts.map(inner).join('')
   if (isKind(node, 'index') && isKind(node.of, 'name')) {
     if (node.of.name === 'path' && node.key === 'module') return MODULE
-    if (node.of.name === 'local' && typeof node.key === 'string') return locals?.get(node.key) ?? '*'
+    if (typeof node.key === 'string') return lookUp?.(`${node.of.name}.${node.key}`) ?? '*'
   }
   if (!isKind(node, 'call')) return '*'
   const [first, ...rest] = node.args
   const [list = null] = rest
   if (node.name === 'abspath') return inner(first)
+  if (node.name === 'fileset') return node.args.map(inner).join('/')
   if (node.name === 'format') {
     return inner(first).replaceAll(/%[^%a-z]*[%a-z]/gi, (verb) => (verb === '%%' ? '%' : inner(rest.shift())))
   }
@@ -116,7 +85,8 @@ function toPattern(node: Expression, locals: ReadonlyMap<string, string> | undef
   return isPath ? list.items.map(({ value }) => inner(value)).join(first) : '*'
 }
 
-function matcher(pattern: string): (path: string) => boolean {
+/** A variable part matches any name, and a directory all its files. */
+export function matcher(pattern: string): (path: string) => boolean {
   // Matching a glob is slow, and node_modules has many files.
   const literals = pattern.replace(/[[{\\].*/s, '').split(/[*?/]/)
   const isMatch = (path: string) => path === pattern || (/[*?[{]/.test(pattern) && posix.matchesGlob(path, pattern))

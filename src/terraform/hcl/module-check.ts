@@ -4,8 +4,8 @@ import { buffer } from 'node:stream/consumers'
 import { DEFAULT_REGISTRIES } from '../protocol/default-registry.ts'
 import { FileFault, MAX_FILE_LENGTH } from './file-fault.ts'
 import { kindOfFile } from './file-names.ts'
-import { DECIDE, FileReferences, isOutside, type Omissions } from './file-references.ts'
-import type { Expression, HclBody } from './hcl-body.ts'
+import { checkReferences, isOutside, MODULE, type ModuleText, toPattern, valuesIn } from './file-references.ts'
+import { type Expression, type HclBody, isKind } from './hcl-body.ts'
 import { readModule } from './module-needs.ts'
 import { type Problem, pause, startReading } from './needs.ts'
 import { filesInMemory, parentOf, SourceTree } from './source-tree.ts'
@@ -20,8 +20,17 @@ export interface Findings {
   readonly warnings: readonly string[]
 }
 
-export interface CheckOptions extends Omissions {
+export interface CheckOptions {
+  /** Files that the author has, but the package lacks. */
+  readonly leftOut?: readonly string[]
   readonly signal?: AbortSignal | undefined
+}
+
+export interface CheckedModule extends Findings {
+  /** True for a directory that callers may use as a module. With `isMeant`, it belongs in the package even if it is missing. */
+  isCallable(directory: string, isMeant: boolean): boolean
+  /** The strings in those directories. */
+  listTexts(): Promise<ModuleText[]>
 }
 
 const MAX_TOTAL_BYTES = 32_000_000
@@ -43,8 +52,8 @@ export function isModuleFile(path: string): boolean {
  * call: the root and `modules/*`, or every module of a package without a root.
  * @throws what reading a file throws; the reason of the signal
  */
-export async function checkModule(files: PackageFiles, options: CheckOptions): Promise<Findings> {
-  const { unversioned = [], signal } = options
+export async function checkModule(files: PackageFiles, options: CheckOptions): Promise<CheckedModule> {
+  const { signal } = options
   const texts = await readTexts(files)
   const directories = [...new Set([...texts.keys()].map(parentOf))]
   const hasRoot = directories.includes('')
@@ -65,12 +74,9 @@ export async function checkModule(files: PackageFiles, options: CheckOptions): P
   }
   const usedFiles = [...texts.keys()].filter((path) => used.has(parentOf(path)))
   const contents = await checkContents(tree, usedFiles, { ...options, files })
-  const isCallable = (path: string): boolean =>
-    used.has(path) || (!SAMPLES.test(path) && (directories.includes(path) || /^$|^modules\//.test(path)))
-  // Terraform reads these files on the author's machine, so clients would get a different module.
-  for (const path of unversioned.filter((each) => isModuleFile(each) && isCallable(parentOf(each)))) {
-    errors.add(`${path} is not tracked by git, or is ignored. ${DECIDE}`)
-  }
+  const isCallable = (path: string, isMeant: boolean): boolean =>
+    used.has(path) ||
+    (!SAMPLES.test(path) && (isMeant || directories.includes(path) || /^$|^modules(?:\/|$)/.test(path)))
   for (const error of contents.errors) errors.add(error)
   for (const warning of contents.warnings) warnings.add(warning)
   const inner = offered.find((top) => /^[^/]+$/.test(top) && offered.every((path) => `${path}/`.startsWith(`${top}/`)))
@@ -81,7 +87,11 @@ export async function checkModule(files: PackageFiles, options: CheckOptions): P
   } else if (!hasRoot) {
     warnings.add(`There is no .tf file at the top, so callers must add a directory such as //${offered[0]}.`)
   }
-  return { errors: limited([...errors]), warnings: limited([...warnings]) }
+  const listTexts = async () => {
+    const callable = [...texts.keys()].filter((path) => isCallable(parentOf(path), true))
+    return [...contents.texts, ...(await Array.fromAsync(textsIn(tree, callable, { isCertain: false, signal })))]
+  }
+  return { errors: limited([...errors]), warnings: limited([...warnings]), isCallable, listTexts }
 }
 
 /** The text of a file that is too large is undefined. */
@@ -117,28 +127,45 @@ function describe({ file, line, kind, reason, directory = '' }: Problem): string
 async function checkContents(
   tree: SourceTree,
   usedFiles: readonly string[],
-  { files, signal, ...omissions }: CheckOptions & { readonly files: PackageFiles },
-): Promise<Findings> {
+  { files, signal, leftOut = [] }: CheckOptions & { readonly files: PackageFiles },
+): Promise<Findings & { texts: ModuleText[] }> {
   const errors: string[] = []
-  const references = new FileReferences()
-  for (const file of usedFiles) {
-    await pause({ signal })
-    references.addLocals(file, parseOrSkip(tree, file))
-  }
   for (const file of usedFiles) {
     await pause({ signal })
     const body = parseOrSkip(tree, file)
     for (const line of file.endsWith('.json') ? [] : findForeignLines(body)) {
       errors.push(`${file}:${line} is not valid: it is not a block that a module can have.`)
     }
-    for (const { node, line, isOutput } of nodesIn(body)) {
+    for (const { node, line } of nodesIn(body)) {
       if (typeof node === 'string' && node.includes(NOT_UTF8))
         errors.push(`${file}:${line} is not valid: save it as UTF-8.`)
-      references.add(node, { file, line, isOutput })
     }
   }
-  const found = references.check([...files.keys()], omissions)
-  return { errors: [...errors, ...found.errors], warnings: found.warnings }
+  const texts = await Array.fromAsync(textsIn(tree, usedFiles, { isCertain: true, signal }))
+  const found = checkReferences(texts, [...files.keys(), ...leftOut])
+  return { errors: [...errors, ...found.errors], warnings: found.warnings, texts }
+}
+
+/** With `isCertain`, only the strings that have `path.module`. Otherwise all, with the defaults of variables filled in. */
+async function* textsIn(
+  tree: SourceTree,
+  files: readonly string[],
+  { isCertain, signal }: CheckOptions & { readonly isCertain: boolean },
+): AsyncGenerator<ModuleText> {
+  const values = new Map<string, string>()
+  for (const file of files) {
+    await pause({ signal })
+    for (const [name, value] of valuesIn(parseOrSkip(tree, file))) {
+      if (!isCertain || value.startsWith(MODULE)) values.set(`${parentOf(file)}/${name}`, value)
+    }
+  }
+  for (const file of files) {
+    await pause({ signal })
+    for (const { node, line, isOutput, isText } of nodesIn(parseOrSkip(tree, file))) {
+      const text = isText ? toPattern(node, (name) => values.get(`${parentOf(file)}/${name}`)) : '*'
+      if (isCertain ? text.includes(MODULE) : text !== '*') yield { file, line, text, isOutput, isCertain }
+    }
+  }
 }
 
 /** A file that does not parse has been reported already. */
@@ -155,20 +182,27 @@ function findForeignLines({ attributes, blocks }: HclBody): number[] {
   return [...attributes.values(), ...blocks.filter(({ type }) => !BLOCK_TYPE.test(type))].map(({ line }) => line)
 }
 
-/** Every part of every expression. `isOutput` is true in an argument that names a file to create. */
+/** Every part of every expression. `isText` is false in descriptions, and for what is only a piece of a longer text. */
 function* nodesIn(
   { attributes, blocks }: HclBody,
-  resourceType = '',
-): Generator<{ node: Expression; line: number; isOutput: boolean }> {
+  owner = '',
+): Generator<{ node: Expression; line: number; isOutput: boolean; isText: boolean }> {
   for (const [name, { value, line }] of attributes) {
-    const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(resourceType))
-    const nodes = [value]
-    for (const node of nodes) {
-      yield { node, line, isOutput }
-      if (typeof node === 'object' && node !== null) for (const inner of Object.values(node)) nodes.push(inner)
+    const isOutput = name === 'output_path' || (name === 'filename' && /^local_(?:sensitive_)?file$/.test(owner))
+    const namesNoFile = name === 'description' || name === 'error_message' || (owner === 'module' && name === 'source')
+    const nodes = [{ node: value, isPiece: false }]
+    for (const { node, isPiece } of nodes) {
+      yield { node, line, isOutput, isText: !namesNoFile && !isPiece }
+      if (typeof node !== 'object' || node === null) continue
+      const joins = isKind(node, 'template') || (isKind(node, 'call') && toPattern(node) !== '*')
+      const passesOn = isPiece && (!('kind' in node) || isKind(node, 'list'))
+      for (const [key, inner] of Object.entries(node)) {
+        const isSyntax = typeof inner === 'string' && (/^(?:kind|name|\w+Name)$/.test(key) || isKind(node, 'index'))
+        nodes.push({ node: inner, isPiece: joins || passesOn || isSyntax })
+      }
     }
   }
-  for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : '')
+  for (const { type, labels, body } of blocks) yield* nodesIn(body, type === 'resource' ? labels[0] : type)
 }
 
 function limited(findings: readonly string[]): readonly string[] {

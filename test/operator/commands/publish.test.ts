@@ -7,6 +7,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { describe, expect, test } from 'vitest'
 import { readModuleRelease } from '../../../src/operator/publish/module-release.ts'
+import type { ModuleOptions } from '../../../src/operator/publish/module-selection.ts'
 import { runCommand } from '../../fixtures/run-command.ts'
 import { hasPrograms } from '../../prerequisites.ts'
 import {
@@ -20,6 +21,7 @@ import {
 } from '../../server/in-house/in-house-fixture.ts'
 
 const TF = 'output "a" { value = 1 }\n'
+const RELEASE = { name: 'network', version: '1.0.0', strict: false }
 const calling = (source: string) => `module "m" { source = "${source}" }\n`
 const using = (path: string) => `locals { a = file("\${path.module}/${path}") }\n`
 
@@ -35,6 +37,11 @@ async function checkout(files: Files, untracked: Files = {}): Promise<string> {
   git(directory, 'add', '--force', '.')
   git(directory, 'commit', '-m', 'Release')
   return await write(directory, untracked)
+}
+
+async function check(directory: string, options: Partial<ModuleOptions> = {}) {
+  await using resources = new AsyncDisposableStack()
+  return await readModuleRelease([directory], { include: [], exclude: [], ...RELEASE, ...options }, resources)
 }
 
 async function preview(args: readonly string[], env = {}) {
@@ -81,7 +88,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const forced = await checkout({ '.gitignore': '*_override.tf', 'main.tf': TF, 'a_override.tf': TF })
     expect(await preview([forced, NETWORK, '1.0.0'], { PATH: forced })).toMatchObject({
       code: 2,
-      stderr: expect.stringContaining('a_override.tf is not tracked by git, or is ignored'),
+      stderr: expect.stringContaining('may use a_override.tf'),
     })
     expect((await preview([forced, NETWORK, '1.0.0', '--exclude', 'a_*'], { PATH: forced })).code).toBe(0)
   })
@@ -108,7 +115,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const directory = await checkout({ ...files, '.gitattributes': '*.bat eol=crlf\n' })
     git(directory, 'clone', '-c', 'core.autocrlf=true', '.', 'clone')
     await using resources = new AsyncDisposableStack()
-    const options = { include: [], exclude: [], version: '1.0.0' }
+    const options = { include: [], exclude: [], ...RELEASE }
     const release = await readModuleRelease([join(directory, 'clone')], options, resources)
     expect(release.errors).toEqual([])
     for (const [path, content] of Object.entries({ ...files, 'a.bat': 'a\r\n' })) {
@@ -130,14 +137,17 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     }
   })
 
-  test('is rejected if the checkout lacks tracked content', async () => {
-    const sparse = await checkout({ 'main.tf': TF, 'files/a.txt': '', 'other/b.txt': '' })
+  test('is rejected if the checkout lacks tracked content that the module may use', async () => {
+    const sparse = await checkout({ 'main.tf': using('files/a.txt'), 'files/a.txt': '', 'other/b.txt': '' })
     git(sparse, 'sparse-checkout', 'set', 'other')
     expect(await previewModule(sparse)).toMatchObject({
       code: 2,
-      stderr: expect.stringMatching(/not checked out.*files\/a/),
+      stderr: expect.stringMatching(/files\/a.*not checked out/),
     })
-    const pointer = await checkout({ 'main.tf': TF, 'a.zip': 'version https://git-lfs.github.com/spec/v1\n' })
+    const pointer = await checkout({
+      'main.tf': using('a.zip'),
+      'a.zip': 'version https://git-lfs.github.com/spec/v1\n',
+    })
     expect(await previewModule(pointer)).toMatchObject({ code: 2, stderr: expect.stringContaining('git lfs pull') })
   })
 
@@ -151,7 +161,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     git(join(directory, 'clone'), 'config', 'core.fileMode', 'false')
     await chmod(join(directory, 'clone/run.sh'), 0o644)
     await using resources = new AsyncDisposableStack()
-    const options = { include: [], exclude: [], version: '1.0.0' }
+    const options = { include: [], exclude: [], ...RELEASE }
     const { files } = await readModuleRelease([join(directory, 'clone')], options, resources)
     expect(Object.fromEntries(files)).toMatchObject({ link: { size: TF.length }, 'run.sh': { executable: true } })
   })
@@ -188,7 +198,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   test('is rejected if someone forgot to add a .tf file', async () => {
     const directory = await checkout({ 'main.tf': TF }, { 'outputs.tf': TF, 'scratch/main.tf': TF })
     const { code, stderr } = await previewModule(directory)
-    expect([code, stderr.match(/\S+(?= is not tracked)/g)]).toEqual([2, ['outputs.tf']])
+    expect([code, stderr.match(/\S+(?=, which)|The same/g)]).toEqual([2, ['outputs.tf']])
     expect((await previewModule(directory, '--include', './outputs.tf')).files).toEqual(['main.tf', 'outputs.tf'])
     expect((await previewModule(directory, '--exclude', 'outputs.tf')).files).toEqual(['main.tf'])
   })
@@ -196,7 +206,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   test('needs --include for a build output that it uses, which brings no secrets along', async () => {
     const built = { 'build/lambda.zip': '', 'build/.env': '' }
     const directory = await checkout({ 'main.tf': using('build/lambda.zip'), '.gitignore': 'build\n' }, built)
-    expect((await previewModule(directory)).stderr).toContain('main.tf:1 uses build/lambda.zip, which is left out')
+    expect((await previewModule(directory)).stderr).toContain('main.tf:1 may use build/lambda.zip, which is left out')
     expect((await previewModule(directory, '--include', 'build/')).files).toEqual([
       '.gitignore',
       'build/lambda.zip',
@@ -227,11 +237,51 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     const main = text.replaceAll('@', '#{path.module}').replaceAll('#', '$')
     const files = { 'main.tf': main, 'src/a.js': '', 'examples/a/main.tf': '', '.gitignore': path }
     const directory = await checkout({ ...files, 'z.tf': 'locals { top = path.module }' }, { [path]: '' })
-    await using resources = new AsyncDisposableStack()
-    const errors = async (include: string[], exclude: string[]) =>
-      (await readModuleRelease([directory], { include, exclude, version: '1.0.0' }, resources)).errors
+    const errors = async (include: string[], exclude: string[]) => (await check(directory, { include, exclude })).errors
     expect(await errors([], [])).toEqual(isUsed ? [expect.stringContaining(path)] : [])
     expect([...(await errors([path], [])), ...(await errors([], [path]))]).toEqual([])
+  })
+
+  test.each([
+    ['ci', TF, false],
+    ['ci', using('ci/a/b.sh'), true],
+    ['ci', using('link/b.sh'), true],
+    ['ci', using(`\${var.file}`), true],
+    ['modules/a', TF, true],
+  ])('with the empty submodule %s and %j is rejected: %s', async (path, main, isUsed) => {
+    const directory = await checkout({ 'main.tf': main })
+    await symlink(`${path}/a`, join(directory, 'link'))
+    git(directory, 'update-index', '--add', 'link', '--cacheinfo', `160000,${'1'.repeat(40)},${path}`)
+    expect((await check(directory)).errors).toEqual(isUsed ? [expect.stringContaining('not checked out')] : [])
+  })
+
+  test('needs a decision about each file with --strict, which can be pasted', async () => {
+    const directory = join(await checkout(tracked, { ...local, "net/it's [a].txt": '' }), 'net')
+    const { code, stderr } = await previewModule(directory, '--strict')
+    const [exclude, include] = stderr.match(/^ +--(?:ex|in)clude.*/gm) ?? []
+    expect([code, include]).toEqual([2, expect.not.stringContaining('.env')])
+    const pasted = execFileSync('sh', ['-c', `printf '%s\\n' ${exclude}`], { encoding: 'utf8' })
+      .trim()
+      .split('\n')
+    expect((await previewModule(directory, '--strict', ...pasted)).code).toBe(0)
+  })
+
+  test.each([
+    ['v1.0.0', true],
+    ['release-1.0.0', true],
+    ['aws/net/v1.0.0', true],
+    ['network@1.0.0', true],
+    ['gcp/net/v1.0.0', false],
+    ['v11.0.0', false],
+  ])('is compared with the tag %s: %s', async (tag, isOwn) => {
+    const top = await checkout({ 'aws/net/main.tf': TF, 'aws/net/a': '', 'aws/net/b': '', 'gcp/net/main.tf': TF })
+    git(top, 'tag', tag)
+    git(top, 'rm', 'aws/net/b')
+    const directory = await write(join(top, 'aws/net'), { a: 'stamped' })
+    const { errors, warnings } = await check(directory)
+    expect([errors, warnings.some((text) => /git tag.*: a, b\./.test(text))]).toEqual([[], isOwn])
+    const strict = await check(directory, { strict: true, include: ['a'] })
+    expect(strict.errors).toEqual(isOwn ? [expect.stringMatching(/git tag.*: b\./)] : [])
   })
 
   test('includes its submodules, and warns about what differs from the commit', async () => {
@@ -245,14 +295,45 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     })
     await rm(join(directory, 'lib'), { recursive: true })
     expect(await previewModule(directory)).toMatchObject({
-      code: 2,
-      stderr: expect.stringMatching(/git submodule update --init.*: lib\/\./),
+      code: 0,
+      stderr: expect.stringContaining('lib/ is not checked out'),
     })
+    expect((await check(directory, { strict: true })).errors).toEqual([expect.stringContaining('lib/ is not')])
     expect((await previewModule(directory, '--exclude', 'lib/')).stderr).not.toContain('lib/')
   })
 })
 
 describe('a module', () => {
+  const byVariable = (name: string) => `variable "a" { default = ${name} }\n${using(`\${var.a}`)}`
+  const script = using('scripts/run')
+
+  test.each<[string, string, string, boolean]>([
+    [byVariable('"a b.zip"'), '', 'a b.zip', true],
+    [byVariable('{ a = "dist" }'), '', 'dist/a.js', true],
+    [byVariable('".env"'), '', '.env', false],
+    [`${byVariable('"a.zip"')}data "archive_file" "a" { output_path = var.a }`, '', 'a.zip', false],
+    ['locals { a = { working_dir = path.module, command = "sh scripts/run" } }', 'zip -r a dist', 'dist/a', true],
+    ['variable "a" { description = "a.zip" } # a.zip', '', 'a.zip', false],
+    [`${script}locals { b = ["logs", "\${var.a}/logs/*"] }`, 'ls /logs logs', 'logs/a', false],
+    [script, '"$(dirname "$0")/../bin/tool-$ARCH"', 'bin/tool-arm64', true],
+    [script, 'join(dirname(__file__), "bin", "tool")', 'scripts/bin/tool', true],
+    [script, 'PATH=$(dirname $0)/bin:$PATH', 'scripts/bin/tool', true],
+    [script, 'import generated', 'scripts/generated.py', true],
+    [script, 'date > bin/a # bin/a', 'bin/a', false],
+    [calling('./a'), '', 'a/plan.out', false],
+    [TF, 'bin/tool', 'bin/tool', false],
+  ])('with %j and the script %j may use %s: %s', async (main, run, path, isUsed) => {
+    const directory = await directoryWith({
+      'main.tf': main,
+      'a/main.tf': TF,
+      'scripts/run': run,
+      '.gitignore': path,
+      [path]: '',
+    })
+    expect((await check(directory)).errors).toEqual(isUsed ? [expect.stringContaining(`may use ${path}`)] : [])
+    expect((await check(await write(directory, { '.terraformignore': path }))).errors).toEqual([])
+  })
+
   test('leaves out what its ignore files list, also links that would be rejected', async () => {
     const directory = await directoryWith({
       'main.tf': TF,
@@ -304,10 +385,10 @@ describe('a module', () => {
     [{ 'main.tf': using(`../\${var.name}.json`) }, 'uses ../*.json, which is outside'],
     [{ 'main.tf': 'locals { a = fileset(path.module, "../a/*") }' }, 'uses ../a/*, which is outside'],
     [{ 'main.tf': `locals { a = "sh \${path.module}/../a.sh -v" }` }, 'uses ../a.sh, which is outside'],
-    [{ 'main.tf': TF, 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl has CRLF line endings'],
+    [{ 'main.tf': using('boot.tftpl'), 'boot.tftpl': '#!/usr/bin/env bash\r\n' }, 'boot.tftpl, which has CRLF'],
     [
       { 'main.tf': 'locals { a = fileset(path.module, "a/*.json") }', 'a/b.json': '', '.terraformignore': '*.json' },
-      'uses a/b.json, which is left out',
+      'may use a/b.json, which is left out',
     ],
   ])('with %j is rejected unless it is forced', async (files, reason) => {
     const directory = await directoryWith(files)

@@ -58,8 +58,9 @@ export const PUBLISHER_SCRIPTS: readonly Script[] = [
       'network/bin/tool': 'built by the job',
     },
     brokenIn: '2db78cd',
+    // An ignored file may be a secret, so stopping is as right as publishing it. Succeeding without it is not.
     steps: `
-      cd network; commit; admin publish . ${NETWORK} 1.0.0
+      cd network; commit; admin publish . ${NETWORK} 1.0.0 || admin publish . ${NETWORK} 1.0.0 --include bin/
       terramirror exec -- terraform get; test -f .terraform/modules/network/bin/tool`,
   },
   {

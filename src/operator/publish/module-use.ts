@@ -1,0 +1,127 @@
+import { posix } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { MAX_FILE_LENGTH } from '../../terraform/hcl/file-fault.ts'
+import { MODULE, type ModuleText, matcher, pathsIn } from '../../terraform/hcl/file-references.ts'
+import { isModuleFile, type PackageFiles } from '../../terraform/hcl/module-check.ts'
+import { joinPath, parentOf } from '../../terraform/hcl/source-tree.ts'
+import { withDirectories } from './module-selection.ts'
+
+/** Why the module may use a file. */
+export interface Use {
+  /** `FILE:LINE` */
+  readonly place: string
+  /** More than a name: a path that begins with `path.module`, and that matches no published file. */
+  readonly isNeeded: boolean
+}
+
+interface Mention {
+  readonly place: string
+  /** The directory of the module that leads to the mention. */
+  readonly module: string
+  readonly isCertain?: boolean
+}
+
+/** Tools leave these next to the source code. They count only by their own path. */
+const TOOL_CACHE = /(?:^|\/)(?:__pycache__\/|\.\w+_cache\/|\.terraform\.lock\.hcl$)/
+const NOT_SEARCHED = /\.md$|(?:^|\/)(?:\.\w+ignore$|node_modules\/)/i
+const OWN_DIRECTORY = /\$\{?0|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
+const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
+
+/**
+ * Defines which files a module may use: each file or directory whose path appears in its Terraform files, or in a file that
+ * it may use. Comments, descriptions and files that the module creates do not count.
+ * @param missing what the release lacks; a directory with unknown files ends in a slash
+ * @param damaged what belongs in the release, so that even a path without a known part may mean it
+ */
+export async function findUses(
+  texts: readonly ModuleText[],
+  { files, missing, damaged }: { files: PackageFiles; missing: readonly string[]; damaged: ReadonlySet<string> },
+): Promise<Map<string, Use>> {
+  const find = pathFinder([...files.keys(), ...missing])
+  const outputs = texts.filter(({ isOutput, text }) => isOutput && !text.startsWith('*'))
+  const created = outputs
+    .map(({ file, text }) => joinPath(parentOf(file), text.replace(MODULE, '.')))
+    .filter(isSpecific)
+  const creators = created.map(matcher)
+  // These pass their directory on, or append a variable to it.
+  const open = new Set(texts.filter(({ text }) => OPEN_PATH.test(text)).map(({ file }) => parentOf(file)))
+  const uses = new Map<string, Use & Mention>()
+  const reach = (pattern: string, mention: Mention): void => {
+    const found = created.includes(pattern) ? [] : find(pattern)
+    const isNeeded = mention.isCertain === true && !found.some((path) => files.has(path))
+    for (const path of found.filter((each) => isSpecific(pattern) || damaged.has(each))) {
+      const isLeftover = path !== pattern && (TOOL_CACHE.test(path) || creators.some((creates) => creates(path)))
+      if (!isLeftover && (isNeeded || !uses.has(path))) uses.set(path, { ...mention, isNeeded })
+    }
+  }
+  const reachNames = (directory: string, names: readonly string[], mention: Mention): void => {
+    for (const name of names) reach(joinPath(directory, name), mention)
+  }
+  for (const { file, line, text, isCertain } of texts) {
+    const module = parentOf(file)
+    const mention = { place: `${file}:${line}`, module }
+    for (const pattern of pathsIn(text, module)) reach(pattern, { ...mention, isCertain })
+    reachNames(module, namesIn(text, open.has(module)), mention)
+  }
+  // The loop also visits the files that it adds.
+  for (const [path, { module }] of uses) {
+    const file = files.get(path)
+    if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
+    const content = await text(file.read())
+    const knowsDirectory = OWN_DIRECTORY.test(content)
+    for (const [index, line] of content.includes('\0') ? [] : content.split('\n').entries()) {
+      const mention = { place: `${path}:${index + 1}`, module }
+      const names = namesIn(line, knowsDirectory || open.has(module))
+      reachNames(parentOf(path), names, mention)
+      reachNames(
+        module,
+        open.has(module) || knowsDirectory ? names : names.filter((name) => name.includes('/')),
+        mention,
+      )
+    }
+  }
+  return uses
+}
+
+function isSpecific(pattern: string): boolean {
+  return /[^*/]/.test(pattern)
+}
+
+/**
+ * The relative paths in a text of any language, with `*` for variables. Words such as `logs` and `/tmp` have many meanings,
+ * so they count only where the text can know its own directory.
+ */
+function namesIn(source: string, knowsDirectory: boolean): string[] {
+  const code = source
+    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+/g, '')
+    .replaceAll(/\$\{\w+:?[-=]([^{}]+)\}/g, '$1')
+    .replaceAll(/\$\{[^{}]*\}|\$\w+|\$\([^()/]*\)/g, '*')
+    .replaceAll('\\', '/')
+    .replace(/^\s*(?:from|import) (\w+)/, './$1 ./$1.py')
+  const quoted = code.split(/["']/).filter((part) => /^[\w*./ -]+$/.test(part))
+  return [...quoted, ...(code.match(/[\p{L}\p{N}_*./@+:-]+/gu) ?? [])]
+    .flatMap((word) => word.split(':').filter((part) => part === word || part.includes('/')))
+    .filter(
+      (word) =>
+        /^[^*/].*[./]|^\./.test(word) ||
+        (knowsDirectory && !/^(?:tests?|examples?|modules|[^./]*\*[^./]*)$/.test(word)),
+    )
+    .map((word) => word.replace(/^[*/]*\//, ''))
+    .filter((name) => /^[./]*[^*./]/.test(name))
+}
+
+/** Finds the paths that a pattern matches, that are below a match, or whose unknown files may match. */
+function pathFinder(paths: readonly string[]): (pattern: string) => string[] {
+  const pairs = paths.flatMap((path) => ['', ...withDirectories(path)].map((above) => ({ above, path })))
+  const below = Map.groupBy(pairs, ({ above }) => above.replace(/\/$/, ''))
+  const unknown = paths.filter((path) => path.endsWith('/'))
+  return (pattern) => {
+    const literal = below.has(pattern) ? pattern : pattern.replace(/(?:^|\/)[^/]*[*?[{].*/s, '')
+    const leadsInto = (path: string) =>
+      posix.matchesGlob(path.slice(0, -1), pattern.split('/', path.split('/').length - 1).join('/'))
+    return [
+      ...(below.get(literal) ?? []).map(({ path }) => path).filter(matcher(pattern)),
+      ...unknown.filter((path) => (path.startsWith(literal) || literal.startsWith(path)) && leadsInto(path)),
+    ]
+  }
+}
