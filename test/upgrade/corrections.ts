@@ -27,7 +27,7 @@ export const CORRECTIONS: readonly Correction[] = [
   },
   {
     release: '2db78cd',
-    difference: /^publish-built-program: .*bin\/tool.*(?:exit code 1 → 0$|none → )/,
+    difference: /^publish-built-program: .*network\/bin.*(?:exit code 1 → 0$|none → )/,
     reason: 'It published a version without a program that the module runs.',
   },
   {

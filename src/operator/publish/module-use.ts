@@ -24,6 +24,8 @@ interface Mention {
 /** Tools leave these next to the source code. They count only by their own path. */
 const TOOL_CACHE = /(?:^|\/)(?:__pycache__\/|\.\w+_cache\/|\.terraform\.lock\.hcl$)/
 const NOT_SEARCHED = /\.md$|(?:^|\/)(?:\.\w+ignore$|node_modules\/)/i
+/** Code has these words for other reasons, and CI jobs leave files with these names. */
+const COMMON_WORD = /^(?:tests?|examples?|modules|terraform|tofu|package-lock\.json|[^./]*\*[^./]*)$/
 const OWN_DIRECTORY = /\$\{?0|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
 const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
 
@@ -49,7 +51,7 @@ export async function findUses(
   const reach = (pattern: string, mention: Mention): void => {
     const found = created.includes(pattern) ? [] : find(pattern)
     const isNeeded = mention.isCertain === true && !found.some((path) => files.has(path))
-    for (const path of found.filter((each) => isSpecific(pattern) || damaged.has(each))) {
+    for (const path of found.filter((each) => isSpecific(pattern) || (damaged.has(each) && !mention.isCertain))) {
       const isLeftover = path !== pattern && (TOOL_CACHE.test(path) || creators.some((creates) => creates(path)))
       if (!isLeftover && (isNeeded || !uses.has(path))) uses.set(path, { ...mention, isNeeded })
     }
@@ -68,16 +70,12 @@ export async function findUses(
     const file = files.get(path)
     if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
     const content = await text(file.read())
-    const knowsDirectory = OWN_DIRECTORY.test(content)
+    const knowsDirectory = open.has(module) || OWN_DIRECTORY.test(content)
     for (const [index, line] of content.includes('\0') ? [] : content.split('\n').entries()) {
       const mention = { place: `${path}:${index + 1}`, module }
-      const names = namesIn(line, knowsDirectory || open.has(module))
+      const names = namesIn(line, knowsDirectory)
       reachNames(parentOf(path), names, mention)
-      reachNames(
-        module,
-        open.has(module) || knowsDirectory ? names : names.filter((name) => name.includes('/')),
-        mention,
-      )
+      reachNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
     }
   }
   return uses
@@ -101,11 +99,7 @@ function namesIn(source: string, knowsDirectory: boolean): string[] {
   const quoted = code.split(/["']/).filter((part) => /^[\w*./ -]+$/.test(part))
   return [...quoted, ...(code.match(/[\p{L}\p{N}_*./@+:-]+/gu) ?? [])]
     .flatMap((word) => word.split(':').filter((part) => part === word || part.includes('/')))
-    .filter(
-      (word) =>
-        /^[^*/].*[./]|^\./.test(word) ||
-        (knowsDirectory && !/^(?:tests?|examples?|modules|[^./]*\*[^./]*)$/.test(word)),
-    )
+    .filter((word) => !COMMON_WORD.test(word) && (knowsDirectory || /^[^*/].*[./]|^\./.test(word)))
     .map((word) => word.replace(/^[*/]*\//, ''))
     .filter((name) => /^[./]*[^*./]/.test(name))
 }

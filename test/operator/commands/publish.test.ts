@@ -243,7 +243,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
   })
 
   test.each([
-    ['ci', TF, false],
+    ['ci', `variable "a" { default = "a" }\n${using(`\${var.a}`)}`, false],
     ['ci', using('ci/a/b.sh'), true],
     ['ci', using('link/b.sh'), true],
     ['ci', using(`\${var.file}`), true],
@@ -318,6 +318,7 @@ describe('a module', () => {
     [script, '"$(dirname "$0")/../bin/tool-$ARCH"', 'bin/tool-arm64', true],
     [script, 'join(dirname(__file__), "bin", "tool")', 'scripts/bin/tool', true],
     [script, 'PATH=$(dirname $0)/bin:$PATH', 'scripts/bin/tool', true],
+    [script, 'cd $(dirname $0); terraform version', 'terraform', false],
     [script, 'import generated', 'scripts/generated.py', true],
     [script, 'date > bin/a # bin/a', 'bin/a', false],
     [calling('./a'), '', 'a/plan.out', false],
