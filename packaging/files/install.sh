@@ -15,7 +15,6 @@ mirror_ca='@CA@'
 release='@RELEASE@'
 program_sha256='@PROGRAM_SHA256@'
 node_platform='@NODE_PLATFORM@'
-node_version='@NODE_VERSION@'
 node_sha256='@NODE_SHA256@'
 glibc_sha256='@GLIBC_SHA256@'
 
@@ -97,6 +96,31 @@ recall_arguments() {
   printf %s "$mirror_ca" | cat - "$work/given-ca.pem" >"$work/ca.pem"
 }
 
+# is_in_network ADDRESS NETWORK/BITS, for IPv4
+is_in_network() (
+  echo "$1.$2" | grep -Eq '^([0-9]+\.){7}[0-9]+/[0-9]+$' || exit 1
+  IFS=./
+  # shellcheck disable=SC2086
+  set -- $1 $2
+  [ $(((($1 ^ $5) << 24 | ($2 ^ $6) << 16 | ($3 ^ $7) << 8 | ($4 ^ $8)) >> (32 - $9))) = 0 ]
+)
+
+# BusyBox's wget ignores no_proxy, and GNU wget and curl each understand only some of the entries that the command does.
+is_in_no_proxy() (
+  set -f
+  authority=$(echo "$mirror" | tr '[:upper:]' '[:lower:]' | sed 's|^[^/]*//||; s|/.*||; s|.*@||')
+  case $mirror in https:*) port=443 ;; *) port=80 ;; esac
+  case $authority in *:*[0-9]) ;; *) authority=$authority:$port ;; esac
+  host=${authority%:*}
+  for entry in $(echo "${no_proxy-},${NO_PROXY-}" | tr '[:upper:]' '[:lower:]' | tr , ' '); do
+    name=${entry#\*}
+    case .$host in *."${name#.}" | ".[$name]") exit 0 ;; esac
+    case .$authority in *."${name#.}") exit 0 ;; esac
+    if [ "$entry" = '*' ] || is_in_network "$host" "$entry"; then exit 0; fi
+  done
+  exit 1
+)
+
 # download URL FILE [CA_FILE]
 download() {
   if has curl && ! { is_curl_confined && has wget; }; then
@@ -132,6 +156,7 @@ unpack() {
     advice='If the mirror was upgraded since this script was downloaded, download the script again.'
   done
   say "cannot download $url, so nothing was installed"; show_log
+  [ -z "${http_proxy-}${https_proxy-}${HTTPS_PROXY-}" ] || say "a proxy is set. If it cannot reach the mirror, add the mirror's host to no_proxy"
   ! grep -Eq ' 404($|[: ])' "$work/log" || advice="Ask the mirror's operator whether installer.enabled is off, or a reverse proxy does not forward this path."
   ! grep -q 'TLS error from peer' "$work/log" || advice='This wget cannot connect on its own. Install curl or openssl.'
   ! is_curl_confined || has wget || advice='The curl of Snap cannot write to most directories. Install wget, or curl with apt.'
@@ -165,13 +190,10 @@ add_node_of_path() {
 }
 
 explain_missing_node() {
-  if [ "$system" = Darwin ]; then line='brew install node'
-  elif has apk; then line='apk add nodejs'
-  else line="curl -fsS https://nodejs.org/dist/$node_version/node-$node_version-linux-$cpu.tar.gz | sudo tar -xzo -C /usr/local --strip-components=1"
-  fi
-  say "this machine ($system, $cpu) needs Node.js 24 or newer on the PATH. Install it, and run this script again:"
-  printf '  %s\n' "$line" >&2
-  exit 1
+  say "this machine ($system, $cpu) needs Node.js 24 or newer on the PATH, because the mirror has none that runs here"
+  [ "$system" != Darwin ] || fail 'run "brew install node", and then this script again'
+  ! has apk || fail 'run "apk add nodejs", and then this script again'
+  fail "install Node.js, and run this script again. For Linux on x64 and arm64, the mirror's operator can also give you the offline package, which includes Node.js"
 }
 
 command_runs() { "$1/terramirror" --version </dev/null >"$work/version" 2>"$work/log"; }
@@ -235,6 +257,7 @@ read_arguments "$@"
 check_machine
 open_work_directory
 recall_arguments
+! is_in_no_proxy || unset http_proxy https_proxy HTTPS_PROXY all_proxy ALL_PROXY
 is_up_to_date "$releases/$release" || add_release
 activate_release
 report

@@ -62,6 +62,7 @@ describe('install', () => {
     expect(await laptop.run('terraform; tofu; terragrunt')).toBe('terraform 1.10.0\ntofu 1.8.0\nterragrunt 1.0.6\n')
     expect(await readdir(laptop.bin)).toEqual(['terraform', 'terragrunt', 'tofu'])
     expect((await laptop.install('terraform@> 1.10.0')).summary).toMatch(/no version.*1\.11\.0-rc1.*named exactly/)
+    expect((await laptop.install('terragrunt', '0.93')).summary).toContain('before 0.98.0 are not signed')
   })
 
   test('takes a program from the local cache, unless it has changed there, and keeps that cache small', async () => {
@@ -145,6 +146,7 @@ describe('install', () => {
     await using laptop = await openLaptop(site)
     await laptop.write({ '.opentofu-version': '1.8.0', '.tool-versions': 'opentofu 1.7.0' })
     expect((await laptop.install()).stderr).toMatch(/\.tool-versions pins tofu 1\.7\.0, but .*\.opentofu-version/)
+    expect(await laptop.install('--version-file', '.opentofu-version')).toMatchObject({ code: 0, stderr: '' })
   })
 
   test.runIf(runsAsRoot())("as root, leaves no cache in another user's home", async () => {
@@ -243,7 +245,7 @@ describe('install does not trust the mirror', () => {
 describe('the arguments of install', () => {
   const read = async (words: string[], directory: string) =>
     (await readWantedPrograms(words, directory)).map(
-      (each) => `${each.program.name} ${'version' in each ? each.version : formatVersionConstraint(each.constraint)}`,
+      (each) => `${each.program.name} ${formatVersionConstraint(each.constraint)}`,
     )
 
   test('default to the nearest version file of each program', async () => {
@@ -270,7 +272,7 @@ describe('the arguments of install', () => {
     await expect(read(['terraform'], join(laptop.home, 'clone'))).rejects.toThrow(/no \.terraform-version/)
     expect(await read([], join(laptop.home, 'mise'))).toEqual(['terraform 1.9.7', 'terragrunt 1.0.7'])
     expect(await read(['terraform'], join(laptop.home, 'section'))).toEqual(['terraform 1.9.7'])
-    await expect(read([], join(laptop.home, 'table'))).rejects.toThrow(/\.mise\.toml:2: .* is not an exact version/)
+    expect(await read([], join(laptop.home, 'table'))).toContain('terraform ~> 1.9.0')
     await expect(read(['tofu'], a)).rejects.toThrow(/no \.opentofu-version/)
   })
 

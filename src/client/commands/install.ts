@@ -8,6 +8,7 @@ import { note, print, printJson } from '../../command-line/terminal/output.ts'
 import { TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import { parsePlatform } from '../../terraform/protocol/platform.ts'
 import { executableName, PROGRAM_NAMES, type ProgramName } from '../../terraform/protocol/programs.ts'
+import { findExactVersion } from '../../terraform/protocol/versions/version-constraint.ts'
 import { readProgramKeys } from '../../terraform/verify/program-keys.ts'
 import { Session } from '../exec/session.ts'
 import { installExecutable } from '../install/executable.ts'
@@ -25,7 +26,8 @@ const RETRY_PAUSES_MS = [500, 1_000, 2_000]
 
 const HELP = `
 A version is exact, a series such as 1.15, a range in Terraform's syntax, or latest. Without one, the nearest
-.terraform-version, .opentofu-version, .terragrunt-version, mise.toml or .tool-versions must name an exact version.
+.terraform-version, .opentofu-version, .terragrunt-version, mise.toml or .tool-versions decides, or else a
+required_version with an upper bound.
 
 Examples:
   terramirror install terraform@1.15.5 terragrunt@1.0.6
@@ -35,6 +37,7 @@ Examples:
 
 type Options = Readonly<Partial<Record<`${ProgramName}Keys`, string>>> & {
   readonly dir?: string
+  readonly versionFile?: readonly string[]
   readonly quiet: boolean
   readonly json: boolean
 }
@@ -43,6 +46,10 @@ export function defineInstall(command: Command): void {
   command
     .argument('[programs...]', `${PROGRAM_NAMES.join(', ')}, each with an optional @VERSION`)
     .option('--dir <directory>', 'where to put the programs; default: beside this command')
+    .option('--version-file <file>', 'read versions only from this file; repeatable', (file, files: string[] = []) => [
+      ...files,
+      file,
+    ])
     .option('-q, --quiet', 'do not show progress', false)
     .option('--json', 'print the result as JSON', false)
   for (const name of PROGRAM_NAMES) {
@@ -55,7 +62,7 @@ export function defineInstall(command: Command): void {
 }
 
 async function install(command: Command, words: readonly string[], options: Options): Promise<void> {
-  const wanted = await readWantedPrograms(words, process.cwd())
+  const wanted = await readWantedPrograms(words, process.cwd(), options.versionFile)
   const env = (await Session.find())?.restore(process.env) ?? process.env
   const directory = await openInstallDirectory(options.dir, env)
   const platform = parsePlatform(PLATFORM)
@@ -77,7 +84,8 @@ async function install(command: Command, words: readonly string[], options: Opti
         },
       )
       const cached = await retry(() => cache.get(archive, connection, options))
-      verified.push({ archive, source: each.source, ...cached })
+      const source = each.source ?? (findExactVersion(each.constraint) ? undefined : each.text)
+      verified.push({ archive, source, ...cached })
     } catch (error) {
       addOutageAdvice(error, each)
       throw error
@@ -119,9 +127,9 @@ function isTransient(error: MirrorError): boolean {
 
 /** A range does not fall back to an older release, because an outage must not change which version runs. */
 function addOutageAdvice(error: unknown, wanted: WantedProgram): void {
-  if (!('constraint' in wanted) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
+  if (findExactVersion(wanted.constraint) || !isMirrorError(error) || !error.is('UPSTREAM_STATUS')) return
   if (error.fields.detail?.startsWith('UPSTREAM_'))
-    error.message += `\n"${wanted.source}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
+    error.message += `\n"${wanted.text}" needs the release site. Until that works again, name an exact version that the mirror has cached.`
 }
 
 function assertServed(wanted: readonly WantedProgram[], { profile, name }: OpenMirror & { name: string }): void {

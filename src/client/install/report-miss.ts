@@ -16,7 +16,7 @@ const LIMIT_MS = 5_000
 export async function reportMiss(error: unknown, wanted: WantedProgram, connection: MirrorConnection): Promise<void> {
   const isNotCached = isMirrorError(error) && error.is('UPSTREAM_STATUS') && error.fields.detail === 'NOT_CACHED'
   if (!isNotCached && !(error instanceof CommandError)) return
-  const version = 'version' in wanted ? wanted.version : formatVersionConstraint(wanted.constraint)
+  const version = formatVersionConstraint(wanted.constraint)
   const query = new URLSearchParams({ version, platform: PLATFORM })
   const path = `${EXPLAIN_PATH}${formatProviderAddress(wanted.program.address)}?${query}`
   await connection.fetch(path, undefined, LIMIT_MS).catch(() => undefined)

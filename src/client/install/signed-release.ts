@@ -6,6 +6,7 @@ import { formatPlatform, type Platform } from '../../terraform/protocol/platform
 import {
   archiveName,
   checksumsName,
+  FIRST_SIGNED_TERRAGRUNT,
   type Program,
   parseVersionsPage,
   RELEASES_PATH,
@@ -13,11 +14,17 @@ import {
 } from '../../terraform/protocol/programs.ts'
 import type { SigningKey } from '../../terraform/protocol/release-claim.ts'
 import { isPrerelease, sortVersions, type Version } from '../../terraform/protocol/versions/version.ts'
-import { satisfies } from '../../terraform/protocol/versions/version-constraint.ts'
+import {
+  findExactVersion,
+  intersect,
+  lowestMatching,
+  parseVersionConstraint,
+  satisfies,
+} from '../../terraform/protocol/versions/version-constraint.ts'
 import { parseSha256Sums } from '../../terraform/verify/sha256sums.ts'
 import { verifySignature } from '../../terraform/verify/signature.ts'
 import type { MirrorConnection } from '../mirror-connection.ts'
-import type { WantedProgram } from './wanted-programs.ts'
+import { listDisagreements, type WantedProgram } from './wanted-programs.ts'
 
 /** How many versions of a range are tried. Each may cost the mirror requests to the release site. */
 const MAX_CANDIDATES = 20
@@ -45,9 +52,11 @@ export async function findSignedArchive(
   wanted: WantedProgram,
   { connection, keys, platform }: { connection: MirrorConnection; keys: SigningKey; platform: Platform },
 ): Promise<SignedArchive> {
-  const { program } = wanted
+  const { program, constraint } = wanted
   const site = RELEASES_PATH + program.site
-  const version = 'version' in wanted ? wanted.version : await choose(wanted, connection, platform)
+  const exact = findExactVersion(constraint)
+  const version = exact && satisfies(exact, constraint) ? exact : await choose(wanted, connection, platform)
+  for (const disagreement of listDisagreements(wanted, version)) note(`warning: ${disagreement}`)
   const name = `${program.name} ${version}`
   const directory = site + releaseDirectory(program, version)
   const sumsPath = directory + checksumsName(program, version)
@@ -69,7 +78,7 @@ export async function findSignedArchive(
 
 /** The newest match that the mirror has for this platform. If it has none, the newest match, whose download says why. */
 async function choose(
-  { program, constraint, source }: Extract<WantedProgram, { constraint: unknown }>,
+  { program, constraint, text, source }: WantedProgram,
   connection: MirrorConnection,
   platform: Platform,
 ): Promise<Version> {
@@ -91,7 +100,13 @@ async function choose(
     )
   }
   if (matching[0] !== undefined) return matching[0]
+  const missing = `the mirror offers no version of ${program.name} that matches "${text}"${source ? ` (${source})` : ''}`
+  const signed = intersect(constraint, parseVersionConstraint(`>= ${FIRST_SIGNED_TERRAGRUNT}`))
+  if (program.name === 'terragrunt' && lowestMatching(constraint) && !lowestMatching(signed))
+    throw new CommandError(
+      `${missing}; releases before ${FIRST_SIGNED_TERRAGRUNT} are not signed, so they cannot be verified. Use a newer release, or install this one in another way`,
+    )
   const last = versions.at(-1)
   const newest = `its newest is ${last ?? 'unknown'}${last && isPrerelease(last) ? ', which must be named exactly' : ''}. A policy hides versions, and a sealed mirror has only cached ones`
-  throw new CommandError(`the mirror offers no version of ${program.name} that matches "${source}"; ${newest}`)
+  throw new CommandError(`${missing}; ${newest}`)
 }

@@ -3,6 +3,7 @@ import { readFile } from 'node:fs/promises'
 import { buffer } from 'node:stream/consumers'
 import { pipeline } from 'node:stream/promises'
 import { createGzip, gzipSync } from 'node:zlib'
+import { LRUCache } from 'lru-cache'
 import { isMirrorError, MirrorError } from '../../base/errors.ts'
 import { describeErrno } from '../../base/files/storage-error.ts'
 import { packTar } from '../../base/files/tar.ts'
@@ -13,6 +14,8 @@ import { type InstalledMirror, listMirrorFiles, listProgramFiles } from './progr
 
 const SCRIPT = new URL('dist/install.sh', PROJECT_FOLDER)
 const TAR_END_BYTES = 1024
+/** Without `publicUrl`, clients choose the mirror's name, and each name has its own package. */
+const MAX_DIGESTS = 64
 /** The first job waits for the compression. The default level takes twice as long, and saves only 7%. */
 const GZIP = { level: 2, chunkSize: 256 * 1024 }
 
@@ -41,6 +44,7 @@ export interface InstallerParts {
 export class Installer implements AsyncDisposable {
   readonly #parts: InstallerParts
   readonly #packed = new Map<ArchiveName, Promise<PackedArchive | undefined>>()
+  readonly #digests = new LRUCache<string, string>({ max: MAX_DIGESTS })
 
   constructor(parts: InstallerParts) {
     this.#parts = parts
@@ -50,7 +54,7 @@ export class Installer implements AsyncDisposable {
   async renderScript(mirror: InstalledMirror): Promise<string> {
     const [template, program, node, glibc] = await Promise.all([
       readFile(SCRIPT, 'utf8').catch(throwProgramMissing),
-      this.findArchive('terramirror.tgz', mirror).then(digestOf),
+      this.#programDigest(mirror),
       this.#pack('node.tgz'),
       this.#pack('glibc.tgz'),
     ])
@@ -60,7 +64,6 @@ export class Installer implements AsyncDisposable {
       RELEASE: hash('sha256', `${program} ${node?.digest} ${glibc?.digest}`).slice(0, 16),
       PROGRAM_SHA256: program,
       NODE_PLATFORM: node && `Linux-${process.arch}`,
-      NODE_VERSION: process.version,
       NODE_SHA256: node?.digest,
       GLIBC_SHA256: glibc?.digest,
     }
@@ -78,6 +81,13 @@ export class Installer implements AsyncDisposable {
 
   async [Symbol.asyncDispose](): Promise<void> {
     for (const packing of this.#packed.values()) await (await packing.catch(() => undefined))?.[Symbol.asyncDispose]()
+  }
+
+  async #programDigest(mirror: InstalledMirror): Promise<string> {
+    const key = `${mirror.url} ${mirror.ca}`
+    const digest = this.#digests.get(key) ?? (await digestOf(await this.findArchive('terramirror.tgz', mirror)))
+    this.#digests.set(key, digest)
+    return digest
   }
 
   #pack(name: ArchiveName): Promise<PackedArchive | undefined> {

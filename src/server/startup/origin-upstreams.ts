@@ -10,6 +10,7 @@ import { findProgramAt, type Program } from '../../terraform/protocol/programs.t
 import { PackageHasher } from '../../terraform/verify/h1-worker.ts'
 import { Discovery } from '../upstream/discovery.ts'
 import type { DiscoveryStore } from '../upstream/discovery-memory.ts'
+import { findLogin } from '../upstream/git/git-login.ts'
 import type { GitRepositories } from '../upstream/git/git-repositories.ts'
 import type { OriginClient } from '../upstream/http-client.ts'
 import { ModuleSources } from '../upstream/module-source/module-sources.ts'
@@ -171,7 +172,8 @@ export class OriginUpstreams implements AsyncDisposable {
     const options = this.clients.optionsFor(host as Hostname, { ...settings, allowHttp: false })
     // The makers' files are public, and a token for private repositories at github.com could only be rejected.
     const client = this.clients.open(url === undefined ? { ...options, hosts: new Map() } : options)
-    const site = new ReleaseSiteUpstream({ program, url, client, maxArchiveBytes: archives.maxArchiveSize })
+    const gitLogin = findLogin(host, options.hosts.get(host) ?? options.hosts.get(`${host}:443`))
+    const site = new ReleaseSiteUpstream({ program, url, client, gitLogin, maxArchiveBytes: archives.maxArchiveSize })
     this.#sites.set(program, site)
     return site
   }

@@ -2,12 +2,15 @@ import type { Hostname } from './hostname.ts'
 import { formatPlatform, type Platform, parsePlatformName } from './platform.ts'
 import { formatProviderAddress, type ProviderAddress } from './provider-address.ts'
 import { parseVersion, type Version } from './versions/version.ts'
+import { ANY_VERSION, parseVersionConstraint, type VersionConstraint } from './versions/version-constraint.ts'
 
 export const PROGRAM_NAMES = ['terraform', 'tofu', 'terragrunt'] as const
 export type ProgramName = (typeof PROGRAM_NAMES)[number]
 
 /** Where a mirror serves programs, below its base URL. A maker's host and path follow. */
 export const RELEASES_PATH = 'releases/'
+
+export const FIRST_SIGNED_TERRAGRUNT = '0.98.0' as Version
 
 /** A command line program, and how its maker publishes it. */
 export interface Program {
@@ -119,6 +122,11 @@ export function parseExactVersion(text: string): Version | undefined {
 /** As in version managers and setup actions, `1.15` and `1.15.x` mean the newest 1.15, not 1.15.0. Other text stays as it is. */
 export function expandSeries(text: string): string {
   return text.replace(/^v?(\d+(?:\.\d+)?)(?:\.[x*])?$/, '~> $1.0')
+}
+
+/** Parses an exact version, a series, a range or `latest`. @throws MirrorError `CONSTRAINT_INVALID` */
+export function parseProgramVersion(text: string): VersionConstraint {
+  return text === 'latest' ? ANY_VERSION : parseVersionConstraint(parseExactVersion(text) ?? expandSeries(text))
 }
 
 /** Splits a path that begins with a maker's host. What it does not have is undefined. */

@@ -1,6 +1,5 @@
-import { PROGRAMS, type Program, type ProgramName, parseExactVersion } from './programs.ts'
+import { PROGRAMS, type Program, type ProgramName } from './programs.ts'
 import { readTomlValues } from './toml-values.ts'
-import type { Version } from './versions/version.ts'
 
 const TOOL_VERSIONS = '.tool-versions'
 /** The files of tfswitch and tgswitch, which tenv reads too. */
@@ -26,14 +25,13 @@ const MAX_LENGTH = 200
 export interface PinnedProgram {
   readonly program: Program
   readonly line: number
-  /** As written. */
+  /** For `parseProgramVersion`, which rejects what only one version manager understands. */
   readonly text: string
-  /** Undefined unless the text is one exact version. Each version manager has a syntax of its own for anything else. */
-  readonly version: Version | undefined
 }
 
 /**
  * The paths at which version managers look for the pins of a directory. An earlier one wins.
+ * This list and its order are frozen: any change would give some checkout another version. Other files need `--version-file`.
  * @param list gives the names in a subdirectory, if it exists
  */
 export function listVersionFiles(
@@ -61,9 +59,13 @@ export function parseVersionFile(path: string, content: string): PinnedProgram[]
       ({ tool }) => !LANGUAGE_PACKAGE.test(tool) && tool.replace(/\[.*/s, '').split(/[:/]/).at(-1) === program.toolName,
     )
     if (pin === undefined) return []
-    const text = pin.text.slice(0, MAX_LENGTH)
-    return { program, line: pin.line, text, version: parseExactVersion(text) }
+    // To mise, "prefix:1.9" is the series 1.9.
+    return { program, line: pin.line, text: pin.text.slice(0, MAX_LENGTH).replace(/^prefix:/, '') }
   })
+}
+
+export function describeInvalidPin(text: string): string {
+  return `"${text}" is not an exact version, a series, a range in Terraform's syntax or "latest"`
 }
 
 /** What may be sent to a mirror. The files of mise also hold variables, which may be secrets, so only their pins stay, on the same lines. */
@@ -75,7 +77,7 @@ export function redactVersionFile(path: string, content: string): string {
   return `tools = {${lines.join('\n')}}`
 }
 
-export function isMiseFile(path: string): boolean {
+function isMiseFile(path: string): boolean {
   return path.endsWith('.toml') && /(?:^|\/)\.?mise[./]/.test(path)
 }
 
@@ -107,7 +109,9 @@ function readTools(name: string, content: string) {
   if (own === undefined && name !== TOOL_VERSIONS) return []
   return content.split('\n').flatMap((written, index) => {
     const bare = written.replace(/#.*/s, '').trim()
-    const [tool = '', text] = own ? [own.toolName, bare] : bare.split(/\s+/)
+    const [tool = '', first = '', ...rest] = own ? [own.toolName, bare] : bare.split(/\s+/)
+    // Spaces separate fallback versions, except in a range.
+    const text = /^[<>=!~]/.test(first) ? [first, ...rest].join(' ') : first
     return text ? { tool, text, line: index + 1 } : []
   })
 }

@@ -134,6 +134,22 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
     expect(await finish(child)).toMatchObject({ code: 0 })
   })
 
+  test.each([
+    ['Mirror.corp.test', { no_proxy: 'other.test, CORP.test' }, 'none'],
+    ['mirror.corp.test:8443/path', { NO_PROXY: '*.corp.test' }, 'none'],
+    ['mirror.corp.test', { no_proxy: '.corp.test:443' }, 'none'],
+    ['mirror.corp.test', { no_proxy: '*' }, 'none'],
+    ['127.1.2.3:8443', { no_proxy: '127.0.0.0/15' }, 'none'],
+    ['[::1]', { no_proxy: '::1' }, 'none'],
+    ['127.1.2.3', { no_proxy: '127.0.0.0/16' }, 'set'],
+    ['mirror.corp.test', { no_proxy: 'orp.test,,corp.test:80,127.0.0.0/8' }, 'set'],
+  ])('for %s with %j, the proxy of downloads is: %s', async (host, env, proxy) => {
+    await addTool('curl', 'echo "proxy: $(printenv http_proxy || echo none)" >&2; exit 1')
+    const child = start('sh', ['-s', 'bin', '--mirror', `https://${host}`], { ...env, http_proxy: 'set' })
+    child.stdin.end(script)
+    expect((await finish(child)).stderr).toContain(`proxy: ${proxy}`)
+  })
+
   test('does not take a redirect for a damaged archive', async () => {
     await using moved = createServer((_, outgoing) => outgoing.writeHead(301, { Location: mirror.url }).end())
     await once(moved.listen(0, '127.0.0.1'), 'listening')
@@ -213,7 +229,7 @@ describe.runIf(hasPrograms('curl'))('install.sh', () => {
   })
 
   test.each([
-    ['Linux', 'https://nodejs.org/dist/v'],
+    ['Linux', 'offline package'],
     ['Darwin', 'brew install node'],
     ['MINGW64_NT-10.0', 'npm install --global'],
   ])('on %s without a usable Node.js, prints the line that helps', async (system, line) => {

@@ -1,6 +1,7 @@
 import { describe, expect, test } from 'vitest'
 import { ReleaseSiteUpstream } from '../../../src/server/upstream/release-site/release-site-upstream.ts'
-import { PROGRAMS, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
+import { MAKERS_LISTS } from '../../../src/server/upstream/release-site/version-sources.ts'
+import { PROGRAMS, type Program, type ProgramName } from '../../../src/terraform/protocol/programs.ts'
 import { authenticateRelease } from '../../../src/terraform/verify/authenticate-release.ts'
 import { bindClaim, readProgramKeys } from '../../../src/terraform/verify/program-keys.ts'
 import { hasVectors, readVector } from '../../terraform/verify/vectors.ts'
@@ -34,6 +35,21 @@ describe("the makers' lists", () => {
     const refs = names.map((name) => `003f${'a'.repeat(40)} refs/${name}\n`).join('')
     const url = 'https://github.com/gruntwork-io/terragrunt.git/info/refs?service=git-upload-pack'
     expect(await open('terragrunt', { [url]: refs }).versions()).toEqual(['0.98.0', '1.0.6'])
+  })
+
+  test('get the login for git only at a git endpoint, and do without it if it is rejected', async () => {
+    const gitLogin = { user: 'x-access-token', password: 'expired' }
+    const client = new MemoryOriginClient()
+      .on(MAKERS_LISTS.terragrunt.url, ({ login }) => ({ status: login ? 401 : 200, body: 'a refs/tags/v1.0.6\n' }))
+      .on(MAKERS_LISTS.tofu.url, { status: 403, body: '' })
+    const list = (program: Program) =>
+      new ReleaseSiteUpstream({ program, url: undefined, client, gitLogin, maxArchiveBytes: 1 }).versions(
+        program.address,
+        request,
+      )
+    expect((await list(PROGRAMS.terragrunt)).versions).toHaveLength(1)
+    await expect(list(PROGRAMS.tofu)).rejects.toThrow(/firewall.*programs\.tofu\.url/)
+    expect(client.requests.map(({ login }) => login)).toEqual([gitLogin, undefined, undefined])
   })
 
   test('count as an outage if they are missing or empty, so that the cached list stays', async () => {

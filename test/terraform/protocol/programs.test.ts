@@ -1,14 +1,17 @@
 import fc from 'fast-check'
 import { describe, expect, test } from 'vitest'
+import { attempt } from '../../../src/base/errors.ts'
 import {
   archiveName,
   findArchivePlatform,
   PROGRAMS,
+  parseProgramVersion,
   parseReleasePath,
   parseVersionsPage,
   releaseDirectory,
 } from '../../../src/terraform/protocol/programs.ts'
-import { parseVersionFile } from '../../../src/terraform/protocol/version-files.ts'
+import { listVersionFiles, parseVersionFile } from '../../../src/terraform/protocol/version-files.ts'
+import { formatVersionConstraint } from '../../../src/terraform/protocol/versions/version-constraint.ts'
 import { parseWarmWords } from '../../../src/terraform/protocol/warm-source.ts'
 
 const version = fc.stringMatching(/^[1-9]\.[0-9]\.[1-9][0-9]?(-(alpha2024|rc)[1-9])?$/)
@@ -53,7 +56,10 @@ test('a page of versions counts links, whatever else it says', () => {
 
 describe('version files', () => {
   const read = (name: string, text: string) =>
-    parseVersionFile(name, text).map(({ program, line, version }) => `${program.name} ${version} in line ${line}`)
+    parseVersionFile(name, text).map(
+      ({ program, line, text }) =>
+        `${program.name} ${attempt(() => formatVersionConstraint(parseProgramVersion(text)) || text)} in line ${line}`,
+    )
 
   test('may have comments, blank lines, CRLF and a v', () => {
     const comment = fc.string().map((text) => ` #${text}`)
@@ -87,7 +93,30 @@ describe('version files', () => {
     expect(read('mise.toml', text)).toEqual(['tofu undefined in line 2'])
   })
 
-  test.each(['latest', 'latest:^1.3', 'min-required', '1.9', '~> 1.9.0'])('"%s" is not an exact version', (text) => {
+  test('keep their names and their order', () => {
+    const stems = '.mise mise mise/config .mise/config .config/mise .config/mise/mise .config/mise/config'.split(' ')
+    expect(listVersionFiles({ MISE_ENV: 'ci' }, () => ['a.toml', 'b.toml'])).toEqual([
+      ...['.terraform-version', '.opentofu-version', '.terragrunt-version', '.tfswitchrc', '.tgswitchrc'],
+      ...['.ci.local', '.ci', '.local', ''].flatMap((suffix) => stems.map((stem) => `${stem}${suffix}.toml`)),
+      ...['.config/mise/conf.d/b.toml', '.config/mise/conf.d/a.toml', '.tool-versions'],
+    ])
+  })
+
+  test.each([
+    ['latest', 'latest'],
+    ['1.9', '~> 1.9.0'],
+    ['1.x', '~> 1.0'],
+    ['>= 1.5, < 1.6', '>= 1.5.0, < 1.6.0'],
+  ])('may hold "%s"', (text, range) => {
+    const files = {
+      '.tfswitchrc': text,
+      '.tool-versions': `terraform ${text}`,
+      'mise.toml': `tools.terraform = "${text}"`,
+    }
+    for (const file of Object.entries(files)) expect(read(...file)).toEqual([`terraform ${range} in line 1`])
+  })
+
+  test.each(['latest:^1.3', 'min-required', '^1.9'])('must not hold "%s"', (text) => {
     expect(read('.terraform-version', text)).toEqual(['terraform undefined in line 1'])
   })
 })

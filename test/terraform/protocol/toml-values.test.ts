@@ -26,7 +26,7 @@ test('no other value hides a pin, passes for one, or is sent to the mirror with 
     fc.property(value, value, (before, after) => {
       const start = `[env]\nterraform = ${before}\n[tools]\nnode = ${after}\n`
       const content = `${start}terraform = "1.9.8"\n[tasks]\nopentofu = ${after}\n`
-      const pins = [{ program: { name: 'terraform' }, version: '1.9.8', line: start.split('\n').length }]
+      const pins = [{ program: { name: 'terraform' }, text: '1.9.8', line: start.split('\n').length }]
       const redacted = redactVersionFile('mise.toml', content)
       for (const text of [content, redacted]) expect(parseVersionFile('mise.toml', text)).toMatchObject(pins)
       expect(redacted).not.toContain('secret')

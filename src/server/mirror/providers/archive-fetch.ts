@@ -4,7 +4,7 @@ import { redactUrl } from '../../../base/redaction.ts'
 import { formatPlatform } from '../../../terraform/protocol/platform.ts'
 import { findProgramAt } from '../../../terraform/protocol/programs.ts'
 import { formatProviderAddress } from '../../../terraform/protocol/provider-address.ts'
-import { formatPackageName, type PackageId } from '../../cache/item-name.ts'
+import { formatPackageName, formatReleaseName, type PackageId } from '../../cache/item-name.ts'
 import type { BlobHolds } from '../../store/blob-holds.ts'
 import type { Call } from '../call.ts'
 import { ownCall } from '../call.ts'
@@ -127,6 +127,9 @@ async function attempt(
     return { record: await storeArchive(id, published, { open, progress, signal }, parts) }
   } catch (error) {
     if (previous === undefined && !signal.aborted && mayBeOutdated(error)) return { error }
+    const isRepublished = parts.releases.remembered(id).check?.changed?.adopted === false
+    if (isRepublished && isMirrorError(error) && error.is('CHECKSUM_MISMATCH'))
+      error.message += `. The origin has republished this version. If the change is legitimate, the mirror's operator can run "terramirror refresh ${formatReleaseName(id)} --accept"`
     if (isMirrorError(error) && isFinal(error, previous?.error)) refusals.add(id, published.digest, error)
     if (isRefusal(error)) parts.observer.judged(error.code)
     throw error

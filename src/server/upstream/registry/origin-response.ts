@@ -38,20 +38,21 @@ export function invalidResponse(response: DocumentResponse, found: string, cause
   return new MirrorError('UPSTREAM_INVALID', message, { host: response.url.host, upstreamUrl, reason }, cause)
 }
 
-/** The error for a response that means neither success nor absence. `what` names what was requested. */
-export function statusError(response: DocumentResponse, what: string): MirrorError<'UPSTREAM_STATUS'> {
+/** The error for a response that means neither success nor absence. `what` names what was requested, and `ifDenied` is the advice for a 401 or 403. */
+export function statusError(
+  response: DocumentResponse,
+  what: string,
+  ifDenied = 'set or check the token of this origin',
+): MirrorError<'UPSTREAM_STATUS'> {
   const upstreamUrl = redactUrl(response.url)
   const detail = findOriginText(response.body, 'json')
   const said = detail === undefined ? '' : `: ${JSON.stringify(detail)}`
-  const message = `${what} ${response.status} from ${upstreamUrl}${said}${hint(response.status)}`
+  const hint = [401, 403].includes(response.status) ? `; ${ifDenied}` : ''
+  const message = `${what} ${response.status} from ${upstreamUrl}${said}${hint}`
   return new MirrorError('UPSTREAM_STATUS', message, {
     host: response.url.host,
     upstreamUrl,
     upstreamStatus: response.status,
     ...(detail === undefined ? {} : { detail }),
   })
-}
-
-function hint(status: number): string {
-  return status === 401 || status === 403 ? '; set or check the token of this origin' : ''
 }

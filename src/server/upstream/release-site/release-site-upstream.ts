@@ -1,9 +1,11 @@
 import { MirrorError } from '../../../base/errors.ts'
 import type { JsonObject } from '../../../base/json.ts'
+import type { BasicLogin } from '../../../base/net/basic-login.ts'
 import { redactUrl } from '../../../base/redaction.ts'
 import { parseDownloadDocument } from '../../../terraform/protocol/download-document.ts'
 import {
   checksumsName,
+  FIRST_SIGNED_TERRAGRUNT,
   findArchivePlatform,
   type Program,
   parseVersionsPage,
@@ -23,7 +25,7 @@ import type {
   WantedArchive,
 } from '../provider-upstream.ts'
 import { statusError } from '../registry/origin-response.ts'
-import { FIRST_SIGNED_TERRAGRUNT, MAKERS_LISTS } from './version-sources.ts'
+import { MAKERS_LISTS, type VersionSource } from './version-sources.ts'
 
 const MAX_LIST_BYTES = 16_000_000
 const MAX_FILE_BYTES = 256_000
@@ -36,6 +38,8 @@ export interface ReleaseSiteOptions {
   readonly url: string | undefined
   /** Belongs to the caller, who closes it. */
   readonly client: OriginClient
+  /** For a list of versions from git at the maker's host, which allows anonymous clients far fewer requests. */
+  readonly gitLogin?: BasicLogin | undefined
   readonly maxArchiveBytes: number
 }
 
@@ -48,11 +52,12 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
   }
 
   async versions(_: ProviderAddress, request: UpstreamRequest): Promise<ProviderVersions> {
-    const { program, url: own, client } = this.#options
-    const { url, parse } = own === undefined ? MAKERS_LISTS[program.name] : { url: own, parse: parseVersionsPage }
-    const response = await client.fetchDocument({ ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES })
-    if (response.status !== 200) throw statusError(response, `the list of versions of ${program.name} returned status`)
-    const versions = sortVersions(new Set(parse(response.body.toString())))
+    const { program, url } = this.#options
+    const list = url === undefined ? MAKERS_LISTS[program.name] : { url, parse: parseVersionsPage }
+    const response = await this.#fetchList(list, request)
+    if (response.status !== 200)
+      throw this.#statusError(response, `the list of versions of ${program.name} returned status`)
+    const versions = sortVersions(new Set(list.parse(response.body.toString())))
     if (versions.length === 0) {
       const [upstreamUrl, reason] = [redactUrl(response.url), `it lists no version of ${program.name}`]
       const fields = { host: response.url.host, upstreamUrl, reason }
@@ -86,13 +91,13 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
       const fields = { address: formatProviderAddress(program.address), version, upstreamUrl, upstreamStatus: 404 }
       throw new MirrorError('VERSION_NOT_FOUND', message, fields)
     }
-    if (sums.status !== 200) throw statusError(sums, `the checksums of ${name} returned status`)
+    if (sums.status !== 200) throw this.#statusError(sums, `the checksums of ${name} returned status`)
     if (signature.status === 404) {
       const hint = program.name === 'terragrunt' ? `; releases are signed since ${FIRST_SIGNED_TERRAGRUNT}` : ''
       const message = `${name} has no OpenPGP signature, so it cannot be verified: ${redactUrl(signatureUrl)} returned 404${hint}`
       throw new MirrorError('SIGNATURE_MISSING', message, { upstreamUrl: redactUrl(signatureUrl) })
     }
-    if (signature.status !== 200) throw statusError(signature, `the signature of ${name} returned status`)
+    if (signature.status !== 200) throw this.#statusError(signature, `the signature of ${name} returned status`)
     const platforms = [...parseSha256Sums(sums.body, upstreamUrl).entries.keys()].flatMap((filename) => {
       const platform = findArchivePlatform(program, version, filename)
       if (platform === undefined) return []
@@ -109,6 +114,23 @@ export class ReleaseSiteUpstream implements ProviderUpstream {
 
   openArchive({ archiveUrl: url }: WantedArchive, { signal, hops }: UpstreamRequest): Promise<ArchiveStream> {
     return this.#options.client.openArchive({ url, signal, hops, maxBytes: this.#options.maxArchiveBytes })
+  }
+
+  async #fetchList({ url, isGit }: VersionSource, request: UpstreamRequest): Promise<DocumentResponse> {
+    const { client, gitLogin } = this.#options
+    const anonymous = { ...request, url, accept: '*/*', maxBytes: MAX_LIST_BYTES }
+    const first = isGit && gitLogin && (await client.fetchDocument({ ...anonymous, login: gitLogin }))
+    // The list is public, so an expired token must not hide it.
+    return first?.status === 200 ? first : await client.fetchDocument(anonymous)
+  }
+
+  #statusError(response: DocumentResponse, what: string): MirrorError {
+    const { program, url } = this.#options
+    const ifDenied =
+      url === undefined
+        ? `check that no firewall or region block keeps the mirror from this site, or set programs.${program.name}.url`
+        : `check the mirror's credentials for ${new URL(url).host}`
+    return statusError(response, what, ifDenied)
   }
 
   async #fetchSignature(version: string, request: UpstreamRequest) {

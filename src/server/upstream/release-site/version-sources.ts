@@ -1,5 +1,6 @@
 import { isJsonObject, parseJsonObject } from '../../../base/json.ts'
 import {
+  FIRST_SIGNED_TERRAGRUNT,
   PROGRAMS,
   type ProgramName,
   parseExactVersion,
@@ -10,10 +11,9 @@ import { compareVersions, type Version } from '../../../terraform/protocol/versi
 /** A document that lists the versions of a program. */
 export interface VersionSource {
   readonly url: string
+  readonly isGit?: true
   readonly parse: (text: string) => Version[]
 }
-
-export const FIRST_SIGNED_TERRAGRUNT = '0.98.0' as Version
 
 /** GitHub's API is avoided, because its rate limit is shared by everyone behind the same address. */
 export const MAKERS_LISTS: Readonly<Record<ProgramName, VersionSource>> = {
@@ -29,6 +29,7 @@ export const MAKERS_LISTS: Readonly<Record<ProgramName, VersionSource>> = {
   // The tags, as git's HTTP protocol advertises them.
   terragrunt: {
     url: 'https://github.com/gruntwork-io/terragrunt.git/info/refs?service=git-upload-pack',
+    isGit: true,
     parse: (text) =>
       Array.from(text.matchAll(/ refs\/tags\/(v[\w.-]+)$/gm), ([, tag = '']) => tag)
         .flatMap((tag) => parseExactVersion(tag) ?? [])

@@ -119,6 +119,10 @@ export function lowestMatching(constraint: VersionConstraint): Version | undefin
   return (['0.0.0', ...candidates] as Version[]).sort(compareVersions).find((each) => satisfies(each, constraint))
 }
 
+export function hasUpperBound(constraint: VersionConstraint): boolean {
+  return constraint[termsOfConstraint].some(({ operator }) => ['=', '<', '<=', '~>'].includes(operator))
+}
+
 /** The version that a constraint names with `=`, if it has such a part. */
 export function findExactVersion(constraint: VersionConstraint): Version | undefined {
   return constraint[termsOfConstraint].find(({ operator }) => operator === '=')?.boundary

@@ -145,6 +145,16 @@ describe('a forgery at the release site', () => {
     await forge(release, version)
     const response = await mirror.ask(release.archive)
     expect([response.status, response.json().code]).toEqual([502, code])
+    expect(response.json().error).not.toContain('--accept')
+  })
+
+  test('names the command that accepts it, if its publisher has signed the change', async () => {
+    const { archive } = await site.publish('tofu', '2.1.0')
+    await mirror.ask(archive.replace(PLATFORM, 'windows_amd64'))
+    await site.publish('tofu', '2.1.0', { executable: Buffer.from('signed again') })
+    const [, command = ''] = /"terramirror (.* --accept)"/.exec(String((await mirror.ask(archive)).json().error)) ?? []
+    expect(await operate(mirror, ...command.split(' '))).toMatchObject({ code: 0 })
+    expect((await mirror.ask(archive)).status).toBe(200)
   })
 })
 
@@ -227,7 +237,8 @@ describe('operators', () => {
       'live/main.tf': '',
       'live/.opentofu-version': 'latest:^1.8',
       'live/app/main.tf': '',
-      '.config/mise.toml': '[env]\nTOKEN = "a-secret"\n[tools]\nterraform = "1.9.8"\nopentofu = "latest"\n',
+      '.config/mise.toml':
+        '[env]\nTOKEN = "a-secret"\n[tools]\nterraform = "1.9"\nopentofu = "1.8"\nterragrunt = "system"\n',
       'live/app/.tool-versions': 'nodejs 24.0.0\nterragrunt 1.0.6\nterraform 0.0.1\n',
     })
     const args = ['warm', join(repository, 'live'), '--platform', PLATFORM]
@@ -238,8 +249,9 @@ describe('operators', () => {
       'terragrunt 1.0.6',
       '"latest:^1.8" is not an exact',
       'app/.tool-versions:3',
+      '.config/mise.toml:6',
       `${TERRAFORM} 1.9.8 ${PLATFORM}`,
-      '.config/mise.toml:5',
+      `tofu 1.8.0 ${PLATFORM}`,
     ])
       expect(stdout).toContain(text)
     const sent = await readConfigurationDirectory(repository, { environment: {}, recursive: true, exclude: [] })

@@ -1,0 +1,105 @@
+import { existsSync, readdirSync } from 'node:fs'
+import { basename, dirname, join } from 'node:path'
+import { attempt } from '../../base/errors.ts'
+import { loadText } from '../../base/files/text-file.ts'
+import { CommandError, wrongUse } from '../../command-line/command-error.ts'
+import type { Program, ProgramName } from '../../terraform/protocol/programs.ts'
+import { readTomlValues } from '../../terraform/protocol/toml-values.ts'
+import { listVersionFiles, parseVersionFile, versionFileOf } from '../../terraform/protocol/version-files.ts'
+
+/** The version of a program as it is written in `source`, which is a file or a variable. */
+export interface Pin {
+  readonly program: Program
+  readonly text: string
+  readonly source: string
+  readonly line?: number
+}
+
+/** With these, tfenv, tofuenv, tenv, mise and asdf override their version files. */
+const VERSION_VARIABLES: Readonly<Record<ProgramName, readonly string[]>> = {
+  terraform: ['TFENV_TERRAFORM_VERSION', 'MISE_TERRAFORM_VERSION', 'ASDF_TERRAFORM_VERSION'],
+  tofu: ['TOFUENV_TOFU_VERSION', 'MISE_OPENTOFU_VERSION', 'ASDF_OPENTOFU_VERSION'],
+  terragrunt: ['TG_VERSION', 'MISE_TERRAGRUNT_VERSION', 'ASDF_TERRAGRUNT_VERSION'],
+}
+
+/** With these, mise reads files with other names. */
+const MISE_FILE_VARIABLES = [
+  'MISE_DEFAULT_CONFIG_FILENAME',
+  'MISE_OVERRIDE_CONFIG_FILENAMES',
+  'MISE_DEFAULT_TOOL_VERSIONS_FILENAME',
+  'MISE_OVERRIDE_TOOL_VERSIONS_FILENAMES',
+]
+
+export function readVariablePins(program: Program): Pin[] {
+  return VERSION_VARIABLES[program.name].flatMap((source) => {
+    const text = process.env[source]?.trim()
+    return text ? { program, text, source } : []
+  })
+}
+
+/**
+ * The pins in a file of any name. A bare version in a file whose name implies no program is that of `only`.
+ * @throws CommandError if it has none
+ */
+export async function readFilePins(source: string, only: Program | undefined): Promise<Pin[]> {
+  if (source === '') throw wrongUse('--version-file is empty; name a file, or omit the option')
+  const content = await readText(source)
+  const name = source.endsWith('.toml') ? 'mise.toml' : basename(source)
+  const isKnown = listVersionFiles({}, () => undefined).includes(name)
+  for (const format of isKnown ? [name] : ['.tool-versions', ...(only ? [versionFileOf(only)] : [])]) {
+    const pins = parseVersionFile(format, content)
+    if (pins.length > 0) return pins.map((pin) => ({ ...pin, source }))
+  }
+  const remedy = isKnown || only ? 'add a version to it' : 'if it has only a version, name one program as an argument'
+  throw wrongUse(`${source} pins no program; ${remedy}`)
+}
+
+/** The pins in the version files in and above a directory, the nearest first. @throws CommandError */
+export async function findPins(start: string): Promise<Pin[]> {
+  const directories = listDirectories(start)
+  const env = await findMiseSettings(directories)
+  const pins: Pin[] = []
+  for (const directory of directories) {
+    for (const name of listVersionFiles(env, (path) => attempt(() => readdirSync(join(directory, path))))) {
+      const file = join(directory, name)
+      for (const pin of parseVersionFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
+    }
+  }
+  return pins
+}
+
+/** What is above a checkout belongs to the machine, such as a runner's own `.tool-versions`. */
+function listDirectories(directory: string): string[] {
+  const isCheckout = existsSync(join(directory, '.git')) || directory === process.env.GITHUB_WORKSPACE
+  return [directory, ...(isCheckout || dirname(directory) === directory ? [] : listDirectories(dirname(directory)))]
+}
+
+/** The variables that select the files of mise. Its nearest `.miserc.toml` has the default for the environment. */
+async function findMiseSettings(directories: readonly string[]): Promise<NodeJS.ProcessEnv> {
+  const { env } = process
+  const known = listVersionFiles(env, () => undefined)
+  for (const variable of MISE_FILE_VARIABLES) {
+    const other = env[variable]?.split(':').find((name) => name && name !== 'none' && !known.includes(name))
+    if (other)
+      throw new CommandError(
+        `${variable} names ${other}, which install does not read; pass that file with --version-file`,
+      )
+  }
+  if (env.MISE_ENV || env.MISE_PROFILE) return env
+  for (const directory of directories) {
+    const values = [...readTomlValues(await readIfPresent(join(directory, '.miserc.toml')))]
+    const names = values.filter(({ key }) => key.join() === 'env').map(({ text }) => text)
+    if (names.length > 0) return { MISE_ENV: names.join() }
+  }
+  return env
+}
+
+async function readIfPresent(file: string): Promise<string> {
+  return existsSync(file) ? await readText(file) : ''
+}
+
+async function readText(file: string): Promise<string> {
+  const loaded = await loadText(file)
+  if ('problem' in loaded) throw new CommandError(`${file} ${loaded.problem}`)
+  return loaded.text
+}

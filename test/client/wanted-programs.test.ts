@@ -1,0 +1,98 @@
+import { join } from 'node:path'
+import { afterEach, describe, expect, test, vi } from 'vitest'
+import { listDisagreements, readWantedPrograms } from '../../src/client/install/wanted-programs.ts'
+import { PLATFORM } from '../../src/client/prepare/prepare-provider.ts'
+import { assertVersion } from '../../src/terraform/protocol/versions/version.ts'
+import { newestMatching } from '../../src/terraform/protocol/versions/version-constraint.ts'
+import { Laptop } from './laptop.ts'
+
+type Files = Record<string, string>
+
+const OFFERED = ['1.9.0', '1.9.7', '1.9.8', '1.10.0', '1.11.0-rc1'].map((each) => assertVersion(each))
+const requires = (range: string) => `terraform {\n  required_version = "${range}"\n}\n`
+
+/** Each version that is chosen in a subdirectory of a checkout, followed by its warnings. */
+async function choose(files: Files, words = ['terraform'], ...versionFiles: string[]): Promise<string[]> {
+  await using laptop = await Laptop.create()
+  await laptop.write({ '.git/HEAD': '' })
+  for (const [name, text] of Object.entries(files)) await laptop.write({ [join('prod', name)]: text })
+  const directory = join(laptop.home, 'prod')
+  const wanted = await readWantedPrograms(
+    words,
+    directory,
+    versionFiles.map((file) => join(directory, file)),
+  )
+  return wanted.flatMap((each) => {
+    const version = newestMatching(OFFERED, each.constraint)
+    return version ? [version, ...listDisagreements(each, version)] : []
+  })
+}
+
+afterEach(() => void vi.unstubAllEnvs())
+
+test('a version may be a word of its own, as "wanted" prints it', async () => {
+  expect(await choose({}, ['terraform', '1.9.7', PLATFORM, 'tofu', '~>', '1.9.0'])).toEqual(['1.9.7', '1.9.8'])
+  await expect(choose({}, ['terraform', '1.9.7', 'plan9_386'])).rejects.toThrow('"plan9_386": expected')
+})
+
+test('every source that disagrees gets a warning', async () => {
+  vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9')
+  vi.stubEnv('ASDF_TERRAFORM_VERSION', '1.9.0')
+  const files = { '.tfswitchrc': 'latest', '../mise.toml': 'tools.terraform = "1.9.7"', 'a.tf': requires('>= 1.10') }
+  const warnings = [/^ASDF.*but TFENV.* 1\.9\.8/, /tfswitchrc pins/, /mise\.toml pins/, /^required_version in a\.tf/]
+  expect(await choose(files)).toEqual(['1.9.8', ...warnings.map((each) => expect.stringMatching(each))])
+})
+
+test.each<[string, Files]>([
+  ['1.9.7', { '../.tool-versions': 'terraform 1.9', '.tfswitchrc': 'v1.9.7', 'a.tf': requires('~> 1.9') }],
+  ['1.11.0-rc1', { 'a.tf': requires('>= 1.11') }],
+  ['1.9.8', { 'a.tf': 'required_version {{' }],
+])('a file that pins %s decides without a warning beside %j', async (version, files) => {
+  expect(await choose({ ...files, '.terraform-version': version })).toEqual([version])
+})
+
+describe('required_version', () => {
+  test.each<[string, Files]>([
+    ['1.9.0', { 'a.tf': requires('1.9') }],
+    ['1.9.7', { 'a.tf': requires('!= 1.9.8'), 'b.tf.json': '{"terraform":[{"required_version":"< v1.10"}]}' }],
+    ['1.9.8', { 'a_override.tf': requires('~> 1.9.0'), 'b.tf': requires('1.10.0') }],
+    ['1.10.0', { 'a.tf': `/*${requires('1.9')}*/\n${requires('~> 1.9')}`, 'example/a.tf': requires('1.9') }],
+  ])('selects %s for %j', async (version, files) => {
+    expect(await choose(files)).toEqual([version])
+  })
+
+  test('comes from the files of each client, and only for a client that is named', async () => {
+    const files = { 'a.tf': requires('1.9.7'), 'a.tofu': requires('1.10.0') }
+    expect(await choose(files, ['terraform', 'tofu'])).toEqual(['1.9.7', '1.10.0'])
+    for (const words of [[], ['terragrunt']]) await expect(choose(files, words)).rejects.toMatchObject({ exitCode: 2 })
+  })
+
+  test.each([
+    ['>= 1.5', 'has no upper bound'],
+    ['~> 1', 'has no upper bound'],
+    ['> 2, < 1', 'allows no version'],
+    ['1.9.x', 'cannot be parsed'],
+  ])('"%s" is rejected, because it %s', async (range, reason) => {
+    await expect(choose({ 'a.tf': requires(range) })).rejects.toThrow(reason)
+  })
+})
+
+describe('--version-file', () => {
+  const others = { '.terraform-version': '1.9.0', 'a.tf': requires('1.9.0') }
+
+  test.each([
+    ['ci/.terraform-version', '1.9'],
+    ['tools.toml', 'tools.terraform = "1.9"'],
+    ['tools', 'node 24\nterraform 1.9'],
+    ['VERSION', '1.9'],
+  ])('reads %s and nothing else', async (name, text) => {
+    vi.stubEnv('TFENV_TERRAFORM_VERSION', '1.9.0')
+    expect(await choose({ ...others, [name]: text }, ['terraform'], name)).toEqual(['1.9.8'])
+  })
+
+  test('never falls back to another source, or guesses the program', async () => {
+    await expect(choose(others, ['terraform'], 'missing')).rejects.toThrow('cannot be read')
+    await expect(choose(others, ['tofu'], '.terraform-version')).rejects.toThrow('tofu is not pinned in')
+    await expect(choose({ VERSION: '1.9' }, ['terraform', 'tofu'], 'VERSION')).rejects.toThrow('name one program')
+  })
+})
