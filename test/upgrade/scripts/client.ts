@@ -124,6 +124,6 @@ export const CLIENT_SCRIPTS: readonly Script[] = [
       ~/tools/terramirror install --dir bin --json
       terramirror install terraform@0.0.1 --dir bin # fails
       admin warm . --strict --json
-      echo latest > .terraform-version; admin warm . --strict --json # fails`,
+      echo min-required > .terraform-version; admin warm . --strict --json # fails`,
   },
 ]
