@@ -21,6 +21,7 @@ glibc_sha256='@GLIBC_SHA256@'
 say() { printf 'terramirror: %s\n' "$*" >&2; }
 fail() { say "$*"; exit 1; }
 has() { command -v "$1" >/dev/null 2>&1; }
+lower_case() { sed y/ABCDEFGHIJKLMNOPQRSTUVWXYZ/abcdefghijklmnopqrstuvwxyz/; }
 is_curl_confined() { case $(command -v curl) in */snap/bin/*) true ;; *) false ;; esac; }
 is_on_path() { case :$PATH: in *:"$1":* | *:"$1"/:*) true ;; *) false ;; esac; }
 show_log() { { grep '^curl: ' "$work/log" || cat "$work/log"; } | sed 's/^/  /' >&2; }
@@ -108,11 +109,11 @@ is_in_network() (
 # BusyBox's wget ignores no_proxy, and GNU wget and curl each understand only some of the entries that the command does.
 is_in_no_proxy() (
   set -f
-  authority=$(echo "$mirror" | tr '[:upper:]' '[:lower:]' | sed 's|^[^/]*//||; s|/.*||; s|.*@||')
+  authority=$(echo "$mirror" | lower_case | sed 's|^[^/]*//||; s|/.*||; s|.*@||')
   case $mirror in https:*) port=443 ;; *) port=80 ;; esac
   case $authority in *:*[0-9]) ;; *) authority=$authority:$port ;; esac
   host=${authority%:*}
-  for entry in $(echo "${no_proxy-},${NO_PROXY-}" | tr '[:upper:]' '[:lower:]' | tr , ' '); do
+  for entry in $(echo "${no_proxy-},${NO_PROXY-}" | lower_case | sed 's/,/ /g'); do
     name=${entry#\*}
     case .$host in *."${name#.}" | ".[$name]") exit 0 ;; esac
     case .$authority in *."${name#.}") exit 0 ;; esac
