@@ -18,6 +18,7 @@ const job = { ...sidecar.sidecar, kind: 'Job' }
 export const parentJob = {
   mode: 'sidecar',
   sidecar: { ...job, parent: { caConfigMapName: 'terramirror-parent-ca' } },
+  serviceAccount: { create: true, name: 'terraform-runner' },
   config: { parent: { url: 'https://mirror.example.com/' } },
 }
 export const seedJob = {

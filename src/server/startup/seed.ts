@@ -89,7 +89,7 @@ export class Seed {
     }
     const { paths = [], ignored = [] } = (await listSeed(this.#path).catch(report(this.#path))) ?? {}
     if (ignored.length > 0)
-      log.info({ names: ignored.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
+      log.warn({ names: ignored.slice(0, 20) }, 'ignoring entries of the seed that are not exports')
     const unlisted = new Set<string>()
     for (const path of paths) {
       const rejected = (await this.#importFile(path, record, signal).catch(report(path))) ?? []
@@ -98,7 +98,10 @@ export class Seed {
     }
     const lines = suggestSources(config, unlisted)
     if (lines.length > 0)
-      problems.push('Add this to the configuration, and keep the settings of existing entries:', ...lines)
+      problems.push(
+        'Add this to the configuration (with Helm, under "config"), and keep the settings of existing entries:',
+        ...lines,
+      )
     if (problems.length === 0 && record.files.every(({ items }) => items === 0))
       problems.push(`${this.#path}: it has no items. Warm the online mirror, and export again`)
     return problems

@@ -4,6 +4,7 @@ kind: Kustomization
 namespace: ci
 resources:
   - ../job
+  - service-account.yaml
 patches:
   - path: volume.yaml
 configMapGenerator:

@@ -5,6 +5,7 @@ metadata:
 spec:
   template:
     spec:
+      serviceAccountName: terraform-runner
       initContainers:
         - name: terramirror
           volumeMounts:

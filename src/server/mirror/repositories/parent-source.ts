@@ -1,5 +1,6 @@
 import { isFromParent, isMirrorError, MirrorError } from '../../../base/errors.ts'
 import type { Reloadable } from '../../../base/runtime/reloadable.ts'
+import { UNFETCHABLE } from '../../../terraform/protocol/client-profile.ts'
 import { formatRepositoryAddress, type RepositoryAddress } from '../../../terraform/protocol/repository-address.ts'
 import type { MetadataCache } from '../../store/metadata-cache.ts'
 import type { Parent } from '../../upstream/parent-upstream.ts'
@@ -23,8 +24,8 @@ export function createParentSource(
         await cache.set(keyOf(address), OFFERED)
         return updated
       } catch (error) {
-        if (!isMirrorError(error) || !error.is('MODULE_NOT_FOUND', 'UPSTREAM_STATUS', 'UPSTREAM_TLS')) throw error
-        // Git does not pass on the parent's error code.
+        if (!isMirrorError(error) || !UNFETCHABLE.test(error.code) || error.code === 'UPSTREAM_TIMEOUT') throw error
+        // Git's message does not reliably tell a denial from an outage.
         const path = `git/${address.host}/${address.path}.git/info/refs?service=git-upload-pack`
         await parent()
           .get(path, { signal, hops: [] })
