@@ -176,6 +176,9 @@ function explain(error: MirrorError, { url, ca }: MirrorEndpoint, source: string
     return `${error.message}, a redirect. Check whether the mirror has moved, or is behind a proxy with its own sign-in page`
   }
   if (upstreamStatus !== 401) return error.message
+  // The port for clients has other codes.
+  if (error.fields.detail === 'UNAUTHORIZED')
+    return "this is the mirror's admin port. Use its port for clients (listen.port, 8443 by default)"
   if (source === LOGIN_SOURCE) return `${error.message}. The token came from ${source}\nRun: terramirror login ${url}`
   if (source !== undefined) return `${error.message}. The token came from ${source}`
   return `it requires credentials. Set ${TOKEN_VARIABLE}, pass --token-file, or run "terramirror login". On GitHub Actions, give the job the permission "id-token: write"`

@@ -92,7 +92,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       expect(run).toMatchObject({
         code: 0,
         summary: expect.stringMatching(
-          /^(0 cache hits, 4 downloads|4 cache hits, 0 downloads), 1 provider prepared through localhost:\d+$/,
+          /^(0 cache hits, 4 downloads|4 cache hits, 0 downloads), 1 provider prepared through localhost:\d+\. Verified: acme\/widget by key [\dA-F]{16}$/,
         ),
       })
       await expectInstalled(cwd)
@@ -115,13 +115,17 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     }
     expect(await run()).toEqual({
       code: 0,
-      summary: '0 cache hits, 4 downloads, 1 provider prepared through the built-in mirror',
+      summary: expect.stringMatching(
+        /^0 cache hits, 4 downloads, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
+      ),
     })
     // The changed configuration starts another background process.
     await laptop.configureBuiltIn({ address: '127.0.0.1:1', caPem: stage.origin.caPem })
     expect(await run()).toEqual({
       code: 0,
-      summary: '4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror',
+      summary: expect.stringMatching(
+        /^4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
+      ),
     })
   })
 
@@ -269,6 +273,12 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     })
   })
 
+  test('says so if the URL has the admin port', async () => {
+    await using laptop = await signedIn()
+    const run = await laptop.exec(['true'], { flags: ['--mirror', mirror.adminUrl] })
+    expect(run).toMatchObject({ code: 1, summary: expect.stringContaining("the mirror's admin port") })
+  })
+
   test('signs in for a command below it that names the same mirror and has no token of its own', async () => {
     await using laptop = await signedIn()
     const nested = [...PROGRAM, 'exec', '--mirror', laptop.env.TERRAMIRROR_URL ?? '', '--', 'true']
@@ -327,6 +337,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
       code: 127,
       summary: 'no-such-program: command not found',
     })
+    expect((await laptop.exec(['tofu'], { env: { PATH: '/nowhere' } })).summary).toContain('terramirror install tofu@')
     expect((await laptop.exec(['sh', '-c', 'kill -TERM $$'])).code).toBe('SIGTERM')
   })
 
@@ -382,7 +393,9 @@ describe.runIf(hasPrograms('terraform', 'git'))('terramirror exec', () => {
     const there = await offline.project(EVERYTHING)
     expect(await offline.exec(init, { cwd: there })).toMatchObject({
       code: 0,
-      summary: '4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror',
+      summary: expect.stringMatching(
+        /^4 cache hits, 0 downloads, 1 provider prepared through the built-in mirror\. Verified: [^:]+$/,
+      ),
     })
   })
 

@@ -168,6 +168,14 @@ describe('lock', () => {
     expect((await check([...hashes.slice(0, 3), FORGED_H1])).summary).toContain('matches none of its platforms')
   })
 
+  test('does not call an empty file complete, and still succeeds', async () => {
+    expect(await lock(await laptop.project({ [LOCK_FILE]: '' }), '--check')).toMatchObject({
+      code: 0,
+      stdout: expect.stringContaining(': 1 empty'),
+      summary: expect.stringContaining('locks no providers'),
+    })
+  })
+
   test('reports and removes the marker of a killed exec', async () => {
     const cwd = await laptop.project({ [LOCK_FILE]: entry('widget', []) })
     await lock(cwd)

@@ -20,6 +20,7 @@ import type { AddressInfo } from 'node:net'
 import { dirname, join, relative } from 'node:path'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
 import { MirrorConnection } from '../../src/client/mirror-connection.ts'
+import { isClientBinary } from '../../src/client/prepare/client-binary.ts'
 import type { Manifest } from '../../src/client/prepare/provider-store.ts'
 import { hash1 } from '../../src/terraform/verify/package-h1.ts'
 import { findClients, findPrograms, sampleClients } from '../clients.ts'
@@ -65,6 +66,7 @@ function entry(release: string, { h1 = CURRENT_PLATFORM, zh = true, constraints 
 
 const both = (hashes?: Hashes): string =>
   `# A comment.\n${entry('gadget 1.0.0', hashes)}${entry('widget 1.0.0', hashes)}`
+const withoutHashes = (): string => both().replaceAll(/ {2}hashes = \[.*?\]\n/gs, '')
 const MAIN = requireProviders({ gadget: '>= 1.0.0', widget: '>= 1.0.0' })
 const PINNED = requireProviders({ gadget: '1.0.0', widget: '1.0.0' })
 
@@ -179,6 +181,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       expect(plain?.result.code).toBe(code)
       expect(fast?.result).toEqual(plain?.result)
       expect(Number(/(\d+) providers? prepared/.exec(fast?.run.summary ?? '')?.[1] ?? 0)).toBe(prepared)
+      if (code !== 0) expect(fast?.run.summary).not.toContain('Not prepared')
     })
 
     test.runIf(requires('terraform-provider-random', realProvider !== undefined))(
@@ -428,10 +431,10 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
   test('completes the lock file if another init installs the providers first', async () => {
     await using laptop = await openLaptop()
     const { cwd: other } = await fillCache(laptop)
-    const cwd = await laptop.project({ 'main.tf': MAIN })
+    const cwd = await laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: withoutHashes() })
     const client = join(laptop.home, init[0] ?? '')
     const script = `#!/bin/sh
-      [ -f ${LOCK_FILE} ] && cp -R "${other}/.terraform/providers" .terraform
+      grep -q pending ${LOCK_FILE} && cp -R "${other}/.terraform/providers" .terraform
       exec "${first?.program}" "$@"`
     await writeFile(client, script, { mode: 0o755 })
     expect((await laptop.exec([client, 'init'], { cwd })).code).toBe(0)
@@ -473,7 +476,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     const command = [...PROGRAM, 'exec', '--', init[0] ?? '', `-chdir=${cwd}`, 'init']
     const { code, stderr } = await laptop.exec(command, { env: { TMPDIR: '../tmp' } })
     expect(code).toBe(0)
-    expect(stderr).toMatch(/2 providers prepared through \S+\n/)
+    expect(stderr).toMatch(
+      /2 providers prepared through \S+ Verified: acme\/gadget, acme\/widget by .*\.terraform\.lock\.hcl\n/,
+    )
   })
 
   test('stays within the size limit, and .terraform survives the eviction', async () => {
@@ -523,9 +528,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     { when: 'after the client', lock: true, last: '' },
     { when: 'after the client', lock: false, last: '' },
     { when: 'before the client writes the lock file', lock: false, last: `cp saved ${LOCK_FILE}` },
-  ])('after kill -9 $when, the next run leaves what an undisturbed one does (lock file: $lock)', async (given) => {
+  ])('after kill -9 $when, the next run leaves what an undisturbed one does (locked hashes: $lock)', async (given) => {
     await using laptop = await openLaptop()
-    const project = () => laptop.project({ 'main.tf': MAIN, ...(given.lock && { [LOCK_FILE]: both(foreign) }) })
+    const project = () => laptop.project({ 'main.tf': MAIN, [LOCK_FILE]: given.lock ? both(foreign) : withoutHashes() })
     const [cwd, undisturbed] = [await project(), await project()]
     const client = join(laptop.home, init[0] ?? '')
     const script = `#!/bin/sh
@@ -547,7 +552,7 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await laptop.exec(init, { cwd })).summary).toContain('plugins contains providers')
   })
 
-  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"', '. ./ci.env', 'cd inner'])(
+  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"', '. ./ci.env', 'cd inner', 'rm -rf .terraform'])(
     'leaves providers to a wrapper script that installs them elsewhere: %s',
     async (line) => {
       await using laptop = await openLaptop()
@@ -559,12 +564,31 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     },
   )
 
+  test('never shows a wrapper the trial, and gives that reason once', async () => {
+    await using laptop = await openLaptop()
+    const cwd = await laptop.project({ 'main.tf': MAIN })
+    const client = join(laptop.home, init[0] ?? '')
+    await writeFile(client, `#!/bin/sh\necho "$*" >>calls\nexec "${first?.program}" "$@"\n`, { mode: 0o755 })
+    const { summary } = await laptop.exec([client, 'init'], { cwd })
+    expect(await readFile(join(cwd, 'calls'), 'utf8')).toBe('version\ninit\n')
+    expect(summary.match(/wrapper/g)).toHaveLength(1)
+  })
+
+  test.runIf(hasPrograms('terragrunt'))('tells the clients from other compiled programs', async () => {
+    for (const { program } of clients) expect(await isClientBinary(program)).toBe(true)
+    for (const program of [terragrunt ?? '', '/bin/sh']) expect(await isClientBinary(program)).toBe(false)
+  })
+
   test.runIf(hasPrograms('mise')).each([
     ['TF_DATA_DIR', 'Not prepared: the client is started by a wrapper'],
     ['TF_VAR_name', '2 providers prepared'],
   ])('installs usable providers if a mise shim sets %s', async (variable, summary) => {
     await using laptop = await openLaptop()
-    const cwd = await laptop.project({ 'main.tf': MAIN, 'mise.toml': `[env]\n${variable} = "other"\n` })
+    const cwd = await laptop.project({
+      'main.tf': MAIN,
+      [LOCK_FILE]: both(),
+      'mise.toml': `[env]\n${variable} = "other"\n`,
+    })
     const shim = join(laptop.home, '.local/share/mise/shims', init[0] ?? '')
     await mkdir(dirname(shim), { recursive: true })
     await symlink(findPrograms('mise')[0] ?? '', shim)
@@ -600,7 +624,9 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
       const run = await laptop.exec([terragrunt ?? '', 'run', '--all', '--non-interactive', 'init'], { cwd })
       expect(run).toMatchObject({
         code: 0,
-        summary: '0 cache hits, 2 downloads, 2 providers prepared through the built-in mirror',
+        summary: expect.stringMatching(
+          /^0 cache hits, 2 downloads, 2 providers prepared through the built-in mirror\. Verified: [^:]+$/,
+        ),
       })
     },
   )

@@ -11,7 +11,7 @@ import { note, print, printJson, withWaitNotice } from '../../command-line/termi
 import { collect } from '../../command-line/text-files.ts'
 import { LOCK_FILE } from '../../terraform/hcl/lock-file.ts'
 import { parsePlatformName } from '../../terraform/protocol/platform.ts'
-import { completeLockFile, type LockResult } from '../lock/complete-lock-file.ts'
+import { completeLockFile, isEmptyLockFile, type LockResult } from '../lock/complete-lock-file.ts'
 import { MirrorHashes } from '../lock/mirror-hashes.ts'
 import { readText } from '../prepare/declared-providers.ts'
 import { PLATFORM } from '../prepare/prepare-provider.ts'
@@ -118,7 +118,8 @@ async function printResults(results: readonly LockResult[], platforms: readonly 
   if (size > 0) note(`h1: hashes of other platforms that were not verified: ${size}. --verify-all verifies them.`)
   if (results.some(({ status }) => status === 'incomplete'))
     note('To add the missing hashes, run this command without --check.')
-  const counts = [...Map.groupBy(results, ({ status }) => status)].map(([status, { length }]) => `${length} ${status}`)
+  const groups = Map.groupBy(results, (result) => (isEmptyLockFile(result) ? 'empty' : result.status))
+  const counts = [...groups].map(([status, { length }]) => `${length} ${status}`)
   const files = pluralize(results.length, 'lock file')
   await print(`${files} for ${platforms.join(', ')}: ${counts.join(', ')}\n`)
 }

@@ -15,7 +15,10 @@ export async function endLike([program, ...args]: readonly string[], run: () => 
   const ending = await run().catch((error: NodeJS.ErrnoException) => {
     if (!error.syscall?.startsWith('spawn')) throw error
     const isMissing = error.code === 'ENOENT'
-    note(isMissing ? `${program}: command not found` : `cannot run ${program} (${error.code})`)
+    const advice = /^(?:terraform|tofu|terragrunt)$/.test(program ?? '')
+      ? `. Add it to your PATH, or run "terramirror install ${program}@VERSION"`
+      : ''
+    note(isMissing ? `${program}: command not found${advice}` : `cannot run ${program} (${error.code})`)
     return isMissing ? 127 : 126
   })
   process.exitCode = typeof ending === 'number' ? ending : 128 + constants.signals[ending]

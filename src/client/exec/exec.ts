@@ -5,6 +5,7 @@ import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { tfenvRemote } from '../../terraform/protocol/installer-configuration.ts'
+import { PUBLIC_HOSTS } from '../../terraform/protocol/repository-address.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { rememberModuleLocation } from '../prepare/module-directory.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
@@ -13,7 +14,10 @@ import { CommandRunner, type Ending, findOnPath } from './child-process.ts'
 import { type Redirection, redirectCliConfiguration } from './cli-configuration.ts'
 import { startForwarder } from './forwarder.ts'
 import {
+  allowsHttp,
+  findProxy,
   formatGitConfiguration,
+  formatModuleConditions,
   type GitSettings,
   includeGitConfiguration,
   listGitRoutes,
@@ -27,8 +31,6 @@ import { writeShims } from './shims.ts'
 import { Traffic } from './traffic.ts'
 import { hasPipedConfiguration, readSharedCliConfiguration } from './user-cli-configuration.ts'
 
-/** Without shims, the rules for git apply only where clients and Terragrunt put modules. */
-const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
 const PATH_VARIABLES = ['TERRAMIRROR_CACHE_DIR', 'TERRAMIRROR_CONFIG_DIR', 'TERRAMIRROR_CA_FILE']
 
 export interface ExecOptions extends Pick<SessionSettings, 'name' | 'baseUrl' | 'isImplied' | 'prepare' | 'linkMode'> {
@@ -79,7 +81,7 @@ export async function execute(
   }
   const env = { ...own, ...resolveOwnPaths(own), ...tfenv, [SESSION_VARIABLE]: session.directory }
   const git = { url, secret, routes: listGitRoutes(profile, url, isBuiltIn) }
-  const { variables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
+  const { variables, gitVariables, obstacle } = await inTemporaryDirectory(() => intercept(session, git, env))
 
   let ending: Ending
   if (client === undefined) {
@@ -90,9 +92,14 @@ export async function execute(
       ? await (await import('./run-terragrunt.ts')).runTerragrunt(command, { session, runner, env: redirected })
       : await runner.run(command, redirected)
     await fallback?.warnOfChanges()
-  } else if (isDownloading(args)) ending = await runClient(client, command, { session, mirror, runner, env, warn })
-  // Its provisioners may start a client too.
-  else ending = await runner.run(command, { ...env, ...variables })
+  } else if (isDownloading(args)) {
+    // A wrapper may reset the PATH. Without shims, the client gets rules that apply in any directory.
+    const clientEnv = obstacle === undefined ? { ...env, ...gitVariables } : env
+    ending = await runClient(client, command, { session, mirror, runner, env: clientEnv, warn })
+  } else {
+    // Its provisioners may start a client too.
+    ending = await runner.run(command, { ...env, ...variables })
+  }
 
   for (const report of await session.readReports()) traffic.addReport(report)
   if (ending !== 0 && !runner.interrupted.aborted && traffic.listNeeds().length > 0)
@@ -111,22 +118,34 @@ function resolveOwnPaths(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   )
 }
 
-/** Writes the shims, or else rules for git that need none. `variables` make a command use them. */
+/** Writes the shims, and rules for git that need none. `variables` make a command use both, and `gitVariables` only the rules. */
 async function intercept(
   session: Session,
   git: GitSettings,
   env: NodeJS.ProcessEnv,
-): Promise<{ variables: NodeJS.ProcessEnv; obstacle: string | undefined }> {
+): Promise<{ variables: NodeJS.ProcessEnv; gitVariables: NodeJS.ProcessEnv; obstacle: string | undefined }> {
   const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
-  if (obstacle === undefined) {
-    await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
-    const shims = [session.clientShims, session.gitShims, session.terragruntShim]
-    return { variables: { PATH: [...shims, env.PATH].join(delimiter) }, obstacle }
-  }
-  const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], env))
-  const rules = formatGitConfiguration(listSafeRoutes(git, user), git, { user, env })
-  await writeFile(session.gitConfigFile, rules, { mode: 0o600 })
-  return { variables: includeGitConfiguration(session.gitConfigFile, env, MODULE_DIRECTORIES), obstacle }
+  // A redirect cannot lead back to ssh, which is how people reach their private repositories on a public host.
+  const routes = git.routes.filter(
+    ({ prefix, wholeHost = '' }) => obstacle || !PUBLIC_HOSTS.has(wholeHost) || prefix.startsWith('https:'),
+  )
+  const gitVariables = await writeGitRules(session, { ...git, routes }, env)
+  if (obstacle !== undefined) return { variables: gitVariables, gitVariables, obstacle }
+  await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
+  const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)
+  return { variables: { ...gitVariables, PATH: path }, gitVariables, obstacle }
+}
+
+/** Resolves to the variables that apply the rules in the directories of modules. */
+async function writeGitRules(session: Session, git: GitSettings, env: NodeJS.ProcessEnv): Promise<NodeJS.ProcessEnv> {
+  if (git.routes.length === 0) return {}
+  // A module does not get the settings of the repository around it, such as the token of a CI job's checkout.
+  const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
+  if (!allowsHttp(user, env)) return {}
+  const { gitConfigFile, gitConditionsFile } = session
+  await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), { mode: 0o600 })
+  await writeFile(gitConditionsFile, formatModuleConditions(gitConfigFile, env))
+  return includeGitConfiguration(gitConditionsFile, env, { hasProxy: findProxy(user, env) !== '' })
 }
 
 /** Writes the CLI configuration for clients that no shim starts. `variables` name it. */

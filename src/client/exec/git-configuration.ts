@@ -1,9 +1,21 @@
 import { execFileSync } from 'node:child_process'
+import { basename } from 'node:path'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
 import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
 export const SECRET_HEADER = 'terramirror-forwarder'
+
+/** Terragrunt keeps a source below two hashes, wherever its cache is. */
+const HASH = '?'.repeat(27)
+const MODULE_DIRECTORIES = [
+  '.terraform',
+  '.terraform?*/modules',
+  '.terragrunt-cache',
+  '.terragrunt-stack',
+  `${HASH}/${HASH}`,
+  'getter*/temp',
+]
 
 /** URLs that begin with `prefix` may be served below `target`. */
 export interface GitRoute {
@@ -59,6 +71,18 @@ export function parseGitConfiguration(text: string): GitConfiguration {
   })
 }
 
+export function allowsHttp(user: GitConfiguration, { GIT_ALLOW_PROTOCOL: allowed }: NodeJS.ProcessEnv): boolean {
+  if (allowed !== undefined) return allowed.split(':').includes('http')
+  const values = new Map(user)
+  return (values.get('protocol.http.allow') ?? values.get('protocol.allow') ?? 'always') === 'always'
+}
+
+/** Git applies no rules to a redirect, so the URL must already have the credentials that the user's rules add. */
+export function formatRedirect(url: string): string {
+  const rewritten = queryGit(['ls-remote', '--get-url', '--', url], { ...process.env, GIT_DIR: '/dev/null' }).trimEnd()
+  return (rewritten.startsWith('https://') && URL.parse(rewritten)?.href) || url
+}
+
 /**
  * The routes to use for URLs that are not known in advance. If the mirror does not serve such a URL, the forwarder redirects
  * git to the host, where the user's rules and `http.URL.*` settings no longer apply. So a host that has those is left out.
@@ -75,12 +99,13 @@ export function formatGitConfiguration(
   { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
 ): string {
   const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
-  // Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https.
-  const proxy =
-    new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
   return [
     ...routes.map(({ prefix, target }) => `[url ${quote(target)}]\n\tinsteadOf = ${quote(prefix)}`),
-    `[http ${quote(url)}]\n\tproxy = ${quote(proxy)}\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
+    // The forwarder redirects a push to the host, but cannot lead it back to ssh.
+    ...routes
+      .filter(({ prefix }) => !prefix.startsWith('https:'))
+      .map(({ prefix }) => `[url ${quote(prefix)}]\n\tpushInsteadOf = ${quote(prefix)}`),
+    `[http ${quote(url)}]\n\tproxy = ${quote(findProxy(user, env))}\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
     // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
     ...[...filters].map(([key, command]) => {
       const unrouted = `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`
@@ -90,28 +115,36 @@ export function formatGitConfiguration(
   ].join('\n')
 }
 
-/** The variables that make git read `file` after the user's own settings in `env`, under each of the `includeIf` conditions. */
+/** Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https. Empty for none. */
+export function findProxy(user: GitConfiguration, env: NodeJS.ProcessEnv): string {
+  return new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
+}
+
+/** A configuration file that includes `file` only where clients and Terragrunt put modules. */
+export function formatModuleConditions(file: string, { TF_DATA_DIR: data }: NodeJS.ProcessEnv): string {
+  return [...MODULE_DIRECTORIES, ...(data ? [`${basename(data)}/modules`] : [])]
+    .map((directory) => `[includeIf ${quote(`gitdir:**/${directory}/`)}]\n\tpath = ${quote(file)}\n`)
+    .join('')
+}
+
+/** The variables that make git read `file` after the user's own settings in `env`. */
 export function includeGitConfiguration(
   file: string,
   env: NodeJS.ProcessEnv,
-  conditions?: readonly string[],
+  { hasProxy = true } = {},
 ): NodeJS.ProcessEnv {
-  const keys = conditions?.map((condition) => `includeIf.${condition}.path`) ?? ['include.path']
   const count = countSettings(env)
-  const variables = keys.flatMap((key, index) => [
-    [`GIT_CONFIG_KEY_${count + index}`, key],
-    [`GIT_CONFIG_VALUE_${count + index}`, file],
-  ])
   // Unlike Terraform, git sends loopback requests to a proxy. It reads no_proxy before NO_PROXY.
   const name = env.no_proxy === undefined && env.NO_PROXY !== undefined ? 'NO_PROXY' : 'no_proxy'
   return {
-    ...Object.fromEntries(variables),
-    GIT_CONFIG_COUNT: String(count + keys.length),
-    [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(','),
+    [`GIT_CONFIG_KEY_${count}`]: 'include.path',
+    [`GIT_CONFIG_VALUE_${count}`]: file,
+    GIT_CONFIG_COUNT: String(count + 1),
+    ...(hasProxy && { [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(',') }),
   }
 }
 
-function countSettings(env: NodeJS.ProcessEnv): number {
+export function countSettings(env: NodeJS.ProcessEnv): number {
   return Number.parseInt(env.GIT_CONFIG_COUNT ?? '', 10) || 0
 }
 

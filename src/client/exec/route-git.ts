@@ -5,6 +5,7 @@ import { get, type IncomingMessage } from 'node:http'
 import { basename, dirname, resolve } from 'node:path'
 import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
 import {
+  allowsHttp,
   formatGitConfiguration,
   type GitConfiguration,
   type GitRoute,
@@ -67,7 +68,7 @@ function listsAllRefs(): boolean {
 
 async function findRules(): Promise<string | undefined> {
   const user = parseGitConfiguration(git('config', '--list', '--null'))
-  if (!allowsHttp(user)) return undefined
+  if (!allowsHttp(user, process.env)) return undefined
   const urls = listUrls(user)
   if (command === 'clone' && hasConditionalRule(urls)) return undefined
   const known = await Promise.all(urls.map(findRoute))
@@ -85,13 +86,6 @@ function hasConditionalRule(urls: readonly string[]): boolean {
     const include = `include.path=${resolve(dirname(parent), file)}`
     return urls.some((url) => findTarget(applyRules(url, '-c', include)) !== findTarget(applyRules(url)))
   })
-}
-
-function allowsHttp(user: GitConfiguration): boolean {
-  const { GIT_ALLOW_PROTOCOL: allowed } = process.env
-  if (allowed !== undefined) return allowed.split(':').includes('http')
-  const values = new Map(user)
-  return (values.get('protocol.http.allow') ?? values.get('protocol.allow') ?? 'always') === 'always'
 }
 
 function listUrls(user: GitConfiguration): string[] {

@@ -65,7 +65,7 @@ export async function runClient(client: Client, words: readonly string[], parts:
 }
 
 /** Whatever git does for a client is the download of a module. */
-function routeGit({ gitConfigFile, gitShims }: Session, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
-  if (existsSync(gitConfigFile)) return includeGitConfiguration(gitConfigFile, env)
+function routeGit({ gitConfigFile, gitSettingsFile, gitShims }: Session, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  if (!existsSync(gitSettingsFile)) return includeGitConfiguration(gitConfigFile, env)
   return env.PATH ? { PATH: `${gitShims}${delimiter}${env.PATH}` } : {}
 }

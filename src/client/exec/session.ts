@@ -92,11 +92,17 @@ export class Session {
     await utimes(this.cliConfigFile, earlier, earlier)
   }
 
-  /** Exists if there are no shims, and has the rules for git then. */
+  /** The rules for a git that no shim starts. */
   get gitConfigFile(): string {
     return join(this.directory, 'gitconfig')
   }
 
+  /** Includes `gitConfigFile` in the directories of modules. */
+  get gitConditionsFile(): string {
+    return join(this.directory, 'gitconfig-conditions')
+  }
+
+  /** Exists only if there are shims. */
   get gitSettingsFile(): string {
     return join(this.directory, 'git.json')
   }
@@ -119,8 +125,11 @@ export class Session {
     const shims = [this.clientShims, this.gitShims, this.terragruntShim]
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
     const isOurs = attempt(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
+    const include = Object.keys(env).find((each) => env[each] === this.gitConditionsFile)
     return {
       ...env,
+      // Git ignores an included file that does not exist.
+      ...(include && { [include]: join(this.directory, 'none') }),
       ...(path && { PATH: path.join(delimiter) }),
       ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }
@@ -136,12 +145,13 @@ export class Session {
   }
 
   /** Of all processes of this session, one at a time runs `work`, until it has succeeded once. @throws what `work` throws */
-  async once(key: string, work: () => Promise<void>, signal: AbortSignal): Promise<void> {
-    if (await this.recall(key)) return
+  async once(key: string, work: () => Promise<string>, signal: AbortSignal): Promise<string> {
+    const known = await this.recall(key)
+    if (known) return known
     await using _lock = await lockDirectory(`${this.#noteOf(key)}.lock`, signal)
-    if (await this.recall(key)) return
-    await work()
-    await this.remember(key, 'done')
+    const result = (await this.recall(key)) ?? (await work())
+    await this.remember(key, result)
+    return result
   }
 
   async addReport(report: ClientReport): Promise<void> {

@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
 import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
+import { countSettings } from './git-configuration.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
 import type { Session } from './session.ts'
 
@@ -26,15 +27,15 @@ export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Prom
   if (process.platform === 'win32') return 'Windows has no shims'
   if (session.directory.includes(delimiter)) return `the path ${tmpdir()} has a colon; set TMPDIR to another directory`
   const write = async (file: string, lines: readonly string[]): Promise<void> => {
-    const script = ['#!/bin/sh', 'set +aeu', RUN_UNCHANGED, ...removeShimsFromPath(session), ...lines]
+    const script = ['#!/bin/sh', 'set +aeu', RUN_UNCHANGED, ...lines]
     await writeFile(file, `${script.join('\n')}\n`, { mode: 0o700 })
   }
   for (const directory of [session.clientShims, session.gitShims, session.terragruntShim]) await mkdir(directory)
   const shims = [
     ...Object.values(CLIENTS).map(
-      ({ command }) => [session.clientShims, command, formatClientShim(command, session)] as const,
+      ({ command }) => [session.clientShims, command, formatClientShim(command, session, env)] as const,
     ),
-    [session.gitShims, 'git', formatGitShim(session)] as const,
+    [session.gitShims, 'git', formatGitShim(session, env)] as const,
     // Almost any command of Terragrunt may download a source.
     [session.terragruntShim, 'terragrunt', [`terramirror_run ${formatExecClient(session)}`]] as const,
   ]
@@ -61,8 +62,8 @@ export async function writeShims(session: Session, env: NodeJS.ProcessEnv): Prom
 }
 
 /** Version managers search the PATH for the real program too, and must not find a shim again. */
-function removeShimsFromPath({ clientShims, gitShims, terragruntShim }: Session): string[] {
-  const directories = [clientShims, gitShims, terragruntShim].map((each) => quote(`:${each}:`))
+function removeFromPath(...shims: string[]): string[] {
+  const directories = shims.map((each) => quote(`:${each}:`))
   return [
     'terramirror_path=:$PATH:',
     `for terramirror_shims in ${directories.join(' ')}; do`,
@@ -74,10 +75,12 @@ function removeShimsFromPath({ clientShims, gitShims, terragruntShim }: Session)
   ]
 }
 
-function formatClientShim(client: string, session: Session): string[] {
+function formatClientShim(client: string, session: Session, env: NodeJS.ProcessEnv): string[] {
   const { cliConfigFile, settingsFile, clientShims, gitShims, settings } = session
   const { name, value } = settings.configVariable
   return [
+    ...removeFromPath(clientShims, gitShims, session.terragruntShim),
+    ...defineSuspendRules(session, env),
     'for terramirror_word; do case $terramirror_word in -*) ;; *) break ;; esac; done',
     'case $terramirror_word in',
     `  ${DOWNLOADING_COMMANDS.join('|')}) set -- ${formatExecClient(session)} ;;`,
@@ -85,12 +88,14 @@ function formatClientShim(client: string, session: Session): string[] {
     // of git's shim tells: a version manager that calls this shim back would never end.
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
     `    case :$PATH: in *${quote(`:${gitShims}:`)}*) ;; *) terramirror_client= ;; esac`,
+    // Under Terragrunt, a provisioner that uses git runs in the directory of a module.
+    '    terramirror_suspend_rules true',
     '    case $terramirror_client in',
     '      "" | *=*) set -- "$terramirror_program" "$@" ;;',
     `      *) set -- "$terramirror_client" "$@"; terramirror_path=${quote(clientShims)}:$terramirror_path ;;`,
     '    esac ;;',
     'esac',
-    'set -- "PATH=$terramirror_path" "$@"',
+    'set -- $terramirror_off "PATH=$terramirror_path" "$@"',
     `if [ "$${name}" = ${quote(cliConfigFile)} ] && [ "$${name}" -ot ${quote(settingsFile)} ]; then`,
     `  set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"`,
     'fi',
@@ -107,9 +112,52 @@ function formatExecClient({ directory }: Session): string {
   return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@"`
 }
 
-function formatGitShim({ gitSettingsFile }: Session): string[] {
+/** If its arguments succeed as a command, the function turns off the rules for module directories. `terramirror_off` gets that assignment. */
+function defineSuspendRules({ gitConditionsFile }: Session, env: NodeJS.ProcessEnv): string[] {
+  const index = countSettings(env)
+  return [
+    'terramirror_off=',
+    'terramirror_suspend_rules() {',
+    `  [ "$GIT_CONFIG_VALUE_${index}" = ${quote(gitConditionsFile)} ] && "$@" || return`,
+    // The command may have added entries after ours.
+    `  terramirror_off=GIT_CONFIG_VALUE_${index}=/dev/null`,
+    `  [ "$GIT_CONFIG_COUNT" != ${index + 1} ] || terramirror_off=GIT_CONFIG_COUNT=${index}`,
+    '  export "$terramirror_off"',
+    '}',
+  ]
+}
+
+/** The function succeeds if the rules for module directories may affect a call of git with its arguments. */
+function defineSeesRules({ settings }: Session): string[] {
+  const ownSetting = quote(`http.${new URL(settings.url).origin}/.proxy`)
+  return [
+    'terramirror_sees_rules() {',
+    '  terramirror_count=$# terramirror_option=',
+    '  for terramirror_word; do',
+    '    case $terramirror_option,$terramirror_word in',
+    '      ,clone | ,config) return 0 ;;',
+    '      ,-[Cc] | ,--git-dir | ,--work-tree | ,--namespace | ,--config-env | ,--attr-source) terramirror_option=$terramirror_word ;;',
+    '      ,--git-dir=*) set -- "$@" "$terramirror_word" ;;',
+    '      ,-*) ;;',
+    '      ,*) break ;;',
+    '      *) set -- "$@" "$terramirror_option" "$terramirror_word"; terramirror_option= ;;',
+    '    esac',
+    '  done',
+    '  shift $terramirror_count',
+    `  PATH=$terramirror_path "$terramirror_program" "$@" config --get ${ownSetting} </dev/null >/dev/null 2>&1`,
+    '}',
+  ]
+}
+
+/** The shim alone decides for its call. Hooks and aliases keep the other shims, and the rules if those do not affect the call. */
+function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
+  const { gitSettingsFile, gitShims } = session
   const words = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
   return [
+    ...removeFromPath(gitShims),
+    ...defineSuspendRules(session, env),
+    ...defineSeesRules(session),
+    'terramirror_suspend_rules terramirror_sees_rules "$@"',
     'terramirror_rules=',
     'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',
     `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
@@ -122,7 +170,7 @@ function formatGitShim({ gitSettingsFile }: Session): string[] {
     `  terramirror_hosts=\${no_proxy-$NO_PROXY}`,
     `  [ "$terramirror_hosts" = '*' ] || set -- "no_proxy=\${terramirror_hosts:+$terramirror_hosts,}127.0.0.1" "$@"`,
     'fi',
-    'terramirror_run "$@"',
+    'terramirror_run $terramirror_off "$@"',
   ]
 }
 

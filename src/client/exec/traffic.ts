@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http'
+import { isAbsolute, relative } from 'node:path'
 import { unescape as decodePath } from 'node:querystring'
 import { pluralize } from '../../base/plural.ts'
 import { formatPlatform } from '../../terraform/protocol/platform.ts'
@@ -45,9 +46,9 @@ interface Rejection {
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
 export interface ClientReport {
-  /** Providers that were offered to the client unpacked. */
-  readonly prepared?: readonly string[]
-  /** Why a provider was left to the client. */
+  /** Providers that were offered to the client unpacked. `verifier` is the absolute path of a lock file, or else a phrase. */
+  readonly prepared?: readonly { readonly item: string; readonly verifier: string }[]
+  /** Why a provider was left to the client, as `ITEM, because REASON`. Only the reason if all providers were. */
   readonly skipped?: readonly string[]
   /** What is installed afterwards and comes from the mirror, also if no request was needed. */
   readonly installed?: readonly string[]
@@ -70,7 +71,8 @@ export class Traffic {
   /** Whether the mirror had to download it, by item. */
   readonly #served = new Map<string, boolean>()
   readonly #used = new Set<string>()
-  readonly #prepared = new Set<string>()
+  /** What verified it first, by item. */
+  readonly #prepared = new Map<string, string>()
   readonly #skipped = new Set<string>()
   readonly #bypassed = new Set<string>()
   /** By message. `name` is the item, as in `#requested`. */
@@ -114,7 +116,7 @@ export class Traffic {
       this.#misses.push({ address: decodePath(address), version: decodePath(version), platform: platform.join('_') })
   }
 
-  /** Adds a cause of the failure. It replaces the 404s for that address in the summary. */
+  /** Adds a cause of the failure. For that address, it replaces the 404s and the errors of the same code in the summary. */
   explain(address: string, text: string): void {
     this.#explanations.set(text, nameOf(address))
   }
@@ -141,8 +143,8 @@ export class Traffic {
     for (const text of bypassed) this.bypass(text)
     for (const source of withLfs) this.bypass(source, 'for its Git LFS files')
     for (const name of added.map(nameOf)) if (!this.#requested.has(name)) this.bypass(name)
-    for (const item of prepared) {
-      this.#prepared.add(item)
+    for (const { item, verifier } of prepared) {
+      if (!this.#prepared.has(item)) this.#prepared.set(item, verifier)
       if (!this.#served.has(item)) this.#served.set(item, false)
     }
     for (const reason of skipped) this.#skipped.add(reason)
@@ -190,6 +192,7 @@ export class Traffic {
     const explained = new Set<string | undefined>(this.#explanations.values())
     const rejections = [...this.#rejections.values()]
       .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
+      .filter(({ name, message }) => !this.#isExplained(name, message))
       // After a miss, clients request `-/TYPE` to look for a name to suggest.
       .filter(({ name }) => explained.size === 0 || !name?.includes('/-/'))
       .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
@@ -198,12 +201,43 @@ export class Traffic {
       isUnused
         ? `nothing was requested from ${this.#mirror}${this.#seesClient ? '' : '; if the command downloaded anything, it bypassed the mirror'}`
         : `${counts.join(', ')} through ${this.#mirror}`,
-      ...list('Not prepared', [...this.#skipped]),
+      ...list('Verified', this.#describeVerified()),
+      ...list('Not prepared', this.#describeSkipped()),
       ...list('Bypassed the mirror', [...this.#bypassed]),
       ...list('Rejected', rejections),
     ]
       .join('. ')
       .replaceAll(/\s+/g, ' ')
+  }
+
+  /** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
+  #isExplained(name: string | undefined, message: string): boolean {
+    const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
+    const causes = [...this.#explanations, ...Array.from(this.#bypassed, (text) => [text, nameOf(text)] as const)]
+    return causes.some(([text, item]) => item === name && text.includes(code))
+  }
+
+  /** Keys come first, because the client would have printed them, and there may be a lock file for each of many root modules. */
+  #describeVerified(): string[] {
+    return [...Map.groupBy(this.#prepared, ([, verifier]) => verifier)]
+      .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))
+      .map(([verifier, items]) => {
+        const names = new Set(items.map(([item]) => nameOf(item).replace(/^[^/]*\//, '')))
+        return `${abridge([...names].sort(), ', ')} by ${isAbsolute(verifier) ? relative('.', verifier) : verifier}`
+      })
+  }
+
+  /** Each reason once. A provider that bypassed the mirror has its reason there. */
+  #describeSkipped(): string[] {
+    const bypassed = Array.from(this.#bypassed, nameOf)
+    const skips = [...this.#skipped]
+      .map((text) => text.split(/, because (.*)/s))
+      .filter(([item = '']) => !bypassed.includes(nameOf(item)))
+    return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
+      const items = same.map(([item = '']) => item)
+      if (reason === undefined) return items
+      return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`
+    })
   }
 }
 
@@ -256,6 +290,10 @@ function nameOf(item: string): string {
 }
 
 function list(label: string, texts: readonly string[]): string[] {
-  const more = texts.length > MAX_NAMED ? `; and ${texts.length - MAX_NAMED} more` : ''
-  return texts.length === 0 ? [] : [`${label}: ${texts.slice(0, MAX_NAMED).join('; ')}${more}`]
+  return texts.length === 0 ? [] : [`${label}: ${abridge(texts, '; ')}`]
+}
+
+function abridge(texts: readonly string[], separator: string): string {
+  const more = texts.length > MAX_NAMED ? [`and ${texts.length - MAX_NAMED} more`] : []
+  return [...texts.slice(0, MAX_NAMED), ...more].join(separator)
 }

@@ -13,6 +13,7 @@ import type { MirrorHashes } from './mirror-hashes.ts'
 
 /** The clients' header, or an entry. It tells a lock file of another name from a `.tf` file, which may parse as an empty one. */
 const LOCK_CONTENT = /^# This file is maintained automatically|^\s*provider\s+"[^"]+\/[^"]+"/m
+const EMPTY = 'locks no providers, so nothing was checked. If the configuration needs any, run "init" to add them'
 
 /** What happened to one lock file. Messages name the file. */
 export interface LockResult {
@@ -24,6 +25,11 @@ export interface LockResult {
   readonly warnings: readonly string[]
   /** The `h1:` hashes that only a download of other platforms could verify. */
   readonly unverified: readonly string[]
+}
+
+/** Such a file counts as complete, because clients leave one behind when the last provider is removed. */
+export function isEmptyLockFile({ warnings }: LockResult): boolean {
+  return warnings.some((text) => text.endsWith(EMPTY))
 }
 
 /** Adds the missing hashes to a lock file, unless `check` is set. A file with an error is left as it is. */
@@ -66,7 +72,7 @@ export async function completeLockFile(
       file,
       providers: [],
       errors: listMessages('problems'),
-      warnings: listMessages('warnings'),
+      warnings: entries.length === 0 ? [`${file} ${EMPTY}`] : listMessages('warnings'),
       unverified: completions.flatMap(({ unverified }) => unverified),
     }
     if (result.errors.length > 0) return { ...result, status: 'failed' }

@@ -15,7 +15,7 @@ import { PLATFORM, type PreparedProvider, prepareProvider, runVersionCommand } f
 import { ProviderSources, withoutAutomaticCache } from './provider-sources.ts'
 import { ProviderStore } from './provider-store.ts'
 import { readsVariablesOnce, runTrialInit, type TrialParts } from './trial-init.ts'
-import { findWrapperObstacle } from './wrapper.ts'
+import { findWrapperObstacle, mayBeWrapper } from './wrapper.ts'
 
 const PARALLEL_PROVIDERS = 6
 const PREPARE_LIMIT_MS = 30 * 60_000
@@ -132,8 +132,9 @@ async function findExpected(
   const locked = lockFile.entries.filter((entry) => !isOfOtherClient(entry, lockFile, init))
   const binding = init.isUpgrade ? [] : locked
   const mayChoose = await mayChooseVersions(init, binding, sources)
+  const isWrapped = await mayBeWrapper(init, env)
   if (mayChoose || binding.length > 0 || init.fromModule) {
-    const obstacle = sources.findObstacle(env) ?? (await findWrapperObstacle(init, parts))
+    const obstacle = sources.findObstacle(env) ?? (isWrapped ? await findWrapperObstacle(init, parts) : undefined)
     if (obstacle !== undefined) throw new Error(obstacle)
   }
   const withoutTrial = (otherwise: string) => ({ expected: binding, otherwise, words: init.words })
@@ -142,6 +143,9 @@ async function findExpected(
       'it was not locked, and comes from a mirror of yours, or only a remote module or the state needs it',
     )
   if (!canWriteLockFile) return withoutTrial('it was not locked, and the lock file is read-only or a link')
+  // A wrapper may react to the trial's failure. The client behind it may choose other versions without the wrapper's settings.
+  if (isWrapped)
+    return withoutTrial('it was not locked, and the client may be started by a wrapper or a version manager')
   if (await readsVariablesOnce(init)) return withoutTrial('it was not locked, and a variable file is a pipe')
 
   const { chosen, clientVersion, hasInstalledModules } = await runTrialInit(init, parts)
@@ -174,12 +178,15 @@ function isOfOtherClient({ address }: LockEntry, { text = '' }: LockFile, { clie
   return owner !== client && owner === findWriter(text, [])
 }
 
-/** A lock file that is a link, or that has no write permission, is left alone even by root. */
+/** A symbolic link is left alone. Like the clients, we replace the file, so its own mode matters only on Windows. */
 async function isWritable(file: string): Promise<boolean> {
   const found = await unlessMissing(lstat(file), undefined)
   const canReplace = await access(dirname(file), constants.W_OK).then(
     () => true,
     () => false,
   )
-  return canReplace && (found === undefined || (found.isFile() && (found.mode & 0o200) !== 0))
+  return (
+    canReplace &&
+    (found === undefined || (found.isFile() && (process.platform !== 'win32' || (found.mode & 0o200) !== 0)))
+  )
 }

@@ -43,6 +43,8 @@ export interface PreparedProvider extends PublishedPackage {
   readonly isInstalled: boolean
   /** True if this call fetched the archive. */
   readonly isNew: boolean
+  /** As `verifyPackage` returns it. Undefined if the lock file verified the provider. */
+  readonly verifier?: string | undefined
   /** What the client would have added to the lock entry. */
   readonly missingHashes: readonly string[]
 }
@@ -63,10 +65,11 @@ export async function prepareProvider(
   const { digest } = published
   const stored = await store.find(digest)
   const hasHashes = entry.hashes.length > 0
+  let verifier: string | undefined
   if (!hasHashes) {
     await parts.getClientVersion()
     const key = `signature of ${hash('sha256', `${entry.source} ${published.checksums}`)}`
-    await session.once(key, () => verifyPackage(connection, published, signal), signal)
+    verifier = await session.once(key, () => verifyPackage(connection, published, signal), signal)
   }
   // The client rewrites an entry only when it installs the provider.
   const mayKeep = installed !== undefined && hasHashes && !(canWriteLockFile && isLocked(PENDING))
@@ -105,7 +108,7 @@ export async function prepareProvider(
   })
   assertLocked(manifest)
   const missingHashes = await findMissingHashes(entry, [manifest.h1, ...published.signedHashes], published, parts)
-  return { ...published, entry, manifest, isInstalled: false, isNew, missingHashes }
+  return { ...published, entry, manifest, isInstalled: false, isNew, verifier, missingHashes }
 }
 
 async function download(

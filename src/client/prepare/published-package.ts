@@ -81,19 +81,21 @@ export async function fetchPublishedPackage(
 
 /**
  * Checks the signature in place of the client, which checks none for a filesystem mirror.
+ * @returns what verified the package, for the summary
  * @throws Error with the reason
  */
 export async function verifyPackage(
   connection: MirrorConnection,
   { checksums, signature, keys }: PublishedPackage,
   signal: AbortSignal,
-): Promise<void> {
-  if (keys.length === 0) return
+): Promise<string> {
+  if (keys.length === 0) return 'checksum only (not signed)'
   const signers = keys.map((asciiArmor) => ({ asciiArmor, document: {} }))
   // The mirror ignores such a key, but clients reject it.
   if ((await readSigningKeys(signers)).unreadable.length > 0) throw new Error('one of its signing keys is unreadable')
   const rules = { now: new Date(), expiredKeys: 'accept' } as const
-  await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
+  const { keyId } = await verifySignature(checksums, await connection.fetch(signature, signal), signers, rules)
+  return `key ${keyId}`
 }
 
 /** The `h1:` hashes of a package. Empty unless the mirror has the archive or the registry states them. */

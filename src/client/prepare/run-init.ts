@@ -68,6 +68,11 @@ export async function runInit(
     (item) => item.endsWith(PLATFORM) && offer?.expected.map(nameOf).includes(item) === false,
   )
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
+  // If the client did not install a provider either, it was not needed, or the failure has an explanation of its own.
+  const present = ending === 0 && skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
+  const absent = offer?.expected.filter((entry) => !present.some((each) => isSameRelease(entry, each))) ?? []
+  const reasons = skipped.filter((text) => !absent.some(({ source }) => text.startsWith(`${source} `)))
+  const lockFile = join(init.directory, LOCK_FILE)
   const hasFailed = ending !== 0 && typeof ending === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([
     hasFailed &&
@@ -75,8 +80,10 @@ export async function runInit(
     ...used.filter(({ isNew }) => !isNew).map((provider) => mirror?.connection.reportUse(provider.archive)),
     providers.some(({ isNew }) => isNew) && store?.trim(findCacheLimit()),
     session.addReport({
-      prepared: used.filter((each) => !each.isInstalled).map(({ entry }) => nameOf(entry)),
-      skipped: [...skipped, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
+      prepared: used
+        .filter((each) => !each.isInstalled)
+        .map(({ entry, verifier = lockFile }) => ({ item: nameOf(entry), verifier })),
+      skipped: [...reasons, ...unexpected.map((item) => `${item}, because ${offer?.otherwise}`)],
       installed,
       added,
       bypassed: describeUnmirrored(direct, session),

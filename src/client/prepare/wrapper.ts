@@ -1,12 +1,15 @@
 import { execFile } from 'node:child_process'
-import { readFile, realpath, stat, writeFile } from 'node:fs/promises'
-import { basename } from 'node:path'
+import { readFile, stat, writeFile } from 'node:fs/promises'
 import { type CommandRunner, findOnPath } from '../exec/child-process.ts'
+import { resolveWindowsCommand } from '../exec/windows-command.ts'
+import { isClientBinary } from './client-binary.ts'
 import type { InitCommand } from './init-command.ts'
 import { withoutAutomaticCache } from './provider-sources.ts'
 
 /** A script may use these for `init` alone, so that no other command shows them. */
 const SETTINGS = /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir/
+/** The prepared providers wait in that directory. */
+const STARTS_OVER = /\b(?:rm|remove).*\B\.terraform(?![\w.-])/
 const PROBED_VARIABLES = ['TF_DATA_DIR', 'TF_CLI_ARGS', 'TF_CLI_ARGS_init', 'PWD']
 const MAX_SCRIPT_BYTES = 100_000
 const PROBE_LIMIT_MS = 30_000
@@ -16,16 +19,21 @@ interface Probe {
   readonly env: NodeJS.ProcessEnv
 }
 
+/** False only if the command is certain to start the client's own binary. */
+export async function mayBeWrapper({ words }: InitCommand, env: NodeJS.ProcessEnv): Promise<boolean> {
+  const file =
+    process.platform === 'win32' ? resolveWindowsCommand(words, env)?.file : findOnPath(words[0] ?? '', env.PATH)
+  return file === undefined || !(await isClientBinary(file).catch(() => false))
+}
+
 /** Why a program in place of the client may make it use other files than we prepare; undefined if nothing suggests that. */
 export async function findWrapperObstacle(init: InitCommand, probe: Probe): Promise<string | undefined> {
-  const found = findOnPath(init.words[0] ?? '')
-  if (found === undefined || process.platform === 'win32') return undefined
-  const file = await realpath(found)
+  const file = findOnPath(init.words[0] ?? '', probe.env.PATH)
+  if (file === undefined || process.platform === 'win32') return undefined
   const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
-  // The shim of a version manager may be a link to that manager.
-  if (!text.startsWith('#!') && basename(file).startsWith(init.client)) return undefined
   const [setting] = SETTINGS.exec(text) ?? []
   if (setting !== undefined) return `the client is started by a script that uses ${setting}`
+  if (STARTS_OVER.test(text)) return 'the client is started by a script that may delete .terraform'
   if (await receivesSettings(init, probe)) return undefined
   return 'the client is started by a wrapper that may change its directories, arguments or CLI configuration'
 }

@@ -230,6 +230,33 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     expect((await laptop.exec(['sh', '-c', script, terragrunt], { cwd, env })).stdout).toMatch(/# open$/)
   })
 
+  test('serves modules to a program that git starts, and that resets the PATH', async () => {
+    const env = { OWN_PATH: laptop.env.PATH, https_proxy: 'http://127.0.0.1:1' }
+    const command = ['git', '-c', `alias.modules=!PATH=$OWN_PATH ${name} get`, 'modules']
+    expect(await laptop.exec(command, { cwd: await callModules('open'), env })).toMatchObject({ code: 0 })
+  })
+
+  test("keeps the user's token and pushes after the PATH is reset", async () => {
+    await using user = await world.addUser(client)
+    const cwd = await callModules('private', 'live')
+    const script = `PATH=$0; git config --global url.https://${LOGIN}@${HOST}.insteadOf https://${HOST}; ${name} get
+      cd .terraform/modules/live; git push origin HEAD:fix; git push origin :fix`
+    const { code, stderr } = await user.exec(['sh', '-ec', script, user.env.PATH ?? ''], { cwd })
+    expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringContaining(LOGIN) })
+  })
+
+  test("shows the host's URL inside a module, also to a provisioner", async () => {
+    const show = 'git -C .terraform/modules/open remote get-url origin'
+    const cwd = await callModules('open')
+    await laptop.write(
+      { 'show.tf': `resource "terraform_data" "a" {\n  provisioner "local-exec" { command = "${show}" }\n}\n` },
+      cwd,
+    )
+    const script = `${name} get >&2; ${show}; ${name} apply -auto-approve -no-color`
+    const { stdout } = await laptop.exec(['sh', '-ec', script], { cwd })
+    expect(stdout.match(/http\S+open\.git/g)).toEqual([`${BASE}/open.git`, `${BASE}/open.git`])
+  })
+
   test('serves modules without shims too', async () => {
     await laptop.write({ 'a:b/.keep': '' })
     const env = { TMPDIR: join(laptop.home, 'a:b'), https_proxy: 'http://127.0.0.1:1' }

@@ -40,7 +40,7 @@ interface Case {
 }
 
 const withComment = (text: string): string => `# A comment.\n${text}`
-const prepared = (count: number): RegExp => new RegExp(` ${count} providers? prepared through \\S+$`)
+const prepared = (count: number): RegExp => new RegExp(` ${count} providers? prepared through \\S+ Verified: [^:]+$`)
 const NOTHING = /^(?!.*prepared)/
 const BACKEND = 'terraform {\n  backend "http" {}\n}\n'
 
@@ -197,6 +197,13 @@ describe.runIf(hasPrograms('terraform', 'git'))('an init that chooses versions',
       await laptop.write({ [LOCK_FILE]: withComment(await readFile(join(cwd, LOCK_FILE), 'utf8')) }, cwd)
       await rm(join(cwd, '.terraform'), { recursive: true })
       expect((await compare(cwd, ['-upgrade', address])).observed.files[LOCK_FILE]).toContain('# A comment.')
+    })
+
+    test("completes a lock file that is a read-only hard link, as in Terragrunt's content store", async () => {
+      const cwd = await initialize(ANY_WIDGET)
+      const script = `rm -r .terraform; grep -v h1: ${LOCK_FILE} >stored; chmod 444 stored; ln -f stored ${LOCK_FILE}; "$@"`
+      const options = { cwd, wrapper: ['sh', '-ec', script, 'sh'], observe: () => listFiles(cwd) }
+      expect((await world.compare(laptop, init, options)).summary).toMatch(prepared(1))
     })
 
     test('leaves no directory for a local workspace', async () => {
