@@ -22,6 +22,11 @@ export const CORRECTIONS: readonly Correction[] = [
   },
   {
     release: '2db78cd',
+    difference: /^exec-git-path-reset: .*: bypasses the mirror → none$/,
+    reason: 'Git modules bypassed the mirror if a script reset the PATH.',
+  },
+  {
+    release: '2db78cd',
     difference: /^exec-cache-volume: .*: (?:exit code 1 → 0$|none → (?!bypasses))/,
     reason: 'It rejected a cache volume that had worked before, and so installed nothing.',
   },
