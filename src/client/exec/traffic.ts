@@ -227,12 +227,12 @@ export class Traffic {
       })
   }
 
-  /** Each reason once. A provider that bypassed the mirror has its reason there. */
+  /** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
   #describeSkipped(): string[] {
-    const bypassed = Array.from(this.#bypassed, nameOf)
+    const covered = [...Array.from(this.#bypassed, nameOf), ...this.#explanations.values()]
     const skips = [...this.#skipped]
       .map((text) => text.split(/, because (.*)/s))
-      .filter(([item = '']) => !bypassed.includes(nameOf(item)))
+      .filter(([item = '']) => !covered.includes(nameOf(item)))
     return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
       const items = same.map(([item = '']) => item)
       if (reason === undefined) return items

@@ -68,10 +68,12 @@ export async function runInit(
     (item) => item.endsWith(PLATFORM) && offer?.expected.map(nameOf).includes(item) === false,
   )
   const used = providers.filter(({ entry }) => installed.includes(nameOf(entry)))
-  // If the client did not install a provider either, it was not needed, or the failure has an explanation of its own.
-  const present = ending === 0 && skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
+  const present = skipped.length > 0 ? await listInstalledProviders(init.dataDirectory) : []
   const absent = offer?.expected.filter((entry) => !present.some((each) => isSameRelease(entry, each))) ?? []
-  const reasons = skipped.filter((text) => !absent.some(({ source }) => text.startsWith(`${source} `)))
+  // After a success, an absent provider was not needed. After a failure, the mirror's errors are reported as the client got them.
+  const reasons = skipped.filter((text) =>
+    ending === 0 ? !absent.some(({ source }) => text.startsWith(`${source} `)) : !/\([A-Z_]+\)$/.test(text),
+  )
   const lockFile = join(init.directory, LOCK_FILE)
   const hasFailed = ending !== 0 && typeof ending === 'number' && !runner.interrupted.aborted
   await Promise.allSettled([

@@ -30,7 +30,9 @@ const LAUNCHER = join(PROJECT, 'packaging/files/terramirror')
 /** The first column of the manual's table of the variables that `exec` changes. */
 const [, TABLE = ''] =
   /^## What the command gets$(.*?)^## /ms.exec(readFileSync(join(PROJECT, 'docs/exec.md'), 'utf8')) ?? []
-const LISTED = [...TABLE.matchAll(/^\| (`.*?) \|/gm)].flatMap(([, cell = '']) => cell.match(/[A-Z_]{4,}|no_proxy/g) ?? [])
+const LISTED = [...TABLE.matchAll(/^\| (`.*?) \|/gm)].flatMap(
+  ([, cell = '']) => cell.match(/[A-Z_]{4,}|no_proxy/g) ?? [],
+)
 
 const bytes = (minLength: number) =>
   fc.uint8Array({ min: 1, minLength, maxLength: 12 }).map((each) => Buffer.from(each))
