@@ -1,21 +1,10 @@
 import { execFileSync } from 'node:child_process'
 import { basename } from 'node:path'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
-import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
+import { listGitPrefixes, MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
 
 /** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
 export const SECRET_HEADER = 'terramirror-forwarder'
-
-/** Terragrunt keeps a source below two hashes, wherever its cache is. */
-const HASH = '?'.repeat(27)
-const MODULE_DIRECTORIES = [
-  '.terraform',
-  '.terraform?*/modules',
-  '.terragrunt-cache',
-  '.terragrunt-stack',
-  `${HASH}/${HASH}`,
-  'getter*/temp',
-]
 
 /** URLs that begin with `prefix` may be served below `target`. */
 export interface GitRoute {

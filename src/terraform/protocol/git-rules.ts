@@ -4,8 +4,17 @@ import { findRepositoryAddress, type RepositoryAddress } from './repository-addr
 /** With this request header, the mirror checks a repository's refs at the origin even if it has just done so. */
 export const REVALIDATE_HEADER = 'terramirror-revalidate'
 
-/** The `includeIf` conditions that limit rules to where clients and Terragrunt put modules. */
-export const MODULE_DIRECTORIES = ['gitdir:.terraform/', 'gitdir:.terragrunt-cache/', 'gitdir:getter*/temp/']
+/** Terragrunt keeps a source below two hashes, wherever its cache is. */
+const HASH = '?'.repeat(27)
+/** Where clients and Terragrunt put modules, as patterns for git's `includeIf`. */
+export const MODULE_DIRECTORIES = [
+  '.terraform',
+  '.terraform?*/modules',
+  '.terragrunt-cache',
+  '.terragrunt-stack',
+  `${HASH}/${HASH}`,
+  'getter*/temp',
+]
 
 /** Another beginning of the URLs of a git host. `path` is what it stands for below `https://HOST/`. */
 export interface GitAlias {
