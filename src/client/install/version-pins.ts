@@ -63,6 +63,11 @@ export async function findPins(start: string): Promise<Pin[]> {
     for (const name of listVersionFiles(env, (path) => attempt(() => readdirSync(join(directory, path))))) {
       const file = join(directory, name)
       for (const pin of parseVersionFile(name, await readIfPresent(file))) pins.push({ ...pin, source: file })
+      // The lock file of mise never decides, but a range that selects another version gets a warning.
+      const lock = file.replace(/\.toml$/, '.lock')
+      const loaded = lock !== file && existsSync(lock) ? await loadText(lock) : { text: '' }
+      for (const pin of parseVersionFile('mise.toml', 'text' in loaded ? loaded.text : ''))
+        if (pins.some(({ program }) => program === pin.program)) pins.push({ ...pin, source: lock })
     }
   }
   return pins

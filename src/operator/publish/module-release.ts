@@ -63,7 +63,7 @@ async function readRelease(root: string, options: ModuleOptions, resources: Asyn
   ]
   const findings = await checkFiles(files, { selection, reasons, absent })
   const leftOut = summarize(reasons)
-  const doubts = [...selection.doubts, ...findings.doubts, ...askForDecisions(leftOut, options.strict)]
+  const doubts = [...selection.doubts, ...findings.doubts, ...askForDecisions(leftOut, findings.used, options.strict)]
   const known = [...reasons.keys(), ...selection.absent]
   const unmatched = (option: keyof Patterns): string[] =>
     options[option]
@@ -127,22 +127,32 @@ async function checkFiles(
       else if (fault !== UNVERSIONED) doubts.push([`${path} ${fault}`, ...others].join(' '))
     }
   }
-  return { errors, doubts, warnings: module.warnings }
+  const used = new Set([...faults.keys()].filter(userOf).flatMap(withDirectories))
+  return { errors, doubts, used, warnings: module.warnings }
 }
 
 /** Names what is left out although no one chose that. Never suggests publishing a secret. */
-function askForDecisions(leftOut: readonly LeftOut[], strict: boolean): string[] {
+function askForDecisions(leftOut: readonly LeftOut[], used: ReadonlySet<string>, strict: boolean): string[] {
   const having = (...some: string[]) => leftOut.filter(({ reason }) => some.includes(reason)).map(({ path }) => path)
   const unversioned = having(REASONS.ignored, REASONS.untracked)
   if (!strict)
     return naming('These files are not in git, so they are left out (see --include and --exclude)', unversioned)
-  const all = [...unversioned, ...having(REASONS.secret)]
+  const all = [...unversioned.filter((path) => !used.has(path)), ...having(REASONS.secret)]
   const quote = (path: string) => `'/${path.replaceAll(/[\\*?[\]]| $/g, '\\$&').replaceAll("'", "'\\''")}'`
   const offer = (text: string, option: string, paths: readonly string[]) =>
     paths.length === 0 ? [] : [`${text}, add:\n  ${paths.map((path) => `${option} ${quote(path)}`).join(' ')}`]
   return [
+    ...offer(
+      'To publish the files that the module may use',
+      '--include',
+      unversioned.filter((path) => used.has(path)),
+    ),
     ...offer('With --strict, each ignored or untracked file needs a decision. To leave files out', '--exclude', all),
-    ...offer('To publish files instead', '--include', unversioned),
+    ...offer(
+      'To publish those files instead',
+      '--include',
+      unversioned.filter((path) => !used.has(path)),
+    ),
   ]
 }
 

@@ -8,7 +8,7 @@ import { withDirectories } from './module-selection.ts'
 
 /** Why the module may use a file. */
 export interface Use {
-  /** `FILE:LINE` */
+  /** `FILE:LINE`, or only the file. */
   readonly place: string
   /** More than a name: a path that begins with `path.module`, and that matches no published file. */
   readonly isNeeded: boolean
@@ -19,6 +19,8 @@ interface Mention {
   /** The directory of the module that leads to the mention. */
   readonly module: string
   readonly isCertain?: boolean
+  /** The text has only a name, without `path.module`. */
+  readonly isName?: boolean
 }
 
 /** Tools leave these next to the source code. They count only by their own path. */
@@ -26,7 +28,13 @@ const TOOL_CACHE = /(?:^|\/)(?:__pycache__\/|\.\w+_cache\/|\.terraform\.lock\.hc
 const NOT_SEARCHED = /\.md$|(?:^|\/)(?:\.\w+ignore$|node_modules\/)/i
 /** Code has these words for other reasons, and CI jobs leave files with these names. */
 const COMMON_WORD = /^(?:tests?|examples?|modules|terraform|tofu|package-lock\.json|[^./]*\*[^./]*)$/
-const OWN_DIRECTORY = /\$\{?0|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
+/** Local settings, and what tests and builds leave behind. A name alone does not count for them. */
+const LOCAL =
+  /(?:^|\/)(?:(?:\.?venv|node_modules|coverage|reports?|tmp|logs?)\/|kubeconfig[^/]*$|(?:tfplan|plan\.out)$)|\.(?:log|tfplan)$/
+const CREATES = /\b(?:mkdir|rm -\w*r)[^;&|\n]*/g
+const OWN_DIRECTORY =
+  /dirname.*\$\{?0|(?:realpath|readlink).*\$\{?0|\$\{0%|BASH_SOURCE|__file__|__dirname|import\.meta|PSScriptRoot|%~dp0/
+const BARE_PATH = new RegExp(`${MODULE}(?!/[\\w.-]*[\\w*-])`)
 const OPEN_PATH = new RegExp(`${MODULE}(?!/[^*])`)
 
 /**
@@ -53,17 +61,26 @@ export async function findUses(
     const isNeeded = mention.isCertain === true && !found.some((path) => files.has(path))
     for (const path of found.filter((each) => isSpecific(pattern) || (damaged.has(each) && !mention.isCertain))) {
       const isLeftover = path !== pattern && (TOOL_CACHE.test(path) || creators.some((creates) => creates(path)))
-      if (!isLeftover && (isNeeded || !uses.has(path))) uses.set(path, { ...mention, isNeeded })
+      const isLocal = mention.isName && LOCAL.test(path) && !damaged.has(path)
+      if (!isLeftover && !isLocal && (isNeeded || !uses.has(path))) uses.set(path, { ...mention, isNeeded })
     }
   }
   const reachNames = (directory: string, names: readonly string[], mention: Mention): void => {
-    for (const name of names) reach(joinPath(directory, name), mention)
+    for (const name of names) reach(joinPath(directory, name), { ...mention, isName: true })
+  }
+  // Tools such as make, Helm and Ansible read files that nothing names.
+  const reachDamaged = (pattern: string, mention: Mention): void => {
+    for (const path of damaged) {
+      const isBelow = pattern === '' || path.startsWith(`${pattern}/`) || matcher(pattern)(path)
+      if (isBelow && !uses.has(path)) uses.set(path, { ...mention, isNeeded: false })
+    }
   }
   for (const { file, line, text, isCertain } of texts) {
     const module = parentOf(file)
     const mention = { place: `${file}:${line}`, module }
     for (const pattern of pathsIn(text, module)) reach(pattern, { ...mention, isCertain })
     reachNames(module, namesIn(text, open.has(module)), mention)
+    if (BARE_PATH.test(text)) reachDamaged(module, mention)
   }
   // The loop also visits the files that it adds.
   for (const [path, { module }] of uses) {
@@ -71,9 +88,14 @@ export async function findUses(
     if (!file || file.size > MAX_FILE_LENGTH || isModuleFile(path) || NOT_SEARCHED.test(path)) continue
     const content = await text(file.read())
     const knowsDirectory = open.has(module) || OWN_DIRECTORY.test(content)
+    const made = namesIn(content.match(CREATES)?.join(' ') ?? '', true)
+    if (parentOf(path) !== module) reachDamaged(parentOf(path), { place: path, module })
+    for (const glob of content.match(/\*\.\w+/g) ?? []) reachDamaged(joinPath(module, glob), { place: path, module })
     for (const [index, line] of content.includes('\0') ? [] : content.split('\n').entries()) {
       const mention = { place: `${path}:${index + 1}`, module }
-      const names = namesIn(line, knowsDirectory)
+      const names = namesIn(line, knowsDirectory).filter(
+        (name) => !made.some((each) => `${name}/`.startsWith(`${each}/`)),
+      )
       reachNames(parentOf(path), names, mention)
       reachNames(module, knowsDirectory ? names : names.filter((name) => name.includes('/')), mention)
     }
@@ -91,11 +113,12 @@ function isSpecific(pattern: string): boolean {
  */
 function namesIn(source: string, knowsDirectory: boolean): string[] {
   const code = source
-    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+/g, '')
+    .replaceAll(/(?:^|\s)(?:#|\/\/).*|\s\d?>>? *\S+|(?:\$\{?HOME\b|~\/)[^\s:]*/g, '')
     .replaceAll(/\$\{\w+:?[-=]([^{}]+)\}/g, '$1')
     .replaceAll(/\$\{[^{}]*\}|\$\w+|\$\([^()/]*\)/g, '*')
     .replaceAll('\\', '/')
     .replace(/^\s*(?:from|import) (\w+)/, './$1 ./$1.py')
+    .replaceAll(/\brequire\(["'](\.[^"']+)/g, '$1.js $1')
   const quoted = code.split(/["']/).filter((part) => /^[\w*./ -]+$/.test(part))
   return [...quoted, ...(code.match(/[\p{L}\p{N}_*./@+:-]+/gu) ?? [])]
     .flatMap((word) => word.split(':').filter((part) => part === word || part.includes('/')))

@@ -248,6 +248,7 @@ describe.runIf(hasPrograms('git'))('a module in a git checkout', () => {
     ['ci', using('link/b.sh'), true],
     ['ci', using(`\${var.file}`), true],
     ['modules/a', TF, true],
+    ['charts/a', 'locals { chart = path.module }', true],
   ])('with the empty submodule %s and %j is rejected: %s', async (path, main, isUsed) => {
     const directory = await checkout({ 'main.tf': main })
     await symlink(`${path}/a`, join(directory, 'link'))
@@ -323,6 +324,11 @@ describe('a module', () => {
     [script, 'date > bin/a # bin/a', 'bin/a', false],
     [calling('./a'), '', 'a/plan.out', false],
     [TF, 'bin/tool', 'bin/tool', false],
+    [script, 'require("./dist/main")', 'scripts/dist/main.js', true],
+    [script, './node_modules/.bin/jest', 'node_modules/.bin/jest', false],
+    [script, 'echo "usage: $0"; ls $HOME/bin', 'bin/tflint', false],
+    [script, 'cd $(dirname $0); mkdir -p build; cp a build/', 'build/a', false],
+    ['variable "a" { default = "./kubeconfig" }', '', 'kubeconfig', false],
   ])('with %j and the script %j may use %s: %s', async (main, run, path, isUsed) => {
     const directory = await directoryWith({
       'main.tf': main,
