@@ -129,7 +129,7 @@ async function intercept(
   const routes = git.routes.filter(
     ({ prefix, wholeHost = '' }) => obstacle || !PUBLIC_HOSTS.has(wholeHost) || prefix.startsWith('https:'),
   )
-  const gitVariables = await writeGitRules(session, { ...git, routes }, env)
+  const gitVariables = await writeGitRules(session, { ...git, routes }, env, obstacle === undefined)
   if (obstacle !== undefined) return { variables: gitVariables, gitVariables, obstacle }
   await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
   const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)
@@ -137,15 +137,25 @@ async function intercept(
 }
 
 /** Resolves to the variables that apply the rules in the directories of modules. */
-async function writeGitRules(session: Session, git: GitSettings, env: NodeJS.ProcessEnv): Promise<NodeJS.ProcessEnv> {
+async function writeGitRules(
+  session: Session,
+  git: GitSettings,
+  env: NodeJS.ProcessEnv,
+  hasShims: boolean,
+): Promise<NodeJS.ProcessEnv> {
   if (git.routes.length === 0) return {}
   // A module does not get the settings of the repository around it, such as the token of a CI job's checkout.
   const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
   if (!allowsHttp(user, env)) return {}
   const { gitConfigFile, gitConditionsFile } = session
-  await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), { mode: 0o600 })
+  const hasProxy = findProxy(user, env) !== ''
+  // The rules need no_proxy then. Creating that variable would hide a NO_PROXY that the command sets for other programs.
+  if (hasProxy && hasShims && (env.no_proxy ?? env.NO_PROXY) === undefined) return {}
+  await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), {
+    mode: 0o600,
+  })
   await writeFile(gitConditionsFile, formatModuleConditions(gitConfigFile, env))
-  return includeGitConfiguration(gitConditionsFile, env, { hasProxy: findProxy(user, env) !== '' })
+  return includeGitConfiguration(gitConditionsFile, env, { hasProxy })
 }
 
 /** Writes the CLI configuration for clients that no shim starts. `variables` name it. */

@@ -40,7 +40,8 @@ export async function startForwarder(mirror: OpenMirror, traffic: Traffic): Prom
   const server = createServer((incoming, outgoing) => {
     const [first = '', ...rest] = (incoming.url ?? '').slice(1).split('/')
     const isInPath = isSecret(first)
-    if (!isInPath && !isSecret(incoming.headers[SECRET_HEADER]))
+    // Git repeats the header for each condition that includes its rules.
+    if (!isInPath && !isSecret(incoming.headersDistinct[SECRET_HEADER]?.[0]))
       return void outgoing.writeHead(403, { connection: 'close' }).end()
     const path = (isInPath ? rest : [first, ...rest]).join('/')
     const base = `http://127.0.0.1:${incoming.socket.localPort}/${secret}/`

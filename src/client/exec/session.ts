@@ -129,7 +129,7 @@ export class Session {
     return {
       ...env,
       // Git ignores an included file that does not exist.
-      ...(include && { [include]: join(this.directory, 'none') }),
+      ...(include && { [include.replace('VALUE', 'KEY')]: 'include.path', [include]: join(this.directory, 'none') }),
       ...(path && { PATH: path.join(delimiter) }),
       ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }

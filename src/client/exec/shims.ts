@@ -118,7 +118,9 @@ function defineSuspendRules({ gitConditionsFile }: Session, env: NodeJS.ProcessE
   return [
     'terramirror_off=',
     'terramirror_suspend_rules() {',
-    `  [ "$GIT_CONFIG_VALUE_${index}" = ${quote(gitConditionsFile)} ] && "$@" || return`,
+    `  [ "$GIT_CONFIG_VALUE_${index}" = ${quote(gitConditionsFile)} ] || return`,
+    // A script that unsets its secrets may take the key for one, and git would fail without it.
+    `  [ -z "$GIT_CONFIG_KEY_${index}" ] || "$@" || return`,
     // The command may have added entries after ours.
     `  terramirror_off=GIT_CONFIG_VALUE_${index}=/dev/null`,
     `  [ "$GIT_CONFIG_COUNT" != ${index + 1} ] || terramirror_off=GIT_CONFIG_COUNT=${index}`,

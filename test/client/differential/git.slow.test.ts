@@ -15,6 +15,8 @@ import { World } from './world.ts'
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')
 const LOGIN = 'oauth2:git-token'
+/** Behind a proxy, the rules for module directories need it. */
+const NO_PROXY = { NO_PROXY: 'localhost' }
 const BASE = `https://${HOST}/git/acme`
 const ARCHIVE = 'the real archive\n'
 
@@ -231,9 +233,21 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
   })
 
   test('serves modules to a program that git starts, and that resets the PATH', async () => {
-    const env = { OWN_PATH: laptop.env.PATH, https_proxy: 'http://127.0.0.1:1' }
+    const env = {
+      OWN_PATH: laptop.env.PATH,
+      https_proxy: 'http://127.0.0.1:1',
+      ...NO_PROXY,
+      TF_DATA_DIR: '.terraform-dev',
+    }
     const command = ['git', '-c', `alias.modules=!PATH=$OWN_PATH ${name} get`, 'modules']
     expect(await laptop.exec(command, { cwd: await callModules('open'), env })).toMatchObject({ code: 0 })
+  })
+
+  test('works after a script has unset every variable that looks like a key', async () => {
+    const script = `unset GIT_CONFIG_KEY_0; git init -q own; ${name} get`
+    expect(await laptop.exec(['sh', '-ec', script], { cwd: await callModules('open'), env: NO_PROXY })).toMatchObject({
+      code: 0,
+    })
   })
 
   test("keeps the user's token and pushes after the PATH is reset", async () => {
@@ -241,7 +255,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     const cwd = await callModules('private', 'live')
     const script = `PATH=$0; git config --global url.https://${LOGIN}@${HOST}.insteadOf https://${HOST}; ${name} get
       cd .terraform/modules/live; git push origin HEAD:fix; git push origin :fix`
-    const { code, stderr } = await user.exec(['sh', '-ec', script, user.env.PATH ?? ''], { cwd })
+    const { code, stderr } = await user.exec(['sh', '-ec', script, user.env.PATH ?? ''], { cwd, env: NO_PROXY })
     expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringContaining(LOGIN) })
   })
 
@@ -253,7 +267,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       cwd,
     )
     const script = `${name} get >&2; ${show}; ${name} apply -auto-approve -no-color`
-    const { stdout } = await laptop.exec(['sh', '-ec', script], { cwd })
+    const { stdout } = await laptop.exec(['sh', '-ec', script], { cwd, env: NO_PROXY })
     expect(stdout.match(/http\S+open\.git/g)).toEqual([`${BASE}/open.git`, `${BASE}/open.git`])
   })
 
