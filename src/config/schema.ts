@@ -77,7 +77,7 @@ export function createSchema(sections: ReturnType<typeof createSections>) {
     )
     checkAuth(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     const origin = parseHostname(defaultOrigin ?? onlyHost(registries) ?? DEFAULT_ORIGIN)
-    const mode = config.mode ?? (config.seed === undefined ? 'online' : 'sealed')
+    const mode = config.seed === undefined ? config.mode : 'sealed'
     checkSidecar(config, (path, message) => context.addIssue({ code: 'custom', path: [...path], message }))
     return { ...config, mode, admin, stateDir, origins, defaultOrigin: origin }
   })
@@ -109,11 +109,11 @@ export function createSections(directory: string) {
         'The directory for TLS keys and other private state. Never share it between instances. Default: `state` in `dataDir`.',
       example: '/var/lib/terramirror-state',
     }),
-    mode: choice(['online', 'sealed']).exactOptional().meta({
-      description:
-        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service. Default: `online`, or `sealed` with `seed`.',
-      example: 'sealed',
-    }),
+    mode: choice(['online', 'sealed'])
+      .prefault('online')
+      .describe(
+        '`sealed` is for air-gapped networks: the mirror serves only cached items and in-house origins. It fetches nothing, and connects only to the `shared` bucket and its credentials service. A mirror with `seed` is always sealed.',
+      ),
     seed: path.exactOptional().meta({
       description: 'An export, or a directory of exports, that a [sidecar](sidecar.md) imports before it is ready.',
       example: '/seed',

@@ -32,11 +32,7 @@ export function checkSidecar(config: SidecarSettings, report: Report): void {
     )
   const conflicts = [
     ['seed', config.parent, 'parent, because a mirror with a seed fetches nothing; remove one of them'],
-    [
-      'seed',
-      config.mode === 'online',
-      '"mode: online", because a mirror with a seed fetches nothing; remove one of them',
-    ],
+
     [
       'seed',
       config.shared,
