@@ -197,8 +197,10 @@ describe('the share of archives.maxSize', () => {
 
   test('a prefetch that is too large for the share evicts nothing that clients use', async () => {
     await using stage = await openStage(() => ({ archives: { maxSize: '20MB' } }))
-    for (const version of ['0.1.0', '0.2.0', '0.3.0', '0.4.0']) {
-      await stage.publish(version, { archiveBytes: 3e6, provider: 'acme/other' })
+    // All are published first, because a client may join a prefetch's request for an older list.
+    const others = ['0.4.0', '0.3.0', '0.2.0', '0.1.0']
+    for (const version of others) await stage.publish(version, { archiveBytes: 3e6, provider: 'acme/other' })
+    for (const version of others) {
       stage.clock.advance(600_000)
       expect((await stage.mirror.archive('acme/other', version, LINUX)).status).toBe(200)
     }
