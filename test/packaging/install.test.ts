@@ -13,6 +13,7 @@ import { startOrigin } from '../fixtures/origin/origin.ts'
 import { CURRENT_PLATFORM, terraformAvailable } from '../fixtures/terraform-cli.ts'
 import { hasPrograms, requires } from '../prerequisites.ts'
 import { BASE_ENV, quote } from '../programs.ts'
+import { COPY_DEPENDENCIES } from './copy-dependencies.ts'
 
 /*
  * What npm makes of the project, and what people get who install that. npm asks the package registry, as `npm ci` does.
@@ -33,7 +34,7 @@ beforeAll(async () => {
   clone = join(folder, 'clone')
   const script = `
     mkdir "$1" && cd "$2" && git ls-files -z --cached --others --exclude-standard | xargs -0 cp --parents -t "$1" &&
-    { cp -a --link node_modules "$1/" || cp -a node_modules "$1/"; } && cd "$1" && git init -q && git add . &&
+    ${COPY_DEPENDENCIES} && cd "$1" && git init -q && git add . &&
     git -c user.name=test -c user.email=test@example.test commit -qm test && git rev-parse --short=12 HEAD`
   commit = (await run('sh', ['-c', script, 'sh', clone, PROJECT], { maxBuffer: 1e8 })).stdout.trim()
 })

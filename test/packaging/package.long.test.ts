@@ -5,6 +5,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import { afterAll, beforeAll, expect, test } from 'vitest'
 import { PROJECT } from '../../packaging/bundle.ts'
+import { COPY_DEPENDENCIES } from './copy-dependencies.ts'
 
 /*
  * `npm run package` as a release does it, in two copies of the project. Takes minutes, and npm fetches the Node.js of
@@ -27,7 +28,7 @@ async function build(name: string, umask: string): Promise<string> {
   const copy = join(folder, name)
   const script = `
     umask ${umask} && mkdir -p "$1" && cd "$2" && git ls-files -z | xargs -0 cp --parents -t "$1" &&
-    { cp -a --link node_modules "$1/" || cp -a node_modules "$1/"; } && cd "$1" && npm run --silent package`
+    ${COPY_DEPENDENCIES} && cd "$1" && npm run --silent package`
   const env = { ...process.env, SOURCE_DATE_EPOCH: '1700000000', npm_config_loglevel: 'error' }
   await run('sh', ['-c', script, 'sh', copy, PROJECT], { env, maxBuffer: 1e8 })
   return join(copy, 'build')
