@@ -17,6 +17,7 @@ const SCRIPTS = { 'install.sh': 'packaging/files/install.sh', 'launcher.sh': 'pa
 
 /** Started by other programs or loaded with `require`, so no import leads to them. */
 const PROGRAMS = [
+  'src/client/exec/git-remote-helper.ts',
   'src/client/exec/route-git.ts',
   'src/server/upstream/git/ssh-connect.ts',
   'src/server/upstream/git/launcher/git-launcher.ts',

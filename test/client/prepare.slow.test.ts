@@ -552,17 +552,20 @@ describe.runIf(hasPrograms('terraform'))('preparing providers', () => {
     expect((await laptop.exec(init, { cwd })).summary).toContain('plugins contains providers')
   })
 
-  test.each(['export TF_DATA_DIR=other', 'set -- -chdir=inner "$@"', '. ./ci.env', 'cd inner', 'rm -rf .terraform'])(
-    'leaves providers to a wrapper script that installs them elsewhere: %s',
-    async (line) => {
-      await using laptop = await openLaptop()
-      const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN, 'ci.env': 'export TF_DATA_DIR=other' })
-      const client = join(laptop.home, init[0] ?? '')
-      await writeFile(client, `#!/bin/sh\n${line}\nexec "${first?.program}" "$@"\n`, { mode: 0o755 })
-      expect((await laptop.exec([client, 'init'], { cwd })).summary).toContain('Not prepared: the client is started by')
-      expect(Object.values(await describeResult(cwd))).not.toContain('a link')
-    },
-  )
+  test.each([
+    'export TF_DATA_DIR=other',
+    'set -- -chdir=inner "$@"',
+    '. ./ci.env',
+    'cd inner',
+    'data=.terraform\nrm -rf $data',
+  ])('leaves providers to a wrapper script that installs them elsewhere: %s', async (line) => {
+    await using laptop = await openLaptop()
+    const cwd = await laptop.project({ 'main.tf': MAIN, 'inner/main.tf': MAIN, 'ci.env': 'export TF_DATA_DIR=other' })
+    const client = join(laptop.home, init[0] ?? '')
+    await writeFile(client, `#!/bin/sh\n${line}\nexec "${first?.program}" "$@"\n`, { mode: 0o755 })
+    expect((await laptop.exec([client, 'init'], { cwd })).summary).toContain('Not prepared: the client is started by')
+    expect(Object.values(await describeResult(cwd))).not.toContain('a link')
+  })
 
   test('never shows a wrapper the trial, and gives that reason once', async () => {
     await using laptop = await openLaptop()

@@ -5,7 +5,6 @@ import { formatHcl1 } from '../../terraform/hcl/hcl1-format.ts'
 import { type Client, TOKEN_VARIABLE } from '../../terraform/protocol/client-configuration.ts'
 import type { Hostname } from '../../terraform/protocol/hostname.ts'
 import { tfenvRemote } from '../../terraform/protocol/installer-configuration.ts'
-import { PUBLIC_HOSTS } from '../../terraform/protocol/repository-address.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import { rememberModuleLocation } from '../prepare/module-directory.ts'
 import { ProviderStore } from '../prepare/provider-store.ts'
@@ -13,18 +12,8 @@ import { findCacheDirectory, findCacheLimit } from '../user-directories.ts'
 import { CommandRunner, type Ending, findOnPath } from './child-process.ts'
 import { type Redirection, redirectCliConfiguration } from './cli-configuration.ts'
 import { startForwarder } from './forwarder.ts'
-import {
-  allowsHttp,
-  findProxy,
-  formatGitConfiguration,
-  formatModuleConditions,
-  type GitSettings,
-  includeGitConfiguration,
-  listGitRoutes,
-  listSafeRoutes,
-  parseGitConfiguration,
-  queryGit,
-} from './git-configuration.ts'
+import { type GitSettings, listGitRoutes } from './git-configuration.ts'
+import { writeHelperRules, writeStaticRules } from './git-module-rules.ts'
 import { identifyClient, isDownloading, isTerragrunt, runClient } from './run-client.ts'
 import { SESSION_VARIABLE, Session, type SessionSettings } from './session.ts'
 import { writeShims } from './shims.ts'
@@ -93,9 +82,8 @@ export async function execute(
       : await runner.run(command, redirected)
     await fallback?.warnOfChanges()
   } else if (isDownloading(args)) {
-    // A wrapper may reset the PATH. Without shims, the client gets rules that apply in any directory.
-    const clientEnv = obstacle === undefined ? { ...env, ...gitVariables } : env
-    ending = await runClient(client, command, { session, mirror, runner, env: clientEnv, warn })
+    // The client may be a wrapper that resets the PATH.
+    ending = await runClient(client, command, { session, mirror, runner, env: { ...env, ...gitVariables }, warn })
   } else {
     // Its provisioners may start a client too.
     ending = await runner.run(command, { ...env, ...variables })
@@ -118,44 +106,18 @@ function resolveOwnPaths(env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
   )
 }
 
-/** Writes the shims, and rules for git that need none. `variables` make a command use both, and `gitVariables` only the rules. */
+/** Writes the shims, and rules for a git that skips them. `variables` make a command use both, and `gitVariables` only the rules. */
 async function intercept(
   session: Session,
   git: GitSettings,
   env: NodeJS.ProcessEnv,
-): Promise<{ variables: NodeJS.ProcessEnv; gitVariables: NodeJS.ProcessEnv; obstacle: string | undefined }> {
+): Promise<{ variables: NodeJS.ProcessEnv; gitVariables?: NodeJS.ProcessEnv; obstacle?: string }> {
   const obstacle = env.PATH || process.platform === 'win32' ? await writeShims(session, env) : 'PATH is not set'
-  // A redirect cannot lead back to ssh, which is how people reach their private repositories on a public host.
-  const routes = git.routes.filter(
-    ({ prefix, wholeHost = '' }) => obstacle || !PUBLIC_HOSTS.has(wholeHost) || prefix.startsWith('https:'),
-  )
-  const gitVariables = await writeGitRules(session, { ...git, routes }, env, obstacle === undefined)
-  if (obstacle !== undefined) return { variables: gitVariables, gitVariables, obstacle }
+  if (obstacle !== undefined) return { variables: await writeStaticRules(session, git, env), obstacle }
   await writeFile(session.gitSettingsFile, JSON.stringify(git), { mode: 0o600 })
+  const gitVariables = await writeHelperRules(session, git, env)
   const path = [session.clientShims, session.gitShims, session.terragruntShim, env.PATH].join(delimiter)
-  return { variables: { ...gitVariables, PATH: path }, gitVariables, obstacle }
-}
-
-/** Resolves to the variables that apply the rules in the directories of modules. */
-async function writeGitRules(
-  session: Session,
-  git: GitSettings,
-  env: NodeJS.ProcessEnv,
-  hasShims: boolean,
-): Promise<NodeJS.ProcessEnv> {
-  if (git.routes.length === 0) return {}
-  // A module does not get the settings of the repository around it, such as the token of a CI job's checkout.
-  const user = parseGitConfiguration(queryGit(['config', '--list', '--null'], { ...env, GIT_DIR: '/dev/null' }))
-  if (!allowsHttp(user, env)) return {}
-  const { gitConfigFile, gitConditionsFile } = session
-  const hasProxy = findProxy(user, env) !== ''
-  // The rules need no_proxy then. Creating that variable would hide a NO_PROXY that the command sets for other programs.
-  if (hasProxy && hasShims && (env.no_proxy ?? env.NO_PROXY) === undefined) return {}
-  await writeFile(gitConfigFile, formatGitConfiguration(listSafeRoutes(git, user), git, { user, env }), {
-    mode: 0o600,
-  })
-  await writeFile(gitConditionsFile, formatModuleConditions(gitConfigFile, env))
-  return includeGitConfiguration(gitConditionsFile, env, { hasProxy })
+  return { variables: { ...gitVariables, PATH: path }, gitVariables }
 }
 
 /** Writes the CLI configuration for clients that no shim starts. `variables` name it. */

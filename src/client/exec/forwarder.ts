@@ -10,9 +10,10 @@ import { type HttpRequest, readBody } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
 import type { OpenMirror } from '../open-mirror.ts'
 import type { MirrorResponse } from '../resumed-response.ts'
-import { formatRedirect, SECRET_HEADER } from './git-configuration.ts'
+import { SECRET_HEADER } from './git-configuration.ts'
 import { RegistryFallback } from './registry-fallback.ts'
-import { findLocatedModule, findRepository, type Traffic } from './traffic.ts'
+import { findLocatedModule, findRepository } from './request-paths.ts'
+import type { Traffic } from './traffic.ts'
 
 /** Not `Authorization`: the client sends the user's token for the origin, which the mirror must not see. */
 const REQUEST_HEADERS =
@@ -90,7 +91,7 @@ async function forward(
   if (isOfClient) traffic.expect(path)
   const bypass = (reason?: string): void => {
     traffic.bypass(`${repository?.host}/${repository?.path}`, reason)
-    outgoing.writeHead(302, { location: formatRedirect(`https://${path.slice('git/'.length)}`) }).end()
+    outgoing.writeHead(302, { location: `https://${path.slice('git/'.length)}` }).end()
   }
   if (repository && !matchesRepository(profile.git[repository.host]?.include ?? [], repository)) return bypass()
   if (repository && path.endsWith('=git-receive-pack')) return bypass('a push')

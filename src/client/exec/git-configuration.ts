@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process'
-import { basename } from 'node:path'
+import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import type { ClientProfile } from '../../terraform/protocol/client-profile.ts'
-import { listGitPrefixes, MODULE_DIRECTORIES } from '../../terraform/protocol/git-rules.ts'
+import { listGitPrefixes } from '../../terraform/protocol/git-rules.ts'
 
 /** Git shows its URL in the arguments of a process, where other users can read it. So git sends the secret in a header. */
 export const SECRET_HEADER = 'terramirror-forwarder'
@@ -60,16 +60,14 @@ export function parseGitConfiguration(text: string): GitConfiguration {
   })
 }
 
-export function allowsHttp(user: GitConfiguration, { GIT_ALLOW_PROTOCOL: allowed }: NodeJS.ProcessEnv): boolean {
-  if (allowed !== undefined) return allowed.split(':').includes('http')
+export function allowsProtocol(
+  name: 'http' | 'ssh',
+  user: GitConfiguration,
+  { GIT_ALLOW_PROTOCOL: allowed }: NodeJS.ProcessEnv,
+): boolean {
+  if (allowed !== undefined) return allowed.split(':').includes(name)
   const values = new Map(user)
-  return (values.get('protocol.http.allow') ?? values.get('protocol.allow') ?? 'always') === 'always'
-}
-
-/** Git applies no rules to a redirect, so the URL must already have the credentials that the user's rules add. */
-export function formatRedirect(url: string): string {
-  const rewritten = queryGit(['ls-remote', '--get-url', '--', url], { ...process.env, GIT_DIR: '/dev/null' }).trimEnd()
-  return (rewritten.startsWith('https://') && URL.parse(rewritten)?.href) || url
+  return (values.get(`protocol.${name}.allow`) ?? values.get('protocol.allow') ?? 'always') === 'always'
 }
 
 /**
@@ -87,53 +85,65 @@ export function formatGitConfiguration(
   { url, secret }: GitSettings,
   { user, env }: { user: GitConfiguration; env: NodeJS.ProcessEnv },
 ): string {
-  const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
+  // Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https.
+  const proxy =
+    new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
   return [
-    ...routes.map(({ prefix, target }) => `[url ${quote(target)}]\n\tinsteadOf = ${quote(prefix)}`),
+    ...routes.map(({ prefix, target }) => formatSetting(`url.${target}.insteadOf`, prefix)),
     // The forwarder redirects a push to the host, but cannot lead it back to ssh.
     ...routes
       .filter(({ prefix }) => !prefix.startsWith('https:'))
-      .map(({ prefix }) => `[url ${quote(prefix)}]\n\tpushInsteadOf = ${quote(prefix)}`),
-    `[http ${quote(url)}]\n\tproxy = ${quote(findProxy(user, env))}\n\textraHeader = "${SECRET_HEADER}: ${secret}"`,
-    // The mirror has no LFS objects. Without this file, Git LFS finds the host and the user's credentials as usual.
-    ...[...filters].map(([key, command]) => {
-      const unrouted = `export GIT_CONFIG_COUNT=${countSettings(env)}; ${command}`
-      return `[filter "lfs"]\n\t${key.slice('filter.lfs.'.length)} = ${quote(unrouted)}`
-    }),
-    '',
-  ].join('\n')
+      .map(({ prefix }) => formatSetting(`url.${prefix}.pushInsteadOf`, prefix)),
+    formatSetting(`http.${url}.proxy`, proxy),
+    formatSetting(`http.${url}.extraHeader`, `${SECRET_HEADER}: ${secret}`),
+    ...formatLfsFilters(user, `export GIT_CONFIG_COUNT=${countSettings(env)}`),
+  ].join('')
 }
 
-/** Git chooses its proxy by the first URL, which is http. After a redirect to the host, it needs the one for https. Empty for none. */
-export function findProxy(user: GitConfiguration, env: NodeJS.ProcessEnv): string {
-  return new Map(user).get('http.proxy') ?? (env.HTTPS_PROXY || env.https_proxy || env.ALL_PROXY || env.all_proxy || '')
+/** The mirror has no LFS objects. After the shell command `removeRules`, Git LFS finds the host and the user's credentials as usual. */
+export function formatLfsFilters(user: GitConfiguration, removeRules: string): string[] {
+  const filters = new Map(user.filter(([key, value]) => /^filter\.lfs\.(?:process|smudge)$/.test(key) && value !== ''))
+  return [...filters].map(([key, command]) => formatSetting(key, `${removeRules}; ${command}`))
 }
 
-/** A configuration file that includes `file` only where clients and Terragrunt put modules. */
-export function formatModuleConditions(file: string, { TF_DATA_DIR: data }: NodeJS.ProcessEnv): string {
-  return [...MODULE_DIRECTORIES, ...(data ? [`${basename(data)}/modules`] : [])]
-    .map((directory) => `[includeIf ${quote(`gitdir:**/${directory}/`)}]\n\tpath = ${quote(file)}\n`)
-    .join('')
+/** The lines of a configuration file for `SECTION.NAME` or `SECTION.SUBSECTION.NAME`. */
+export function formatSetting(key: string, value: string): string {
+  const [, section, subsection, name] = /^(\w+)\.(?:(.*)\.)?(.+)/s.exec(key) ?? []
+  return `[${section}${subsection === undefined ? '' : ` ${quote(subsection)}`}]\n\t${name} = ${quote(value)}\n`
 }
 
-/** The variables that make git read `file` after the user's own settings in `env`. */
+/** The variables that make git read `file` after the user's own settings in `env`. `keys` may set conditions with `includeIf`. */
 export function includeGitConfiguration(
   file: string,
   env: NodeJS.ProcessEnv,
-  { hasProxy = true } = {},
+  keys: readonly string[] = ['include.path'],
 ): NodeJS.ProcessEnv {
   const count = countSettings(env)
+  const variables = keys.flatMap((key, index) => [
+    [`GIT_CONFIG_KEY_${count + index}`, key],
+    [`GIT_CONFIG_VALUE_${count + index}`, file],
+  ])
   // Unlike Terraform, git sends loopback requests to a proxy. It reads no_proxy before NO_PROXY.
   const name = env.no_proxy === undefined && env.NO_PROXY !== undefined ? 'NO_PROXY' : 'no_proxy'
   return {
-    [`GIT_CONFIG_KEY_${count}`]: 'include.path',
-    [`GIT_CONFIG_VALUE_${count}`]: file,
-    GIT_CONFIG_COUNT: String(count + 1),
-    ...(hasProxy && { [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(',') }),
+    ...Object.fromEntries(variables),
+    GIT_CONFIG_COUNT: String(count + keys.length),
+    [name]: env[name] === '*' ? '*' : [env[name], '127.0.0.1'].filter(Boolean).join(','),
   }
 }
 
-export function countSettings(env: NodeJS.ProcessEnv): number {
+/** The `GIT_CONFIG_PARAMETERS` that `git -c` would pass on for these `KEY=VALUE` entries. */
+export function addGitParameters(entries: readonly string[], env: NodeJS.ProcessEnv): string {
+  return [env.GIT_CONFIG_PARAMETERS ?? '', ...entries.map(shellQuote)].join(' ').trimStart()
+}
+
+/** `env` in which `GIT_CONFIG_PARAMETERS` no longer includes `file`. */
+export function withoutGitInclude(file: string, env: NodeJS.ProcessEnv): NodeJS.ProcessEnv {
+  const parameters = env.GIT_CONFIG_PARAMETERS?.replaceAll(shellQuote(file).slice(1), "/dev/null'")
+  return parameters === undefined ? env : { ...env, GIT_CONFIG_PARAMETERS: parameters }
+}
+
+function countSettings(env: NodeJS.ProcessEnv): number {
   return Number.parseInt(env.GIT_CONFIG_COUNT ?? '', 10) || 0
 }
 

@@ -1,11 +1,8 @@
 import { randomUUID } from 'node:crypto'
-import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { get, type IncomingMessage } from 'node:http'
 import { basename, dirname, resolve } from 'node:path'
-import { REVALIDATE_HEADER } from '../../terraform/protocol/git-rules.ts'
 import {
-  allowsHttp,
+  allowsProtocol,
   formatGitConfiguration,
   type GitConfiguration,
   type GitRoute,
@@ -13,26 +10,20 @@ import {
   listSafeRoutes,
   parseGitConfiguration,
   queryGit,
-  SECRET_HEADER,
 } from './git-configuration.ts'
+import { findServedTarget, findTarget, needsOtherRefs, parseGitCall } from './git-routing.ts'
 
 /*
  * The program that the `git` shim runs before a call that may download a module: `route-git SETTINGS_FILE GIT_ARGUMENTS…`.
  * It prints the path of a configuration file for that call, or nothing if git must run as it would without `exec`.
  */
 
-/** Git's own options whose value may be the next argument. */
-const WITH_VALUE = new Set(['-C', '-c', '--git-dir', '--work-tree', '--namespace', '--config-env', '--attr-source'])
 /** The git directories of downloads: of clients, of Terragrunt wherever its cache is, and of the library that both use. */
 const DOWNLOAD = /\/(?:\.terraform|\.terragrunt-(?:cache|stack)|terragrunt\/cas|[\w-]{27}\/[\w-]{27}|getter\d+\/temp)\//
-/** Names refs other than branches and tags, in full or as `pull/7/head`. */
-const OTHER_REFS = /(?:^|[=+])refs\/(?!heads|tags)|^(?:pull|pull-requests|merge-requests|changes)\/[\d*]/
 
 const [, , settingsFile = '', ...words] = process.argv
 const settings = JSON.parse(readFileSync(settingsFile, 'utf8')) as GitSettings
-let position = 0
-while (words[position]?.startsWith('-')) position += WITH_VALUE.has(words[position] ?? '') ? 2 : 1
-const [command = '', ...args] = words.slice(position)
+const { options, command, args } = parseGitCall(words)
 
 const rules = isDownload() ? await findRules() : undefined
 if (rules !== undefined) {
@@ -47,13 +38,13 @@ if (rules !== undefined) {
 /** Queries git with the options of the call. A clone does not read the configuration of the repository around it. */
 function git(...query: string[]): string {
   const env = command === 'clone' ? { ...process.env, GIT_DIR: '/dev/null' } : process.env
-  return queryGit([...words.slice(0, position), ...query], env)
+  return queryGit([...options, ...query], env)
 }
 
 /** The user's own repositories are left alone. So are requests for refs that the mirror does not list. */
 function isDownload(): boolean {
-  if (command === 'clone' || command === 'ls-remote')
-    return !args.some((arg) => /^--(?:get-url|mirror)$/.test(arg) || OTHER_REFS.test(arg))
+  if (needsOtherRefs(args)) return false
+  if (command === 'clone' || command === 'ls-remote') return !args.includes('--get-url')
   if (!['fetch', 'pull', 'submodule'].includes(command)) return false
   const directory = git('rev-parse', '--absolute-git-dir')
   const { TF_DATA_DIR: data } = process.env
@@ -68,7 +59,7 @@ function listsAllRefs(): boolean {
 
 async function findRules(): Promise<string | undefined> {
   const user = parseGitConfiguration(git('config', '--list', '--null'))
-  if (!allowsHttp(user, process.env)) return undefined
+  if (!allowsProtocol('http', user, process.env)) return undefined
   const urls = listUrls(user)
   if (command === 'clone' && hasConditionalRule(urls)) return undefined
   const known = await Promise.all(urls.map(findRoute))
@@ -84,7 +75,9 @@ function hasConditionalRule(urls: readonly string[]): boolean {
   const listed = git('config', '--show-origin', '--type=path', '--null', '--get-regexp', '^includeif\\..*\\.path$')
   return [...listed.matchAll(/[^:]*:([^\0]*)\0.*\n([^\0]*)\0/g)].some(([, parent = '', file = '']) => {
     const include = `include.path=${resolve(dirname(parent), file)}`
-    return urls.some((url) => findTarget(applyRules(url, '-c', include)) !== findTarget(applyRules(url)))
+    return urls.some(
+      (url) => findTarget(applyRules(url, '-c', include), settings) !== findTarget(applyRules(url), settings),
+    )
   })
 }
 
@@ -109,27 +102,9 @@ function resolveSubmodule(url: string, parent: string): string {
 /** Leads to the forwarder if the mirror serves what the user's own rules make of `url`, and else to where they lead. */
 async function findRoute(url: string): Promise<GitRoute> {
   const effective = applyRules(url)
-  const target = findTarget(effective)
-  return { prefix: url, target: target === undefined || (await isRedirected(target)) ? effective : target }
+  return { prefix: url, target: (await findServedTarget(effective, settings)) ?? effective }
 }
 
-function applyRules(url: string, ...options: string[]): string {
-  return git(...options, 'ls-remote', '--get-url', '--', url).trimEnd() || url
-}
-
-/** The URL of a repository at the forwarder; undefined if the mirror does not serve it. */
-function findTarget(url: string): string | undefined {
-  for (const spelling of [url, url.replace(/^https:\/\/[^/]*@/, 'https://')]) {
-    const route = settings.routes.find(({ prefix }) => spelling.startsWith(prefix))
-    if (route !== undefined) return route.target + spelling.slice(route.prefix.length)
-  }
-  return undefined
-}
-
-/** Sends git's first request, which also makes the mirror fetch what was just pushed. An error is left for git to show, because it may be the mirror's policy. */
-async function isRedirected(target: string): Promise<boolean> {
-  const headers = { [SECRET_HEADER]: settings.secret, 'git-protocol': 'version=2', [REVALIDATE_HEADER]: 'true' }
-  const request = get(`${target.replace(/\/$/, '')}/info/refs?service=git-upload-pack`, { headers, agent: false })
-  const [response] = (await once(request, 'response').catch(() => [])) as [IncomingMessage?]
-  return response?.on('error', () => undefined).resume().statusCode === 302
+function applyRules(url: string, ...more: string[]): string {
+  return git(...more, 'ls-remote', '--get-url', '--', url).trimEnd() || url
 }

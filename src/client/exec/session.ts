@@ -8,6 +8,7 @@ import { parseJsonObject } from '../../base/json.ts'
 import { lockDirectory, tryLockDirectory } from '../directory-lock.ts'
 import { MirrorConnection } from '../mirror-connection.ts'
 import { type OpenMirror, openConnection } from '../open-mirror.ts'
+import { withoutGitInclude } from './git-configuration.ts'
 import type { ClientReport } from './traffic.ts'
 
 /** Names the session's directory in the environment of the command. */
@@ -97,9 +98,9 @@ export class Session {
     return join(this.directory, 'gitconfig')
   }
 
-  /** Includes `gitConfigFile` in the directories of modules. */
-  get gitConditionsFile(): string {
-    return join(this.directory, 'gitconfig-conditions')
+  /** `gitConfigFile` includes this for the repositories that the mirror may serve. */
+  get gitRemoteFile(): string {
+    return join(this.directory, 'gitconfig-remote')
   }
 
   /** Exists only if there are shims. */
@@ -125,11 +126,8 @@ export class Session {
     const shims = [this.clientShims, this.gitShims, this.terragruntShim]
     const path = env.PATH?.split(delimiter).filter((each) => !shims.includes(each))
     const isOurs = attempt(() => statSync(this.cliConfigFile).mtimeMs < statSync(this.settingsFile).mtimeMs) ?? true
-    const include = Object.keys(env).find((each) => env[each] === this.gitConditionsFile)
     return {
-      ...env,
-      // Git ignores an included file that does not exist.
-      ...(include && { [include.replace('VALUE', 'KEY')]: 'include.path', [include]: join(this.directory, 'none') }),
+      ...withoutGitInclude(this.gitConfigFile, env),
       ...(path && { PATH: path.join(delimiter) }),
       ...(env[name] === this.cliConfigFile && isOurs && { [name]: value }),
     }

@@ -5,14 +5,17 @@ import { delimiter, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { RUN_UNCHANGED } from '../../base/runtime/run-unchanged.ts'
+import { shellQuote as quote } from '../../base/runtime/shell-quote.ts'
 import { CLIENTS } from '../../terraform/protocol/client-configuration.ts'
 import { findOnPath } from './child-process.ts'
-import { countSettings } from './git-configuration.ts'
+import { addGitParameters } from './git-configuration.ts'
+import { listModuleIncludes } from './git-module-rules.ts'
 import { DOWNLOADING_COMMANDS } from './run-client.ts'
 import type { Session } from './session.ts'
 
 const ROUTE_GIT = new URL(import.meta.url.endsWith('.ts') ? './route-git.ts' : './route-git.js', import.meta.url)
 const PROBE_LIMIT_MS = 30_000
+const OWN_GIT_PARAMETERS = `\${terramirror_own:+"GIT_CONFIG_PARAMETERS=$terramirror_own"}`
 /** Holds the caller's `NODE_OPTIONS`, which are not meant for our Node.js, while a shim runs `exec-client`. */
 export const NODE_OPTIONS_VARIABLE = 'TERRAMIRROR_NODE_OPTIONS'
 
@@ -89,17 +92,17 @@ function formatClientShim(client: string, session: Session, env: NodeJS.ProcessE
     `  *) terramirror_client=$(PATH=$terramirror_path; command -v ${client})`,
     `    case :$PATH: in *${quote(`:${gitShims}:`)}*) ;; *) terramirror_client= ;; esac`,
     // Under Terragrunt, a provisioner that uses git runs in the directory of a module.
-    '    terramirror_suspend_rules true',
+    '    terramirror_suspend_rules',
     '    case $terramirror_client in',
     '      "" | *=*) set -- "$terramirror_program" "$@" ;;',
     `      *) set -- "$terramirror_client" "$@"; terramirror_path=${quote(clientShims)}:$terramirror_path ;;`,
     '    esac ;;',
     'esac',
-    'set -- $terramirror_off "PATH=$terramirror_path" "$@"',
+    `set -- ${OWN_GIT_PARAMETERS} "PATH=$terramirror_path" "$@"`,
     `if [ "$${name}" = ${quote(cliConfigFile)} ] && [ "$${name}" -ot ${quote(settingsFile)} ]; then`,
     `  set -- ${value === undefined ? `-u ${name}` : quote(`${name}=${value}`)} "$@"`,
     'fi',
-    'terramirror_run "$@"',
+    'terramirror_run $terramirror_unset "$@"',
   ]
 }
 
@@ -112,54 +115,29 @@ function formatExecClient({ directory }: Session): string {
   return `\${NODE_OPTIONS:+NODE_OPTIONS= "${NODE_OPTIONS_VARIABLE}=$NODE_OPTIONS"} ${words} "$terramirror_program" "$@"`
 }
 
-/** If its arguments succeed as a command, the function turns off the rules for module directories. `terramirror_off` gets that assignment. */
-function defineSuspendRules({ gitConditionsFile }: Session, env: NodeJS.ProcessEnv): string[] {
-  const index = countSettings(env)
+/** The function removes the rules for module directories. Pass `$terramirror_unset` and `OWN_GIT_PARAMETERS` to `terramirror_run` afterward. */
+function defineSuspendRules(session: Session, env: NodeJS.ProcessEnv): string[] {
   return [
-    'terramirror_off=',
+    `terramirror_unset= terramirror_own= terramirror_ours=${quote(addGitParameters(listModuleIncludes(session, env), {}))}`,
     'terramirror_suspend_rules() {',
-    `  [ "$GIT_CONFIG_VALUE_${index}" = ${quote(gitConditionsFile)} ] || return`,
-    // A script that unsets its secrets may take the key for one, and git would fail without it.
-    `  [ -z "$GIT_CONFIG_KEY_${index}" ] || "$@" || return`,
-    // The command may have added entries after ours.
-    `  terramirror_off=GIT_CONFIG_VALUE_${index}=/dev/null`,
-    `  [ "$GIT_CONFIG_COUNT" != ${index + 1} ] || terramirror_off=GIT_CONFIG_COUNT=${index}`,
-    '  export "$terramirror_off"',
+    '  case $GIT_CONFIG_PARAMETERS in *"$terramirror_ours"*) ;; *) return ;; esac',
+    '  terramirror_own=" $GIT_CONFIG_PARAMETERS" terramirror_unset="-u GIT_CONFIG_PARAMETERS"',
+    `  terramirror_own=\${terramirror_own%%" $terramirror_ours"*}\${terramirror_own#*" $terramirror_ours"}`,
+    `  terramirror_own=\${terramirror_own# }; GIT_CONFIG_PARAMETERS=$terramirror_own`,
     '}',
   ]
 }
 
-/** The function succeeds if the rules for module directories may affect a call of git with its arguments. */
-function defineSeesRules({ settings }: Session): string[] {
-  const ownSetting = quote(`http.${new URL(settings.url).origin}/.proxy`)
-  return [
-    'terramirror_sees_rules() {',
-    '  terramirror_count=$# terramirror_option=',
-    '  for terramirror_word; do',
-    '    case $terramirror_option,$terramirror_word in',
-    '      ,clone | ,config) return 0 ;;',
-    '      ,-[Cc] | ,--git-dir | ,--work-tree | ,--namespace | ,--config-env | ,--attr-source) terramirror_option=$terramirror_word ;;',
-    '      ,--git-dir=*) set -- "$@" "$terramirror_word" ;;',
-    '      ,-*) ;;',
-    '      ,*) break ;;',
-    '      *) set -- "$@" "$terramirror_option" "$terramirror_word"; terramirror_option= ;;',
-    '    esac',
-    '  done',
-    '  shift $terramirror_count',
-    `  PATH=$terramirror_path "$terramirror_program" "$@" config --get ${ownSetting} </dev/null >/dev/null 2>&1`,
-    '}',
-  ]
-}
-
-/** The shim alone decides for its call. Hooks and aliases keep the other shims, and the rules if those do not affect the call. */
+/** The shim alone decides for a download. Hooks and aliases keep the other shims, and the rules for module directories. */
 function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
   const { gitSettingsFile, gitShims } = session
   const words = [process.execPath, fileURLToPath(ROUTE_GIT), gitSettingsFile].map(quote).join(' ')
   return [
     ...removeFromPath(gitShims),
     ...defineSuspendRules(session, env),
-    ...defineSeesRules(session),
-    'terramirror_suspend_rules terramirror_sees_rules "$@"',
+    'for terramirror_word; do',
+    '  case $terramirror_word in clone | config | fetch | ls-remote | remote | submodule | lfs) terramirror_suspend_rules ;; esac',
+    'done',
     'terramirror_rules=',
     'case " $* " in *" clone "* | *" ls-remote "* | *" fetch "* | *" pull "* | *" submodule "*)',
     `  terramirror_rules=$(PATH=$terramirror_path NODE_OPTIONS= ${words} "$@" </dev/null) ;;`,
@@ -172,10 +150,6 @@ function formatGitShim(session: Session, env: NodeJS.ProcessEnv): string[] {
     `  terramirror_hosts=\${no_proxy-$NO_PROXY}`,
     `  [ "$terramirror_hosts" = '*' ] || set -- "no_proxy=\${terramirror_hosts:+$terramirror_hosts,}127.0.0.1" "$@"`,
     'fi',
-    'terramirror_run $terramirror_off "$@"',
+    `terramirror_run $terramirror_unset ${OWN_GIT_PARAMETERS} "$@"`,
   ]
-}
-
-function quote(text: string): string {
-  return `'${text.replaceAll("'", "'\\''")}'`
 }

@@ -1,25 +1,10 @@
 import type { IncomingMessage } from 'node:http'
-import { isAbsolute, relative } from 'node:path'
-import { unescape as decodePath } from 'node:querystring'
 import { pluralize } from '../../base/plural.ts'
-import { formatPlatform } from '../../terraform/protocol/platform.ts'
-import { findArchivePlatform, parseReleasePath, RELEASES_PATH } from '../../terraform/protocol/programs.ts'
-import {
-  findRepositoryAddress,
-  formatRepositoryAddress,
-  isRepositoryName,
-  type RepositoryAddress,
-} from '../../terraform/protocol/repository-address.ts'
+import { isRepositoryName } from '../../terraform/protocol/repository-address.ts'
 import type { HttpRequest } from '../http-request.ts'
 import { OWN_USER_AGENT } from '../mirror-connection.ts'
-
-const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/([^/]+)\//
-const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download$/
-const PROVIDER_DOWNLOAD = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download\/(\w+)\/(\w+)$/
-const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
-const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
-/** Keeps the summary to one readable line. */
-const MAX_NAMED = 3
+import { findItem, findName, findRequestedVersion, nameOf } from './request-paths.ts'
+import { formatSummary, type Rejection } from './summary.ts'
 
 /** What a client that failed needed of one provider, module or repository. */
 export interface Need {
@@ -36,12 +21,6 @@ export interface Need {
   readonly hashes?: readonly string[]
   /** Where the version is required, as `FILE:LINE`. */
   readonly places?: readonly string[]
-}
-
-interface Rejection {
-  readonly message: string
-  readonly status: number
-  readonly requestId?: string | undefined
 }
 
 /** What happened around one `init`, or one run of Terragrunt. Items are lines for `warm --from-file`. */
@@ -75,8 +54,8 @@ export class Traffic {
   readonly #prepared = new Map<string, string>()
   readonly #skipped = new Set<string>()
   readonly #bypassed = new Set<string>()
-  /** By message. `name` is the item, as in `#requested`. */
-  readonly #rejections = new Map<string, Rejection & { readonly name: string | undefined }>()
+  /** By message. */
+  readonly #rejections = new Map<string, Rejection>()
   readonly #needs: Need[] = []
   /** The versions that clients requested, and that the mirror did not find. */
   readonly #misses: Need[] = []
@@ -105,15 +84,14 @@ export class Traffic {
     if ((headers?.['user-agent'] ?? OWN_USER_AGENT) !== OWN_USER_AGENT) this.#used.add(item)
   }
 
-  reject(path: string, rejection: Rejection): void {
+  reject(path: string, rejection: Omit<Rejection, 'name'>): void {
     this.#rejections.set(rejection.message, { ...rejection, name: findName(path) })
   }
 
   /** Notes a client's request that got a 404. Terragrunt requests the version of a module without any list, and without `init`. */
   miss(path: string): void {
-    const [, address, version = '', ...platform] = MODULE_LOCATION.exec(path) ?? PROVIDER_DOWNLOAD.exec(path) ?? []
-    if (address)
-      this.#misses.push({ address: decodePath(address), version: decodePath(version), platform: platform.join('_') })
+    const need = findRequestedVersion(path)
+    if (need) this.#misses.push(need)
   }
 
   /** Adds a cause of the failure. For that address, it replaces the 404s and the errors of the same code in the summary. */
@@ -184,59 +162,21 @@ export class Traffic {
     return [...this.#explanations.keys()]
   }
 
-  /** One line. A 404 is mentioned only if the command failed, because clients may find the item elsewhere. */
   summarize({ hasFailed }: { hasFailed: boolean }): string {
     const { downloads } = this
     const counts = [pluralize(this.#served.size - downloads, 'cache hit'), pluralize(downloads, 'download')]
     if (this.#prepared.size > 0) counts.push(`${pluralize(this.#prepared.size, 'provider')} prepared`)
-    const explained = new Set<string | undefined>(this.#explanations.values())
-    const rejections = [...this.#rejections.values()]
-      .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
-      .filter(({ name, message }) => !this.#isExplained(name, message))
-      // After a miss, clients request `-/TYPE` to look for a name to suggest.
-      .filter(({ name }) => explained.size === 0 || !name?.includes('/-/'))
-      .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
     const isUnused = this.#requested.size + this.#served.size === 0
-    return [
-      isUnused
-        ? `nothing was requested from ${this.#mirror}${this.#seesClient ? '' : '; if the command downloaded anything, it bypassed the mirror'}`
-        : `${counts.join(', ')} through ${this.#mirror}`,
-      ...list('Verified', this.#describeVerified()),
-      ...list('Not prepared', this.#describeSkipped()),
-      ...list('Bypassed the mirror', [...this.#bypassed]),
-      ...list('Rejected', rejections),
-    ]
-      .join('. ')
-      .replaceAll(/\s+/g, ' ')
-  }
-
-  /** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
-  #isExplained(name: string | undefined, message: string): boolean {
-    const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
-    const causes = [...this.#explanations, ...Array.from(this.#bypassed, (text) => [text, nameOf(text)] as const)]
-    return causes.some(([text, item]) => item === name && text.includes(code))
-  }
-
-  /** Keys come first, because the client would have printed them, and there may be a lock file for each of many root modules. */
-  #describeVerified(): string[] {
-    return [...Map.groupBy(this.#prepared, ([, verifier]) => verifier)]
-      .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))
-      .map(([verifier, items]) => {
-        const names = new Set(items.map(([item]) => nameOf(item).replace(/^[^/]*\//, '')))
-        return `${abridge([...names].sort(), ', ')} by ${isAbsolute(verifier) ? relative('.', verifier) : verifier}`
-      })
-  }
-
-  /** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
-  #describeSkipped(): string[] {
-    const covered = [...Array.from(this.#bypassed, nameOf), ...this.#explanations.values()]
-    const skips = [...this.#skipped]
-      .map((text) => text.split(/, because (.*)/s))
-      .filter(([item = '']) => !covered.includes(nameOf(item)))
-    return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
-      const items = same.map(([item = '']) => item)
-      if (reason === undefined) return items
-      return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`
+    const headline = isUnused
+      ? `nothing was requested from ${this.#mirror}${this.#seesClient ? '' : '; if the command downloaded anything, it bypassed the mirror'}`
+      : `${counts.join(', ')} through ${this.#mirror}`
+    return formatSummary(headline, {
+      hasFailed,
+      prepared: this.#prepared,
+      skipped: this.#skipped,
+      bypassed: this.#bypassed,
+      rejections: [...this.#rejections.values()],
+      explanations: this.#explanations,
     })
   }
 }
@@ -248,52 +188,4 @@ export function mergeNeeds(needs: readonly Need[]): Need[] {
   return [...Map.groupBy(needs, keyOf).values()].flatMap((same) =>
     same.slice(-1).map((need) => ({ ...need, next: same.flatMap(({ next = [] }) => next) })),
   )
-}
-
-/** The module whose location a path requests; undefined for every other path. */
-export function findLocatedModule(path: string): string | undefined {
-  const [, address] = MODULE_LOCATION.exec(path) ?? []
-  return address && decodePath(address)
-}
-
-/** The repository of git's first request; undefined for every other path. */
-export function findRepository(path: string): RepositoryAddress | undefined {
-  const [, host, name = ''] = GIT_REFS.exec(path) ?? []
-  return host === undefined ? undefined : findRepositoryAddress(host, decodePath(name))
-}
-
-function findName(path: string): string | undefined {
-  const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
-  const item = provider ?? module ?? findItem(path)
-  return item && nameOf(item)
-}
-
-function findItem(path: string): string | undefined {
-  const repository = findRepository(path)
-  if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
-  if (path.startsWith(RELEASES_PATH)) return findProgramItem(path.slice(RELEASES_PATH.length))
-  const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
-  const [, ...module] = MODULE_LOCATION.exec(path) ?? []
-  const words = module.length > 0 ? ['module', ...module] : provider
-  return words.length === 0 ? undefined : decodePath(words.join(' '))
-}
-
-function findProgramItem(path: string): string | undefined {
-  const { program, version = '', filename = '' } = parseReleasePath(path) ?? {}
-  const platform = program && findArchivePlatform(program, version, filename)
-  return platform && `${program.name} ${version} ${formatPlatform(platform)}`
-}
-
-/** The address in a line for `warm --from-file`. */
-function nameOf(item: string): string {
-  return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?|(?: |\/\/).*/g, '')).toLowerCase()
-}
-
-function list(label: string, texts: readonly string[]): string[] {
-  return texts.length === 0 ? [] : [`${label}: ${abridge(texts, '; ')}`]
-}
-
-function abridge(texts: readonly string[], separator: string): string {
-  const more = texts.length > MAX_NAMED ? [`and ${texts.length - MAX_NAMED} more`] : []
-  return [...texts.slice(0, MAX_NAMED), ...more].join(separator)
 }

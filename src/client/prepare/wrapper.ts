@@ -9,7 +9,7 @@ import { withoutAutomaticCache } from './provider-sources.ts'
 /** A script may use these for `init` alone, so that no other command shows them. */
 const SETTINGS = /TF_DATA_DIR|TF_PLUGIN_CACHE_DIR|TF_CLI_CONFIG_FILE|TF_CLI_ARGS|-chdir|-lockfile|-plugin-dir/
 /** The prepared providers wait in that directory. */
-const STARTS_OVER = /\b(?:rm|remove).*\B\.terraform(?![\w.-])/
+const DATA_DIRECTORY = /\B\.terraform(?![\w.-])/
 const PROBED_VARIABLES = ['TF_DATA_DIR', 'TF_CLI_ARGS', 'TF_CLI_ARGS_init', 'PWD']
 const MAX_SCRIPT_BYTES = 100_000
 const PROBE_LIMIT_MS = 30_000
@@ -33,7 +33,8 @@ export async function findWrapperObstacle(init: InitCommand, probe: Probe): Prom
   const text = (await stat(file)).size < MAX_SCRIPT_BYTES ? await readFile(file, 'utf8') : ''
   const [setting] = SETTINGS.exec(text) ?? []
   if (setting !== undefined) return `the client is started by a script that uses ${setting}`
-  if (STARTS_OVER.test(text)) return 'the client is started by a script that may delete .terraform'
+  if (DATA_DIRECTORY.test(text) && /\b(?:rm|remove|mv\b)/.test(text))
+    return 'the client is started by a script that may delete .terraform'
   if (await receivesSettings(init, probe)) return undefined
   return 'the client is started by a wrapper that may change its directories, arguments or CLI configuration'
 }

@@ -1,5 +1,6 @@
 import { X509Certificate } from 'node:crypto'
 import { join } from 'node:path'
+import { shellQuote } from '../../base/runtime/shell-quote.ts'
 import { isEveryAddress } from '../../base/tls/certificate-names.ts'
 import type { Config } from '../../config/schema.ts'
 import {
@@ -66,7 +67,7 @@ export function startNotice(config: Config, server: StartedServer, file?: string
       }),
     ),
   )
-  if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${quote(server.caBundleFile)}`)
+  if (server.caBundleFile !== undefined) lines.push(`export SSL_CERT_FILE=${shellQuote(server.caBundleFile)}`)
   lines.push('terraform init', '', ...execLines(config, server), '')
   if (isEveryAddress(config.listen.host) && config.publicUrl === undefined) {
     lines.push(
@@ -79,7 +80,7 @@ export function startNotice(config: Config, server: StartedServer, file?: string
 }
 
 function execLines({ auth }: Config, { url, caFile }: StartedServer): string[] {
-  const mirror = `${quote(url)}${caFile === undefined ? '' : ` --ca-file ${quote(caFile)}`}`
+  const mirror = `${shellQuote(url)}${caFile === undefined ? '' : ` --ca-file ${shellQuote(caFile)}`}`
   const token = auth?.anonymous === 'refuse' ? `${TOKEN_VARIABLE}=${TOKEN_PLACEHOLDER} ` : ''
   return [
     'To get everything, including modules, git sources and sign-in, use the terramirror command instead:',
@@ -111,8 +112,4 @@ function operatorLines({ admin, stateDir }: Config, { adminUrl }: StartedServer)
   const consoleLines = adminUrl.startsWith('unix:') ? [] : [`The console accepts the same token: ${adminUrl}console/`]
   const token = admin.token === undefined ? `in ${join(stateDir, ADMIN_TOKEN_FILE)}` : 'the configured one'
   return [`The admin API for operators is at ${adminUrl}; its token is ${token}.`, ...consoleLines]
-}
-
-function quote(path: string): string {
-  return `'${path.replaceAll("'", "'\\''")}'`
 }

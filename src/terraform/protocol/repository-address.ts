@@ -11,7 +11,7 @@ export interface RepositoryAddress {
 }
 
 /** Hosts whose repositories are all `OWNER/NAME.git`, in any letter case. */
-export const PUBLIC_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
+const PUBLIC_HOSTS = new Set(['github.com', 'gitlab.com', 'bitbucket.org'])
 /** Decoded. A dash could begin an option of git, and a dot a hidden file. Hosts may ignore a final space, but policies do not. */
 const SEGMENT = /^(?![-. ])[\p{L}\p{M}\p{N} ._~!&'()+,=@-]{1,100}(?<! )$/u
 /** Encoded. A segment becomes the name of a record. */

@@ -1,22 +1,22 @@
 import { hash } from 'node:crypto'
-import { globSync } from 'node:fs'
+import { existsSync, globSync } from 'node:fs'
 import { chmod, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import fc from 'fast-check'
 import { afterAll, beforeAll, describe, expect, test } from 'vitest'
+import { PROJECT } from '../../../packaging/bundle.ts'
 import { findClients, findPrograms } from '../../clients.ts'
 import type { GitRepository } from '../../fixtures/git-source-fixture.ts'
 import { HOST } from '../../fixtures/mirror-workspace.ts'
 import { moduleCalls } from '../../fixtures/module-client.ts'
-import { hasPrograms } from '../../prerequisites.ts'
+import { hasPrograms, requires } from '../../prerequisites.ts'
 import { commandOf, finish, type Laptop, type Run } from '../laptop.ts'
 import { World } from './world.ts'
 
 const [client] = findClients()
 const [terragrunt = ''] = findPrograms('terragrunt')
 const LOGIN = 'oauth2:git-token'
-/** Behind a proxy, the rules for module directories need it. */
-const NO_PROXY = { NO_PROXY: 'localhost' }
+const OLD_GIT = join(PROJECT, 'build/clients/old/git/bin')
 const BASE = `https://${HOST}/git/acme`
 const ARCHIVE = 'the real archive\n'
 
@@ -236,27 +236,104 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
     const env = {
       OWN_PATH: laptop.env.PATH,
       https_proxy: 'http://127.0.0.1:1',
-      ...NO_PROXY,
       TF_DATA_DIR: '.terraform-dev',
     }
     const command = ['git', '-c', `alias.modules=!PATH=$OWN_PATH ${name} get`, 'modules']
     expect(await laptop.exec(command, { cwd: await callModules('open'), env })).toMatchObject({ code: 0 })
   })
 
-  test('works after a script has unset every variable that looks like a key', async () => {
-    const script = `unset GIT_CONFIG_KEY_0; git init -q own; ${name} get`
-    expect(await laptop.exec(['sh', '-ec', script], { cwd: await callModules('open'), env: NO_PROXY })).toMatchObject({
-      code: 0,
+  describe.each([
+    ['the installed git', ''],
+    ...(requires('git 2.34', existsSync(OLD_GIT)) ? [['git 2.34', `${OLD_GIT}:`]] : []),
+  ])('after a script has reset the PATH, %s', (_, oldGit) => {
+    /** Compares the output of a script, in which `get` downloads the modules and prints their files. */
+    function compareScript(cwd: string, script: string) {
+      const PATH = oldGit + laptop.env.PATH
+      const get = `get() { ${name} get >&2; find .terraform -name '*.tf' -o -name '*.zip' | sort | xargs cat; }`
+      const options = { cwd, env: { PATH }, observe: ({ stdout }: Run) => stdout }
+      return world.compare(laptop, ['sh', '-ec', `PATH=$0; ${get}; ${script}`, PATH], options)
+    }
+
+    test('gets modules and submodules through the mirror, whatever proxy and git settings the script exports', async () => {
+      const cwd = await laptop.project({
+        'main.tf': moduleCalls({ outer: { source: `git::${BASE}/outer.git?ref=main` } }),
+      })
+      const script = `export NO_PROXY=.corp.example http_proxy=http://127.0.0.1:1; ${PLACES.variables?.([['safe.directory', '*']])}
+        get; git -C .terraform/modules/outer pull -q`
+      expect(await compareScript(cwd, script)).toMatchObject({
+        code: 0,
+        observed: '# open# middle# outer',
+        directConnections: 0,
+      })
+    })
+
+    test.each(['a rule without a slash', ...(oldGit ? [] : ['a rule to ssh', 'a header'])])(
+      'clones a private submodule with %s',
+      async (way) => {
+        const settings = CREDENTIALS[way] ?? []
+        const run = await compareScript(await callModules('mixed'), `${PLACES['a file']?.(settings)}; get`)
+        expect(run).toMatchObject({ code: 0, observed: '# private# mixed' })
+      },
+    )
+
+    test.each([oldGit ? 'GIT_SSH=~/ssh' : `GIT_SSH_COMMAND="~/ssh -i 'my key'"`])(
+      'uses %s for what the mirror lacks',
+      async (variable) => {
+        const source = (each: string) => ({ source: `git::ssh://git@${HOST}/git/acme/${each}.git` })
+        const cwd = await laptop.project({
+          'main.tf': moduleCalls({ open: source('open'), private: source('private') }),
+        })
+        const run = await compareScript(cwd, `export ${variable}; get`)
+        expect(run).toMatchObject({
+          code: 0,
+          observed: '# open# private',
+          summary: expect.stringMatching(/1 (cache hit|download)/),
+        })
+      },
+    )
+
+    test("follows the user's rule to a directory", async () => {
+      const rule = PLACES.variables?.([[`url.${live.path}.insteadOf`, `${BASE}/open.git`]])
+      expect((await compareScript(await callModules('open'), `${rule}; get`)).observed).toBe('# live')
+    })
+
+    test.each([oldGit ? `${BASE}/live.git` : `git@${HOST}:git/acme/live.git`])(
+      'pushes and fetches other refs at the host: %s',
+      async (url) => {
+        const script = `git clone -q -c core.sshCommand=~/ssh ${url} .terragrunt-cache/own; cd .terragrunt-cache/own
+        git push -q origin HEAD:refs/pull/2/head; git fetch -q origin pull/2/head; git push -q origin :refs/pull/2/head
+        ${oldGit ? 'git config remote.origin.url' : 'git remote get-url origin'}`
+        expect(await compareScript(await callModules(), script)).toMatchObject({ code: 0, observed: `${url}\n` })
+      },
+    )
+
+    test('steps aside if git may not use http', async () => {
+      const run = await compareScript(await callModules('open'), 'export GIT_ALLOW_PROTOCOL=https:ssh; get')
+      expect(run).toMatchObject({ code: 0, observed: '# open' })
+    })
+
+    test.runIf(hasPrograms('git-lfs'))('gets LFS files from the host', async () => {
+      const cwd = await callModules('large')
+      const env = { PATH: oldGit + laptop.env.PATH, GIT_CONFIG_GLOBAL: join(cwd, 'config') }
+      await finish(laptop.start(['git', 'lfs', 'install', '--skip-repo'], { cwd, env }))
+      await laptop.exec(['env', `PATH=${env.PATH}`, name, 'get'], { cwd, env })
+      expect(await readFile(join(cwd, '.terraform/modules/large/code.zip'), 'utf8')).toBe(ARCHIVE)
+    })
+
+    test('does not fetch what the policy denies', async () => {
+      const PATH = oldGit + laptop.env.PATH
+      const run = await laptop.exec(['env', `PATH=${PATH}`, name, 'get'], {
+        cwd: await callModules('banned'),
+        env: { PATH },
+      })
+      expect(run).toMatchObject({ code: 1, summary: expect.stringContaining('Rejected') })
     })
   })
 
-  test("keeps the user's token and pushes after the PATH is reset", async () => {
-    await using user = await world.addUser(client)
-    const cwd = await callModules('private', 'live')
-    const script = `PATH=$0; git config --global url.https://${LOGIN}@${HOST}.insteadOf https://${HOST}; ${name} get
-      cd .terraform/modules/live; git push origin HEAD:fix; git push origin :fix`
-    const { code, stderr } = await user.exec(['sh', '-ec', script, user.env.PATH ?? ''], { cwd, env: NO_PROXY })
-    expect({ code, stderr }).toEqual({ code: 0, stderr: expect.not.stringContaining(LOGIN) })
+  test("keeps the caller's git -c settings when it takes back its own", async () => {
+    const env = { GIT_CONFIG_PARAMETERS: "'a.earlier=1'" }
+    const script = `GIT_CONFIG_PARAMETERS="$GIT_CONFIG_PARAMETERS 'a.later=2'" git config --get-regexp '^(a|includeif)\\.'`
+    expect((await laptop.exec(['sh', '-c', script], { env })).stdout).toBe('a.earlier 1\na.later 2\n')
   })
 
   test("shows the host's URL inside a module, also to a provisioner", async () => {
@@ -267,7 +344,7 @@ describe.runIf(hasPrograms('terraform', 'git'))('git under exec', () => {
       cwd,
     )
     const script = `${name} get >&2; ${show}; ${name} apply -auto-approve -no-color`
-    const { stdout } = await laptop.exec(['sh', '-ec', script], { cwd, env: NO_PROXY })
+    const { stdout } = await laptop.exec(['sh', '-ec', script], { cwd })
     expect(stdout.match(/http\S+open\.git/g)).toEqual([`${BASE}/open.git`, `${BASE}/open.git`])
   })
 

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { MirrorError } from '../../../base/errors.ts'
 import { listPublicRoots } from '../../../base/net/ca-certificates.ts'
+import { shellQuote } from '../../../base/runtime/shell-quote.ts'
 import type { Environment } from './git-command.ts'
 import type { GitCredentials } from './git-credentials.ts'
 import { findLogin } from './git-login.ts'
@@ -93,7 +94,7 @@ export async function makeGitEnvironment(parts: GitEnvironmentParts): Promise<En
     GIT_PROTOCOL_FROM_USER: '0',
     GIT_NO_REPLACE_OBJECTS: '1',
     GIT_NO_LAZY_FETCH: '1',
-    GIT_SSH_COMMAND: `ssh -F ${quote(files.ssh)}`,
+    GIT_SSH_COMMAND: `ssh -F ${shellQuote(files.ssh)}`,
     GIT_SSH_VARIANT: 'ssh',
     TERRAMIRROR_TUNNEL: `${proxy.credentials}@127.0.0.1:${proxy.port}`,
     GIT_CONFIG_COUNT: String(settings.length),
@@ -125,7 +126,7 @@ function gitSettings(
     ['http.lowSpeedLimit', '1000'],
     ['http.lowSpeedTime', '60'],
     ['credential.helper', ''],
-    ['credential.helper', `store --file=${quote(files.credentials)}`],
+    ['credential.helper', `store --file=${shellQuote(files.credentials)}`],
     ['credential.useHttpPath', 'false'],
     ['protocol.version', '2'],
     ...OBJECT_SETTINGS,
@@ -182,7 +183,7 @@ async function sshConfig({ directory, credentials }: GitEnvironmentParts): Promi
     '  PreferredAuthentications publickey',
     '  ServerAliveInterval 15',
     '  ServerAliveCountMax 4',
-    `  ProxyCommand ${percent(quote(process.execPath))} ${percent(quote(connect))} %h %p`,
+    `  ProxyCommand ${percent(shellQuote(process.execPath))} ${percent(shellQuote(connect))} %h %p`,
     '',
   ].join('\n')
 }
@@ -201,9 +202,4 @@ async function copyKey(host: string, from: string, to: string): Promise<void> {
 /** Escapes percent signs for ssh. */
 function percent(text: string): string {
   return text.replaceAll('%', '%%')
-}
-
-/** Quotes text for the shell that git and ssh use for commands. */
-function quote(text: string): string {
-  return `'${text.replaceAll("'", `'\\''`)}'`
 }

@@ -1,0 +1,62 @@
+import { unescape as decodePath } from 'node:querystring'
+import { formatPlatform } from '../../terraform/protocol/platform.ts'
+import { findArchivePlatform, parseReleasePath, RELEASES_PATH } from '../../terraform/protocol/programs.ts'
+import {
+  findRepositoryAddress,
+  formatRepositoryAddress,
+  type RepositoryAddress,
+} from '../../terraform/protocol/repository-address.ts'
+
+const PROVIDER_ARCHIVE = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/(?:~[^/]*\/)?archives\/([^/]+)\//
+const MODULE_LOCATION = /^v1\/modules\/([^/]+\/[^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download$/
+const PROVIDER_DOWNLOAD = /^v1\/providers\/([^/]+\/[^/]+\/[^/]+)\/([^/]+)\/download\/(\w+)\/(\w+)$/
+const REGISTRY_ITEM = /^v1\/(?:providers\/((?:[^/]+\/){2}[^/]+)|modules\/((?:[^/]+\/){3}[^/]+))\//
+const GIT_REFS = /^git\/([^/]+)\/(.+)\/info\/refs(?:\?|$)/
+
+/** The version of a module or provider whose location a path requests; undefined for every other path. */
+export function findRequestedVersion(path: string): { address: string; version: string; platform: string } | undefined {
+  const [, address, version = '', ...platform] = MODULE_LOCATION.exec(path) ?? PROVIDER_DOWNLOAD.exec(path) ?? []
+  if (address === undefined) return undefined
+  return { address: decodePath(address), version: decodePath(version), platform: platform.join('_') }
+}
+
+/** The module whose location a path requests; undefined for every other path. */
+export function findLocatedModule(path: string): string | undefined {
+  const [, address] = MODULE_LOCATION.exec(path) ?? []
+  return address && decodePath(address)
+}
+
+/** The repository of git's first request; undefined for every other path. */
+export function findRepository(path: string): RepositoryAddress | undefined {
+  const [, host, name = ''] = GIT_REFS.exec(path) ?? []
+  return host === undefined ? undefined : findRepositoryAddress(host, decodePath(name))
+}
+
+/** The address that a path requests, as `nameOf` writes it. */
+export function findName(path: string): string | undefined {
+  const [, provider, module] = REGISTRY_ITEM.exec(path) ?? []
+  const item = provider ?? module ?? findItem(path)
+  return item && nameOf(item)
+}
+
+/** The download that a path requests, as a line for `warm --from-file`. */
+export function findItem(path: string): string | undefined {
+  const repository = findRepository(path)
+  if (repository !== undefined) return `module ${formatRepositoryAddress(repository)}`
+  if (path.startsWith(RELEASES_PATH)) return findProgramItem(path.slice(RELEASES_PATH.length))
+  const [, ...provider] = PROVIDER_ARCHIVE.exec(path) ?? []
+  const [, ...module] = MODULE_LOCATION.exec(path) ?? []
+  const words = module.length > 0 ? ['module', ...module] : provider
+  return words.length === 0 ? undefined : decodePath(words.join(' '))
+}
+
+function findProgramItem(path: string): string | undefined {
+  const { program, version = '', filename = '' } = parseReleasePath(path) ?? {}
+  const platform = program && findArchivePlatform(program, version, filename)
+  return platform && `${program.name} ${version} ${formatPlatform(platform)}`
+}
+
+/** The address in a line for `warm --from-file`. */
+export function nameOf(item: string): string {
+  return decodePath(item.replace(/^(?:module )?(?:git::https:\/\/)?|(?: |\/\/).*/g, '')).toLowerCase()
+}

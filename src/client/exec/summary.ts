@@ -1,0 +1,91 @@
+import { isAbsolute, relative } from 'node:path'
+import { nameOf } from './request-paths.ts'
+
+/** Keeps the summary to one readable line. */
+const MAX_NAMED = 3
+
+/** An error response of the mirror. */
+export interface Rejection {
+  /** The address that was requested. */
+  readonly name: string | undefined
+  readonly message: string
+  readonly status: number
+  readonly requestId?: string | undefined
+}
+
+interface Outcome {
+  readonly hasFailed: boolean
+  /** What verified it, by item. */
+  readonly prepared: ReadonlyMap<string, string>
+  readonly skipped: ReadonlySet<string>
+  readonly bypassed: ReadonlySet<string>
+  readonly rejections: readonly Rejection[]
+  /** The name of the item, by the text that is printed before the summary. */
+  readonly explanations: ReadonlyMap<string, string>
+}
+
+/** The one line with which `exec` ends. It gives each cause once. */
+export function formatSummary(headline: string, outcome: Outcome): string {
+  return [
+    headline,
+    ...list('Verified', describeVerified(outcome)),
+    ...list('Not prepared', describeSkipped(outcome)),
+    ...list('Bypassed the mirror', [...outcome.bypassed]),
+    ...list('Rejected', describeRejected(outcome)),
+  ]
+    .join('. ')
+    .replaceAll(/\s+/g, ' ')
+}
+
+/** A 404 is mentioned only if the command failed, because clients may find the item elsewhere. */
+function describeRejected(outcome: Outcome): string[] {
+  const { hasFailed, rejections, explanations } = outcome
+  const explained = new Set<string | undefined>(explanations.values())
+  return (
+    rejections
+      .filter(({ status, name }) => status !== 404 || (hasFailed && !explained.has(name)))
+      .filter((rejection) => !isExplained(rejection, outcome))
+      // After a miss, clients request `-/TYPE` to look for a name to suggest.
+      .filter(({ name }) => explained.size === 0 || !name?.includes('/-/'))
+      .map(({ message, requestId }) => (requestId === undefined ? message : `${message}, request ${requestId}`))
+  )
+}
+
+/** Whether an explanation, or the reason for a bypass, already has the error code of this rejection. */
+function isExplained({ name, message }: Rejection, { explanations, bypassed }: Outcome): boolean {
+  const [, code = message] = /\(([A-Z_]+)\)$/.exec(message) ?? []
+  const causes = [...explanations, ...Array.from(bypassed, (text) => [text, nameOf(text)] as const)]
+  return causes.some(([text, item]) => item === name && text.includes(code))
+}
+
+/** Keys come first, because the client would have printed them, and there may be a lock file for each of many root modules. */
+function describeVerified({ prepared }: Outcome): string[] {
+  return [...Map.groupBy(prepared, ([, verifier]) => verifier)]
+    .sort(([a], [b]) => Number(isAbsolute(a)) - Number(isAbsolute(b)) || a.localeCompare(b))
+    .map(([verifier, items]) => {
+      const names = new Set(items.map(([item]) => nameOf(item).replace(/^[^/]*\//, '')))
+      return `${abridge([...names].sort(), ', ')} by ${isAbsolute(verifier) ? relative('.', verifier) : verifier}`
+    })
+}
+
+/** Each reason once. A provider that bypassed the mirror or is explained has its reason there. */
+function describeSkipped({ skipped, bypassed, explanations }: Outcome): string[] {
+  const covered = [...Array.from(bypassed, nameOf), ...explanations.values()]
+  const skips = [...skipped]
+    .map((text) => text.split(/, because (.*)/s))
+    .filter(([item = '']) => !covered.includes(nameOf(item)))
+  return [...Map.groupBy(skips, ([, reason]) => reason)].flatMap(([reason, same]) => {
+    const items = same.map(([item = '']) => item)
+    if (reason === undefined) return items
+    return `${abridge(items, ', ')}, ${items.length > 1 ? 'each ' : ''}because ${reason}`
+  })
+}
+
+function list(label: string, texts: readonly string[]): string[] {
+  return texts.length === 0 ? [] : [`${label}: ${abridge(texts, '; ')}`]
+}
+
+function abridge(texts: readonly string[], separator: string): string {
+  const more = texts.length > MAX_NAMED ? [`and ${texts.length - MAX_NAMED} more`] : []
+  return [...texts.slice(0, MAX_NAMED), ...more].join(separator)
+}
